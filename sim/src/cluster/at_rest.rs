@@ -39,8 +39,7 @@ impl Cluster {
     /// Whether a node is stopping in an orderly way, and still runs.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
-        self.members()
-            .any(|machine| !machine.state().should_run && machine.node().is_some())
+        self.members().any(|machine| machine.state().is_stopping)
     }
 
     /// What requests of clients hold now, by node and kind. Without any, each kind is free at some moment.

@@ -47,6 +47,8 @@ pub(super) struct State {
     pub(super) node: Option<Node>,
     /// Whether it is meant to run.
     pub(super) should_run: bool,
+    /// Whether it was told to stop, and still runs.
+    pub(super) is_stopping: bool,
     /// How often it got another address.
     pub(super) moves: u16,
     /// Whether the cluster took it for none of its members since it got its disk.
@@ -259,7 +261,7 @@ impl Cluster {
         let machine = self.machine(id);
         let node = {
             let mut state = machine.state();
-            state.should_run = false;
+            (state.should_run, state.is_stopping) = (false, false);
             state.node.take()
         };
         // First: a killed process cleans nothing up.
@@ -280,6 +282,7 @@ impl Cluster {
     pub(crate) fn stop(&self, id: u32) {
         let machine = self.machine(id);
         let Some(node) = machine.node() else { return };
+        machine.state().is_stopping = true;
         let (cluster, drain, incarnation) = (self.clone(), self.0.shape.config.server.drain, machine.incarnation());
         let shutdown = self
             .0
