@@ -260,7 +260,7 @@ async function tokens(node) {
   await shows(page, "main", "Everything works");
 
   // Everybody may read now, and the bucket "full" takes one stream: a dialog asks for the token, then tells the limit.
-  appendFileSync(join(node.folder, "access.toml"), '[anonymous]\nrights = ["read"]\n[[bucket]]\nname = "full"\nstreams = 1\n');
+  appendFileSync(join(node.folder, "access.toml"), '[anonymous]\non = "all"\nrights = ["read"]\n[[bucket]]\nname = "full"\nstreams = 1\n');
   await until(async () => (await fetch(`http://${node.address}/cluster/buckets`)).ok);
   await node.call("PUT", "/v1/stream/full/first", "", { ...TEXT, authorization: `Bearer ${all}` });
   await button(page, "Sign out").click();

@@ -1,6 +1,6 @@
 //! Grants: which rights the holder of a token has, and on which streams.
 
-use super::limits::Limits;
+use super::limits::Account;
 use crate::stream::StreamName;
 
 /// What a request may do.
@@ -56,16 +56,21 @@ impl Right {
         }
     }
 
+    /// Whether it concerns streams, and can be limited to some.
+    pub(super) fn is_on_streams(self) -> bool {
+        !matches!(self, Self::Operate | Self::Metrics)
+    }
+
     fn includes(self, other: Self) -> bool {
         self == other || (self, other) == (Self::Operate, Self::Metrics)
     }
 }
 
 /// Streams that a right is limited to: those of a bucket whose names begin with a text, which may be empty.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
-    bucket: String,
-    prefix: String,
+    pub(crate) bucket: String,
+    pub(crate) prefix: String,
 }
 
 impl Scope {
@@ -85,6 +90,14 @@ impl Scope {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
         })
+    }
+
+    /// The same streams, none of them in two scopes.
+    pub(super) fn disjoint(mut scopes: Vec<Self>) -> Vec<Self> {
+        // A scope sorts directly before those that it contains.
+        scopes.sort();
+        scopes.dedup_by(|next, kept| next.bucket == kept.bucket && next.prefix.starts_with(&kept.prefix));
+        scopes
     }
 
     fn covers(&self, target: Target<'_>) -> bool {
@@ -125,14 +138,12 @@ impl<'a> Target<'a> {
 /// What the holder of a token may do.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Grant {
-    /// Its name, for operators.
-    pub name: String,
+    /// Whose limits its requests count on.
+    pub account: Account,
     /// Each right with the streams that it is limited to; `None` for all.
     pub rights: Vec<(Right, Option<Scope>)>,
     /// When it ends, in Unix milliseconds.
     pub expires_ms: Option<u64>,
-    /// How much it may use.
-    pub limits: Limits,
 }
 
 impl Grant {
@@ -202,6 +213,13 @@ mod tests {
         assert!(operator.allows(Right::Metrics, Target::Any));
         assert!(!operator.allows(Right::Read, Target::Everything));
         assert!(!grant(&[(Right::Metrics, "")]).allows(Right::Operate, Target::Any));
+    }
+
+    #[test]
+    fn scopes_within_others_are_left_out() {
+        let scopes = |texts: &[&str]| texts.iter().map(|text| Scope::parse(text).unwrap()).collect::<Vec<_>>();
+        let given = scopes(&["logs/a", "chat/ab", "logs", "chat/b", "chat/a", "chat/ac", "chat2/a"]);
+        assert_eq!(Scope::disjoint(given), scopes(&["chat/a", "chat/b", "chat2/a", "logs"]));
     }
 
     #[test]

@@ -139,19 +139,23 @@ impl Access {
         }
     }
 
-    /// The limits of a bucket.
-    pub(crate) fn limits_of(&self, bucket: &str) -> Option<Limits> {
-        self.rules().buckets.get(bucket).copied()
+    /// The limits of an account, if it has any.
+    pub(crate) fn limits_of(&self, account: &Account) -> Option<Limits> {
+        let rules = self.rules();
+        let limits = match account {
+            Account::Subject(_) => Some(rules.subjects),
+            _ => rules.limits.get(account).map(|(limits, _)| *limits),
+        };
+        limits.filter(|limits| !limits.is_unlimited())
     }
 
-    /// The buckets whose streams or bytes are limited.
-    pub(crate) fn measured_buckets(&self) -> Vec<(String, Limits)> {
+    /// The accounts whose streams or stored bytes are limited, and which streams count for each.
+    pub(crate) fn measured(&self) -> Vec<(Account, Limits, Vec<Scope>)> {
         let rules = self.rules();
-        let measured = rules
-            .buckets
-            .iter()
-            .filter(|(_, limits)| limits.streams.or(limits.stored).is_some());
-        measured.map(|(bucket, limits)| (bucket.clone(), *limits)).collect()
+        let measured = rules.limits.iter().filter(|(_, (limits, _))| limits.is_measured());
+        measured
+            .map(|(account, (limits, scopes))| (account.clone(), *limits, scopes.clone()))
+            .collect()
     }
 
     fn rules(&self) -> Arc<Rules> {

@@ -4,13 +4,15 @@
 //! [[token]]
 //! name = "reader"
 //! sha256 = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
-//! rights = ["read"]
 //! on = ["chat"]
+//! rights = ["read"]
 //!
 //! [[bucket]]
 //! name = "chat"
 //! streams = 1000
 //! ```
+//!
+//! A file that is cut off must permit no more than the whole one. So `on` is required, and `rights` is written last.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,7 +21,7 @@ use toml::Value;
 
 use super::{
     grant::{Grant, Right, Scope},
-    limits::Limits,
+    limits::{Account, Limits},
     token::Digest,
 };
 use crate::{config::parse_size, timestamp};
@@ -31,8 +33,10 @@ pub struct Rules {
     pub(super) tokens: BTreeMap<Digest, Arc<Grant>>,
     /// What requests without a token may do.
     pub(super) anonymous: Option<Arc<Grant>>,
-    /// The limits of buckets.
-    pub(super) buckets: BTreeMap<String, Limits>,
+    /// The limits of each account, and the streams that count for it.
+    pub(super) limits: BTreeMap<Account, (Limits, Vec<Scope>)>,
+    /// The limits of each subject of JSON Web Tokens.
+    pub(super) subjects: Limits,
 }
 
 #[derive(Deserialize)]
@@ -43,38 +47,48 @@ struct File {
     #[serde(default)]
     bucket: Vec<Bucket>,
     anonymous: Option<Anonymous>,
+    jwt: Option<Jwt>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Token {
-    name: String,
-    sha256: String,
-    rights: Vec<String>,
-    on: Option<Vec<String>>,
-    expires: Option<Value>,
-    requests_per_second: Option<u64>,
-    bytes_per_second: Option<String>,
-    readers: Option<u64>,
+/// Defines a table of the file that has the keys of limits besides its own. `serde(flatten)` would let misspelled keys pass.
+macro_rules! table_with_limits {
+    ($name:ident { $($field:ident: $type:ty),* }) => {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct $name {
+            $($field: $type,)*
+            requests_per_second: Option<u64>,
+            bytes_per_second: Option<String>,
+            readers: Option<u64>,
+            streams: Option<u64>,
+            stored: Option<String>,
+        }
+
+        impl $name {
+            fn limits(&self) -> Result<Limits, String> {
+                let limits = Limits {
+                    requests: self.requests_per_second,
+                    bytes: size(self.bytes_per_second.as_deref(), "bytes_per_second")?,
+                    readers: self.readers,
+                    streams: self.streams,
+                    stored: size(self.stored.as_deref(), "stored")?,
+                };
+                if [limits.requests, limits.bytes].contains(&Some(0)) {
+                    return Err("a rate is at least 1: to permit nothing, take the rights away".to_owned());
+                }
+                Ok(limits)
+            }
+        }
+    };
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Anonymous {
-    rights: Vec<String>,
-    on: Option<Vec<String>>,
-}
+table_with_limits!(Token { name: String, sha256: String, expires: Option<Value>, on: Value, rights: Vec<String> });
+table_with_limits!(Anonymous { on: Value, rights: Vec<String> });
+table_with_limits!(Bucket { name: String });
+table_with_limits!(Jwt {});
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Bucket {
-    name: String,
-    requests_per_second: Option<u64>,
-    bytes_per_second: Option<String>,
-    readers: Option<u64>,
-    streams: Option<u64>,
-    stored: Option<String>,
-}
+/// The value of `on` for all streams.
+const ALL: &str = "all";
 
 impl Rules {
     /// Parses a file.
@@ -85,34 +99,70 @@ impl Rules {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
         let mut rules = Self::default();
-        for token in file.token {
-            let name = token.name.clone();
-            let (digest, grant) = token.grant().map_err(|wrong| format!("token {name:?}: {wrong}"))?;
-            if rules.tokens.values().any(|known| known.name == name) {
-                return Err(format!("token {name:?} is there twice: give each a name of its own"));
-            }
-            if rules.tokens.insert(digest, Arc::new(grant)).is_some() {
-                return Err(format!("token {name:?} has the sha256 of another one"));
-            }
+        for token in &file.token {
+            let added = rules.add_token(token);
+            added.map_err(|wrong| format!("token {:?}: {wrong}", token.name))?;
         }
-        if let Some(Anonymous { rights, on }) = file.anonymous {
-            let rights = rights_on(&rights, on.as_deref()).map_err(|wrong| format!("[anonymous]: {wrong}"))?;
-            let name = "anonymous".to_owned();
-            let grant = Grant {
-                name,
-                rights,
-                ..Grant::default()
-            };
-            rules.anonymous = Some(Arc::new(grant));
+        for bucket in &file.bucket {
+            let added = rules.add_bucket(bucket);
+            added.map_err(|wrong| format!("bucket {:?}: {wrong}", bucket.name))?;
         }
-        for bucket in file.bucket {
-            let name = bucket.name.clone();
-            let limits = bucket.limits().map_err(|wrong| format!("bucket {name:?}: {wrong}"))?;
-            if rules.buckets.insert(name.clone(), limits).is_some() {
-                return Err(format!("bucket {name:?} is there twice"));
+        if let Some(anonymous) = &file.anonymous {
+            let added = anonymous
+                .limits()
+                .and_then(|limits| rules.add(Account::Anonymous, limits, &anonymous.on, &anonymous.rights));
+            rules.anonymous = Some(Arc::new(added.map_err(|wrong| format!("[anonymous]: {wrong}"))?));
+        }
+        if let Some(jwt) = &file.jwt {
+            rules.subjects = jwt.limits().map_err(|wrong| format!("[jwt]: {wrong}"))?;
+            if rules.subjects.is_measured() {
+                return Err("[jwt]: streams and stored can't be limited here: limit them for buckets".to_owned());
             }
         }
         Ok(rules)
+    }
+
+    fn add_token(&mut self, token: &Token) -> Result<(), String> {
+        let digest = Digest::parse(&token.sha256).ok_or("sha256 has 64 hexadecimal digits")?;
+        let account = Account::Token(token.name.clone());
+        let grant = Grant {
+            expires_ms: token.expires.as_ref().map(time).transpose()?,
+            ..self.add(account, token.limits()?, &token.on, &token.rights)?
+        };
+        match self.tokens.insert(digest, Arc::new(grant)) {
+            None => Ok(()),
+            Some(_) => Err("it has the sha256 of another one".to_owned()),
+        }
+    }
+
+    fn add_bucket(&mut self, bucket: &Bucket) -> Result<(), String> {
+        if bucket.name.contains('/') {
+            return Err("the name of a bucket has no slash".to_owned());
+        }
+        let scopes = vec![Scope::parse(&bucket.name)?];
+        self.add_limits(Account::Bucket(bucket.name.clone()), bucket.limits()?, scopes)
+    }
+
+    /// Adds an account, and returns its grant.
+    fn add(&mut self, account: Account, limits: Limits, on: &Value, rights: &[String]) -> Result<Grant, String> {
+        let scopes = scopes(on)?;
+        if limits.is_measured() && scopes.is_none() {
+            return Err("streams and stored count the streams that `on` names: name some".to_owned());
+        }
+        let rights = rights_on(rights, scopes.as_deref())?;
+        self.add_limits(account.clone(), limits, scopes.unwrap_or_default())?;
+        Ok(Grant {
+            account,
+            rights,
+            expires_ms: None,
+        })
+    }
+
+    fn add_limits(&mut self, account: Account, limits: Limits, scopes: Vec<Scope>) -> Result<(), String> {
+        match self.limits.insert(account, (limits, scopes)) {
+            None => Ok(()),
+            Some(_) => Err("this name is there twice".to_owned()),
+        }
     }
 }
 
@@ -136,68 +186,45 @@ impl NewToken<'_> {
     #[must_use]
     pub fn to_toml(&self) -> String {
         let rights: Vec<Value> = self.rights.iter().map(|right| right.name().into()).collect();
-        let mut entry = format!(
-            "\n[[token]]\nname = {}\nsha256 = \"{}\"\nrights = {}\n",
-            Value::from(self.name),
-            Digest::of(self.token),
-            Value::from(rights)
-        );
-        if !self.on.is_empty() {
-            entry += &format!("on = {}\n", Value::from(self.on.to_vec()));
-        }
-        if let Some(expires_ms) = self.expires_ms {
-            entry += &format!("expires = {}\n", timestamp::format(expires_ms));
-        }
-        entry
-    }
-}
-
-impl Token {
-    fn grant(self) -> Result<(Digest, Grant), String> {
-        let digest = Digest::parse(&self.sha256).ok_or("sha256 has 64 hexadecimal digits")?;
-        let grant = Grant {
-            rights: rights_on(&self.rights, self.on.as_deref())?,
-            expires_ms: self.expires.as_ref().map(time).transpose()?,
-            limits: Limits {
-                requests: self.requests_per_second,
-                bytes: size(self.bytes_per_second.as_deref(), "bytes_per_second")?,
-                readers: self.readers,
-                ..Limits::default()
-            },
-            name: self.name,
+        let (name, digest) = (Value::from(self.name), Digest::of(self.token));
+        let expires = self
+            .expires_ms
+            .map(|ms| format!("expires = {}\n", timestamp::format(ms)));
+        let on = match self.on {
+            [] => Value::from(ALL),
+            on => Value::from(on.to_vec()),
         };
-        Ok((digest, grant))
+        format!(
+            "\n[[token]]\nname = {name}\nsha256 = \"{digest}\"\n{}on = {on}\nrights = {}\n",
+            expires.unwrap_or_default(),
+            Value::from(rights)
+        )
     }
 }
 
-impl Bucket {
-    fn limits(self) -> Result<Limits, String> {
-        Scope::parse(&self.name)?;
-        Ok(Limits {
-            requests: self.requests_per_second,
-            bytes: size(self.bytes_per_second.as_deref(), "bytes_per_second")?,
-            readers: self.readers,
-            streams: self.streams,
-            stored: size(self.stored.as_deref(), "stored")?,
-        })
+/// The streams that `on` names; `None` for all.
+fn scopes(on: &Value) -> Result<Option<Vec<Scope>>, String> {
+    let wrong = || format!("on is \"{ALL}\", or a list such as [\"chat\", \"logs/web-\"]");
+    match on {
+        Value::String(word) if word == ALL => Ok(None),
+        Value::Array(list) if !list.is_empty() => {
+            let scopes = list.iter().map(|text| Scope::parse(text.as_str().ok_or_else(wrong)?));
+            Ok(Some(Scope::disjoint(scopes.collect::<Result<_, _>>()?)))
+        }
+        _ => Err(wrong()),
     }
 }
 
 /// Each right on each scope.
-fn rights_on(rights: &[String], on: Option<&[String]>) -> Result<Vec<(Right, Option<Scope>)>, String> {
-    let scopes: Vec<Option<Scope>> = match on {
-        None => vec![None],
-        Some([]) => return Err("on is empty: leave it out for all streams".to_owned()),
-        Some(on) => on
-            .iter()
-            .map(|text| Scope::parse(text).map(Some))
-            .collect::<Result<_, _>>()?,
-    };
+fn rights_on(rights: &[String], scopes: Option<&[Scope]>) -> Result<Vec<(Right, Option<Scope>)>, String> {
     let mut all = Vec::new();
     for name in rights {
         let names = Right::ALL.map(|(_, name)| name).join(", ");
         let right = Right::named(name).ok_or_else(|| format!("{name:?} is no right: there are {names}"))?;
-        all.extend(scopes.iter().map(|scope| (right, scope.clone())));
+        match scopes.filter(|_| right.is_on_streams()) {
+            None => all.push((right, None)),
+            Some(scopes) => all.extend(scopes.iter().map(|scope| (right, Some(scope.clone())))),
+        }
     }
     Ok(all)
 }
@@ -229,18 +256,22 @@ mod tests {
         let text = format!(
             "\u{feff}{TOKEN}rights = [\"read\", \"append\"]\r\non = [\"chat/room-\"]\r\nexpires = 2027-01-01T00:00:00Z\r\n\
              bytes_per_second = \"1MiB\"\n[anonymous]\nrights = [\"read\"]\non = [\"public\"]\n\
-             [[bucket]]\nname = \"chat\"\nstreams = 10\nstored = \"1GiB\"\n"
+             [[bucket]]\nname = \"chat\"\nstreams = 10\nstored = \"1GiB\"\n[jwt]\nreaders = 3\n"
         );
         let rules = Rules::parse(&text).expect("valid rules");
         let grant = rules.tokens.values().next().expect("a token");
-        assert_eq!((grant.name.as_str(), grant.expires_ms), ("a", Some(1_798_761_600_000)));
-        assert_eq!(grant.limits.bytes, Some(1 << 20));
+        assert_eq!(grant.expires_ms, Some(1_798_761_600_000));
+        assert_eq!(rules.limits[&Account::Token("a".to_owned())].0.bytes, Some(1 << 20));
+        assert_eq!(rules.subjects.readers, Some(3));
         let room = Target::Streams {
             bucket: "chat",
             prefix: "room-1",
         };
         assert!(grant.allows(Right::Append, room) && !grant.allows(Right::Delete, room));
-        assert_eq!(rules.buckets["chat"].stored, Some(1 << 30));
+        assert_eq!(
+            rules.limits[&Account::Bucket("chat".to_owned())].0.stored,
+            Some(1 << 30)
+        );
         assert!(rules.anonymous.is_some());
     }
 
@@ -257,8 +288,8 @@ mod tests {
         let rules = Rules::parse(&new.to_toml()).expect("valid rules");
         let grant = &rules.tokens[&Digest::of("secret")];
         assert_eq!(
-            (grant.name.as_str(), grant.expires_ms, grant.rights.len()),
-            (new.name, new.expires_ms, 2)
+            (&grant.account, grant.expires_ms, grant.rights.len()),
+            (&Account::Token(new.name.to_owned()), new.expires_ms, 2)
         );
         assert_eq!(
             grant.rights[1],
@@ -267,24 +298,48 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_is_cut_off_permits_no_more_than_the_whole() {
+        let new = NewToken {
+            name: "a",
+            token: "secret",
+            rights: &[Right::Read, Right::Append],
+            on: &["chat".to_owned()],
+            expires_ms: Some(1_798_761_600_000),
+        };
+        let text = new.to_toml() + "[anonymous]\nrights = [\"read\"]\non = [\"public\"]\n";
+        let whole = Rules::parse(&text).expect("valid rules");
+        for end in 0..text.len() {
+            let Ok(part) = Rules::parse(&text[..end]) else { continue };
+            assert!(
+                part.tokens.is_empty() || part.tokens == whole.tokens,
+                "{}",
+                &text[..end]
+            );
+            assert!(
+                part.anonymous.is_none() || part.anonymous == whole.anonymous,
+                "{}",
+                &text[..end]
+            );
+        }
+    }
+
+    #[test]
     fn what_is_wrong_is_named() {
+        let token = |more: &str| format!("{TOKEN}on = \"all\"\nrights = [\"read\"]\n{more}");
         let table = [
-            (format!("{TOKEN}rights = [\"write\"]"), "\"write\" is no right"),
-            (format!("{TOKEN}rights = [\"read\"]\non = []"), "on is empty"),
-            (
-                format!("{TOKEN}rights = [\"read\"]\non = [\"/chat\"]"),
-                "names no streams",
-            ),
-            (
-                format!("{TOKEN}rights = [\"read\"]\nexpires = \"soon\""),
-                "expires is a time",
-            ),
-            (
-                format!("{TOKEN}rights = [\"read\"]\nright = 1"),
-                "unknown field `right`",
-            ),
-            (format!("{TOKEN}rights = []\n{TOKEN}rights = []"), "twice"),
-            (TOKEN.replace("9f", "9") + "rights = []", "64 hexadecimal digits"),
+            (token("").replace("read", "write"), "\"write\" is no right"),
+            (token("").replace("\"all\"", "[]"), "on is \"all\", or a list"),
+            (token("").replace("all", "chat"), "on is \"all\", or a list"),
+            (token("").replace("\"all\"", "[\"/chat\"]"), "names no streams"),
+            (token("").replace("9f", "9"), "64 hexadecimal digits"),
+            (format!("{TOKEN}rights = []"), "missing field `on`"),
+            (token("expires = \"soon\""), "expires is a time"),
+            (token("right = 1"), "unknown field `right`"),
+            (token("streams = 1"), "the streams that `on` names"),
+            (token("requests_per_second = 0"), "at least 1"),
+            (token(&token("")), "twice"),
+            ("[jwt]\nstreams = 5".to_owned(), "limit them for buckets"),
+            ("[[bucket]]\nname = \"chat/a\"".to_owned(), "no slash"),
             ("[[bucket]]\nname = \"chat\"\nstored = 5".to_owned(), "line 3"),
             ("[[token]]\nname = \"a".to_owned(), "line 2"),
         ];

@@ -17,7 +17,7 @@ pub(crate) fn warnings(service: &Service, now_ms: u64) -> Vec<String> {
             .is_ok_and(|listen| !listen.ip().is_loopback())
     };
     let public = listeners.into_iter().flatten().find(is_public);
-    let open = public.filter(|_| service.access.is_open()).map(|listen| {
+    let open = public.filter(|_| !config.authenticates_clients()).map(|listen| {
         format!(
             "there are no access rules: who can connect to {listen} can read, change and delete every stream; set \
              access.rules, or keep the port private"
@@ -27,7 +27,7 @@ pub(crate) fn warnings(service: &Service, now_ms: u64) -> Vec<String> {
         .encryption
         .as_ref()
         .is_some_and(|encryption| !encryption.allows_plain_nodes());
-    let exposed = public.filter(|_| config.cluster.is_some() && !has_secure_nodes && !service.access.is_open());
+    let exposed = public.filter(|_| config.cluster.is_some() && !has_secure_nodes && config.authenticates_clients());
     let nodes = exposed.map(|listen| {
         format!(
             "nodes need no proof to connect: a program that reaches {listen} can pretend to be one, whatever the access \

@@ -125,6 +125,11 @@ pub struct Refused {
 }
 
 impl Config {
+    /// Whether clients must prove who they are, by a token or a certificate.
+    pub(crate) fn authenticates_clients(&self) -> bool {
+        self.access.has_rules() || self.tls.client_ca.is_some()
+    }
+
     /// Reads a configuration from a file (`None` if there is none), variables and flags. Variables without the prefix `HOLDFAST_` are
     /// ignored, except for a warning about those of Ursula ([`URSULA_PREFIXES`]).
     ///

@@ -2,7 +2,7 @@
 //!
 //! A request is refused before anything is looked up, so a refusal doesn't tell whether a stream exists.
 
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
 
 use http::{HeaderValue, Method, header, request::Parts};
 use percent_encoding::percent_decode_str;
@@ -90,7 +90,7 @@ impl Http {
         }
         let needs = needs(&head.method, request);
         let Some((right, _)) = needs[0] else { return Ok(None) };
-        let token = token(head, request)?;
+        let token = token(head, right)?;
         let grant = access
             .grant(token.as_deref(), self.clock.now_ms())
             .map_err(unauthorized)?;
@@ -108,9 +108,9 @@ impl Http {
     }
 
     /// Who pays for a request.
-    async fn consumer(&self, grant: &Arc<Grant>, has_token: bool, request: &ApiRequest) -> Result<Consumer, ApiError> {
-        let consumer = Consumer::new(self.node.access.clone(), grant, has_token, request).map_err(limit_reached)?;
-        let Err(reached) = consumer.check_room(request) else {
+    async fn consumer(&self, grant: &Grant, has_token: bool, request: &ApiRequest) -> Result<Consumer, ApiError> {
+        let mut consumer = Consumer::new(self.node.access.clone(), grant, has_token, request).map_err(limit_reached)?;
+        let Err(reached) = consumer.reserve_room(request) else {
             return Ok(consumer);
         };
         // A PUT of a stream that exists creates none.
@@ -127,7 +127,7 @@ impl Http {
 }
 
 /// The token of a request: in the header `Authorization`, or, for reads, in the query or a cookie.
-fn token<'a>(head: &'a Parts, request: &ApiRequest) -> Result<Option<Cow<'a, str>>, ApiError> {
+fn token(head: &Parts, right: Right) -> Result<Option<Cow<'_, str>>, ApiError> {
     if let Some(value) = single(&head.headers, &header::AUTHORIZATION)? {
         let words = value.to_str().ok().and_then(|value| value.split_once(' '));
         // Other schemes are for a proxy in front of this server.
@@ -138,7 +138,7 @@ fn token<'a>(head: &'a Parts, request: &ApiRequest) -> Result<Option<Cow<'a, str
     if !matches!(head.method, Method::GET | Method::HEAD) {
         return Ok(None);
     }
-    if matches!(request, ApiRequest::Read(..) | ApiRequest::Head(..)) {
+    if right == Right::Read {
         let [token] = parameters(&head.uri, [TOKEN_PARAMETER])?;
         if token.is_some() {
             return Ok(token);
@@ -166,21 +166,8 @@ fn unauthorized(denied: Denied) -> ApiError {
 }
 
 fn forbidden(right: Right, has_token: bool) -> ApiError {
-    let message = match has_token {
-        true => format!("the token lacks the right to {} here", right.verb()),
-        false => format!("this needs a token with the right to {}", right.verb()),
-    };
-    let code = if has_token {
-        ErrorCode::Forbidden
-    } else {
-        ErrorCode::Unauthorized
-    };
-    let error = code.with_message(message);
-    match has_token {
-        true => error,
-        false => error.with_header(
-            header::WWW_AUTHENTICATE,
-            HeaderValue::from_static("Bearer realm=\"holdfast\""),
-        ),
+    if !has_token {
+        return unauthorized(Denied::NoToken);
     }
+    ErrorCode::Forbidden.with_message(format!("the token lacks the right to {} here", right.verb()))
 }

@@ -1,6 +1,6 @@
 //! Buckets over HTTP: PUT, GET, HEAD and DELETE of `/{bucket}`.
 
-use http::{HeaderMap, Method, Response, StatusCode};
+use http::{HeaderMap, Method, Response, StatusCode, request::Parts};
 
 use super::{
     Http, HttpResult,
@@ -46,8 +46,8 @@ impl BucketRequest {
 }
 
 impl Http {
-    /// Answers a request to a bucket. `target` is its path and query.
-    pub(super) async fn bucket(&self, bucket: &str, request: BucketRequest, target: &str) -> HttpResult {
+    /// Answers a request to a bucket.
+    pub(super) async fn bucket(&self, bucket: &str, request: BucketRequest, head: &Parts) -> HttpResult {
         let outcome = match request {
             BucketRequest::Get { local } => {
                 let looked = self.node.buckets.look(bucket, local, self.deadline()).await;
@@ -65,7 +65,7 @@ impl Http {
             }
             BucketRequest::Delete => self.node.buckets.delete(bucket, self.deadline()).await,
         };
-        match outcome.map_err(|error| refusal::write_failed(error, target))? {
+        match outcome.map_err(|error| refusal::write_failed(error, head))? {
             BucketOutcome::Deleted => Ok(response::empty(StatusCode::NO_CONTENT)),
             BucketOutcome::Exists { .. } => {
                 Err(ErrorCode::BucketExists.with_message("a bucket of this name exists: use it as it is"))

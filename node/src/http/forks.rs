@@ -10,7 +10,6 @@ use super::{
     json, lifetime, refusal,
     request::{self, single},
     routes::{Route, route},
-    target,
 };
 use crate::{
     service::{Broken, ReadError, buckets::Missing, forks::NoOrigin},
@@ -92,10 +91,7 @@ impl Http {
             let tuple = sequence.producer.clone();
             let first = (first, sequence);
             let forked = forks.fork(&stream, request.clone(), &origin, first, missing, deadline);
-            match forked
-                .await
-                .map_err(|error| refusal::write_failed(error, target(head)))?
-            {
+            match forked.await.map_err(|error| refusal::write_failed(error, head))? {
                 Outcome::Refused(Refusal::Fork(ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone)) => {}
                 outcome => return self.created(head, outcome, &content_type, lifetime, tuple.as_ref()),
             }

@@ -230,7 +230,7 @@ impl Http {
         };
         let result = self.handle(&head, request, counted).await;
         if let Some(consumer) = consumer {
-            consumer.received(received.into_inner(), result.is_ok());
+            consumer.answered(received.into_inner(), result.as_ref().ok().map(Response::status));
         }
         self.or_no_bucket(result, request::bucket_of(&head), local).await
     }
@@ -242,7 +242,7 @@ impl Http {
             ApiRequest::Console(file) => Ok(file.response(&head.headers)),
             ApiRequest::ListBuckets(listing) => self.list_buckets(listing).await,
             ApiRequest::Cluster(path) => Box::pin(self.cluster(head, path, body)).await,
-            ApiRequest::Bucket(bucket, request) => self.bucket(&bucket, request, target(head)).await,
+            ApiRequest::Bucket(bucket, request) => self.bucket(&bucket, request, head).await,
             ApiRequest::List(bucket, listing) => self.list(&bucket, listing).await,
             ApiRequest::Create(stream, create) => self.create(head, stream, create, body).await,
             ApiRequest::Fork(stream, options) => Box::pin(self.fork(head, stream, options, body)).await,
@@ -281,11 +281,6 @@ impl Http {
     fn deadline(&self) -> rt::Instant {
         rt::Instant::now() + self.node.config.http.request_deadline
     }
-}
-
-/// Path and query, as sent.
-fn target(head: &Parts) -> &str {
-    head.uri.path_and_query().map_or("/", |target| target.as_str())
 }
 
 /// A path in characters that a header may hold: a client may have sent others raw.

@@ -1,9 +1,10 @@
 //! Errors for refusals of the state machine, and for writes and reads that failed.
 
-use http::{HeaderName, HeaderValue, header};
+use http::{HeaderName, HeaderValue, header, request::Parts};
 
 use super::{
     buckets,
+    connection::ConnectionInfo,
     errors::{ApiError, ErrorCode},
     forks,
     request::{PRODUCER_EPOCH, STREAM_CLOSED},
@@ -192,8 +193,19 @@ pub(super) fn content_type_mismatch(expected: &str) -> ApiError {
         .with_field("expected", expected)
 }
 
-/// The error for a write without an outcome. `target` is the path and query of the request.
-pub(super) fn write_failed(error: WriteError, target: &str) -> ApiError {
+/// The URL of a request at another node, which is encrypted if this one is.
+fn url_at(node: &str, head: &Parts) -> String {
+    let scheme = if ConnectionInfo::of(head).is_encrypted {
+        "https"
+    } else {
+        "http"
+    };
+    let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
+    format!("{scheme}://{node}{target}")
+}
+
+/// The error for a write without an outcome.
+pub(super) fn write_failed(error: WriteError, head: &Parts) -> ApiError {
     match error {
         WriteError::NoLeader { because } => ErrorCode::NoLeader.with_message(format!(
             "nothing was stored, no leader could take it ({because}): send it again soon"
@@ -215,7 +227,7 @@ pub(super) fn write_failed(error: WriteError, target: &str) -> ApiError {
         WriteError::Unknown { because } => ErrorCode::OutcomeUnknown.with_message(format!(
             "the write may or may not be stored ({because}): retry it with the same producer headers, or look first"
         )),
-        WriteError::Redirect { leader } => match HeaderValue::try_from(format!("http://{leader}{target}")) {
+        WriteError::Redirect { leader } => match HeaderValue::try_from(url_at(&leader, head)) {
             Ok(location) => ErrorCode::NotLeader
                 .with_message(format!("{leader} leads this stream: send it there"))
                 .with_header(header::LOCATION, location),
@@ -258,4 +270,20 @@ pub(super) fn too_many_wait() -> ApiError {
 /// 400 for an offset inside a message of a JSON stream.
 pub(super) fn not_a_boundary() -> ApiError {
     ErrorCode::BadOffset.with_message("the offset lies inside a message: use one that this server returned")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_is_encrypted_if_its_request_is() {
+        let (mut head, ()) = http::Request::post("/a/b?c").body(()).unwrap().into_parts();
+        assert_eq!(url_at("n2:4437", &head), "http://n2:4437/a/b?c");
+        head.extensions.insert(ConnectionInfo {
+            is_encrypted: true,
+            ..ConnectionInfo::default()
+        });
+        assert_eq!(url_at("n2:4437", &head), "https://n2:4437/a/b?c");
+    }
 }

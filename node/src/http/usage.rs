@@ -6,13 +6,14 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body::{Body, Frame, SizeHint};
-use net::rt::Instant;
+use net::rt::{self, Instant, Sleep};
 
 use super::{
     errors::{ApiError, ErrorCode},
@@ -31,6 +32,8 @@ pub(super) struct Consumer {
     accounts: Vec<(Account, Limits)>,
     /// How many of them count this as a live reader.
     reads_live: usize,
+    /// How many of them count a stream that may not be created.
+    creates: usize,
     /// Whether the response is for this token only.
     has_token: bool,
 }
@@ -42,22 +45,18 @@ impl Consumer {
     /// If one is reached.
     pub(super) fn new(
         access: Arc<Access>,
-        grant: &Arc<Grant>,
+        grant: &Grant,
         has_token: bool,
         request: &ApiRequest,
     ) -> Result<Self, LimitReached> {
-        let token = Some((Account::Token(grant.name.clone()), grant.limits));
-        let bucket = request
-            .bucket()
-            .and_then(|bucket| Some((Account::Bucket(bucket.to_owned()), access.limits_of(bucket)?)));
-        let limited = [token, bucket]
-            .into_iter()
-            .flatten()
-            .filter(|(_, limits)| !limits.is_unlimited());
+        let bucket = request.bucket().map(|bucket| Account::Bucket(bucket.to_owned()));
+        let accounts = [Some(grant.account.clone()), bucket].into_iter().flatten();
+        let limited = accounts.filter_map(|account| access.limits_of(&account).map(|limits| (account, limits)));
         let mut consumer = Self {
             accounts: limited.collect(),
             access,
             reads_live: 0,
+            creates: 0,
             has_token,
         };
         let (accounts, now) = (&consumer.access.accounts, Instant::now());
@@ -74,41 +73,55 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Checks that the bucket has room for what the request stores.
+    /// Checks that there is room for what the request stores, and reserves that of a new stream.
     ///
     /// # Errors
-    /// If it has none.
-    pub(super) fn check_room(&self, request: &ApiRequest) -> Result<(), LimitReached> {
+    /// If there is none.
+    pub(super) fn reserve_room(&mut self, request: &ApiRequest) -> Result<(), LimitReached> {
         let creates = matches!(request, ApiRequest::Create(..) | ApiRequest::Fork(..));
         if !creates && !matches!(request, ApiRequest::Append(..)) {
             return Ok(());
         }
-        let buckets = self
-            .accounts
-            .iter()
-            .filter(|(account, _)| matches!(account, Account::Bucket(_)));
-        for (account, limits) in buckets {
-            self.access
-                .accounts
-                .check_room(account, limits, creates, Instant::now())?;
+        for (account, limits) in &self.accounts {
+            let (accounts, now) = (&self.access.accounts, Instant::now());
+            accounts.check_room(account, limits, now)?;
+            if creates {
+                accounts.add_stream(account, limits, now)?;
+                self.creates += 1;
+            }
         }
         Ok(())
     }
 
-    /// Takes the bytes of a request's body, which may have been stored.
-    pub(super) fn received(&self, bytes: u64, stored: bool) {
-        for (account, _) in &self.accounts {
-            self.access.accounts.take_bytes(account, bytes);
-            if stored {
-                self.access.accounts.store(account, bytes);
-            }
+    /// Takes the bytes of a request's body. `status` is that of its response, unless it failed.
+    pub(super) fn answered(&mut self, received: u64, status: Option<StatusCode>) {
+        match status {
+            Some(StatusCode::CREATED) => self.creates = 0,
+            _ => self.release_streams(),
+        }
+        if received == 0 {
+            return;
+        }
+        self.take_bytes(received);
+        for (account, limits) in self.accounts.iter().filter(|_| status.is_some()) {
+            self.access.accounts.store(account, limits, received);
         }
     }
 
-    fn sent(&self, bytes: usize) {
-        for (account, _) in &self.accounts {
-            self.access.accounts.take_bytes(account, bytes as u64);
+    fn release_streams(&mut self) {
+        for (account, _) in self.accounts.iter().take(std::mem::take(&mut self.creates)) {
+            self.access.accounts.remove_stream(account);
         }
+    }
+
+    /// Returns how long it takes until all accounts have bytes again, if one has none.
+    fn take_bytes(&self, bytes: u64) -> Option<Duration> {
+        let accounts = &self.access.accounts;
+        let waits = self
+            .accounts
+            .iter()
+            .filter_map(|(account, limits)| accounts.take_bytes(account, limits, bytes, Instant::now()));
+        waits.max()
     }
 
     /// Keeps caches that others share from storing the response to a token.
@@ -130,7 +143,11 @@ impl Consumer {
         if self.accounts.is_empty() {
             return body;
         }
-        ResponseBody::Metered(Box::new(MeteredResponse { body, consumer: self }))
+        ResponseBody::Metered(Box::new(MeteredResponse {
+            body,
+            consumer: self,
+            pause: None,
+        }))
     }
 }
 
@@ -139,13 +156,15 @@ impl Drop for Consumer {
         for (account, _) in self.accounts.iter().take(self.reads_live) {
             self.access.accounts.remove_reader(account);
         }
+        self.release_streams();
     }
 }
 
-/// A response body whose bytes count on limits.
+/// A response body whose bytes count on limits. It pauses when they are used up, or one long read would exceed any limit.
 pub(crate) struct MeteredResponse {
     body: ResponseBody,
     consumer: Consumer,
+    pause: Option<Sleep>,
 }
 
 impl MeteredResponse {
@@ -154,11 +173,16 @@ impl MeteredResponse {
     }
 
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+        if let Some(pause) = &mut self.pause {
+            ready!(Pin::new(pause).poll(cx));
+            self.pause = None;
+        }
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &frame
             && let Some(data) = frame.data_ref()
         {
-            self.consumer.sent(data.len());
+            let wait = self.consumer.take_bytes(data.len() as u64);
+            self.pause = wait.filter(|_| !self.body.is_end_stream()).map(rt::sleep);
         }
         frame
     }

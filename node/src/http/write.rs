@@ -9,7 +9,7 @@ use net::rt::{self, Instant};
 
 use super::{
     Http, HttpResult, body, connection::ConnectionInfo, errors::ApiError, in_ascii, json, lifetime, refusal, request,
-    response, target,
+    response,
 };
 use crate::{
     service::{ReadError, buckets::Missing},
@@ -136,7 +136,7 @@ impl Http {
         if let Some(recorder) = head.extensions.get::<Recorder>() {
             self.trace_write(recorder, began);
         }
-        written.map_err(|error| refusal::write_failed(error, target(head)))
+        written.map_err(|error| refusal::write_failed(error, head))
     }
 
     /// Traces how long a majority took to store a command, and the sync of the journal here that came first after it began.

@@ -56,6 +56,8 @@ struct Connections {
     peers: peer::Peers,
     handler: Arc<dyn peer::Handler>,
     encryption: Option<Arc<dyn Encryption>>,
+    /// Not without `[cluster]` if clients must prove who they are: nothing would ask that of a program that pretends to be a node.
+    accepts_nodes: bool,
     limits: Limits,
     /// How long the first bytes may take.
     first_bytes_timeout: Duration,
@@ -95,6 +97,7 @@ impl Listener {
             peers,
             handler,
             encryption,
+            accepts_nodes: config.cluster.is_some() || !config.authenticates_clients(),
             limits,
             first_bytes_timeout: config.http.header_timeout,
         };
@@ -338,6 +341,9 @@ impl Connections {
         clients: &Semaphore,
     ) {
         let (io, protocol) = match sniffed {
+            Sniffed::Peer(_) if !self.accepts_nodes => {
+                return tracing::debug!("a node has connected, and this one has no [cluster]");
+            }
             // Boxed: peers are few, and the many clients need not take as much memory.
             Sniffed::Peer(io) => return Box::pin(self.peers.serve(io, self.handler.clone())).await,
             Sniffed::Http1(io) => (io, Protocol::Http1),

@@ -1,4 +1,4 @@
-//! Exchange of usage: nodes tell each other what was taken from limits, and count what limited buckets hold.
+//! Exchange of usage: nodes tell each other what was taken from limits, and count what limited streams hold.
 //!
 //! ```text
 //! request   u8 version | postcard(Vec<(Account, Usage)>)
@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use net::rt::{self, Instant};
 
 use crate::{
-    access::{Account, Limits, Usage},
+    access::{Account, Limits, Scope, Usage},
     peer::NotExecuted,
     replication::GroupView,
     service::Service,
@@ -29,7 +29,7 @@ const TELL_EVERY: Duration = Duration::from_millis(200);
 /// How long a peer may take to answer.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// How often buckets are measured at most. One that takes long to measure is measured less often.
+/// How often streams are counted at most. If that takes long, it is done less often.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 const MEASURE_SHARE: u32 = 50;
 
@@ -46,7 +46,12 @@ pub(super) fn answer(service: &Service, from: u64, message: &Bytes) -> Result<Ve
         _ => None,
     };
     let usage = usage.ok_or_else(|| NotExecuted("the usage is of an unknown version".into()))?;
-    service.access.accounts.note(from, usage, Instant::now());
+    let (access, now) = (&service.access, Instant::now());
+    for (account, usage) in usage {
+        if let Some(limits) = access.limits_of(&account) {
+            access.accounts.note(from, &account, &limits, usage, now);
+        }
+    }
     Ok(Vec::new())
 }
 
@@ -54,7 +59,7 @@ pub(super) fn answer(service: &Service, from: u64, message: &Bytes) -> Result<Ve
 pub(super) async fn tell(service: Arc<Service>) {
     loop {
         rt::sleep(TELL_EVERY).await;
-        let usage = service.access.accounts.report();
+        let usage = service.access.accounts.report(Instant::now());
         if usage.is_empty() {
             continue;
         }
@@ -72,38 +77,41 @@ pub(super) async fn tell(service: Arc<Service>) {
     }
 }
 
-/// Counts the streams and bytes of limited buckets, in the groups that this node leads.
+/// Counts the streams and bytes of limited accounts, in the groups that this node leads.
 pub(super) async fn measure(service: Arc<Service>) {
     let mut pause = MEASURE_EVERY;
     loop {
         rt::sleep(pause).await;
         let began = Instant::now();
-        for (bucket, limits) in service.access.measured_buckets() {
+        for (account, limits, scopes) in service.access.measured() {
             let groups = (0..service.groups.count()).filter(|group| service.groups.leading_term(*group).is_some());
             let views: Vec<GroupView> = groups.map(|group| service.groups.view(group)).collect();
-            let name = bucket.clone();
-            let measured = rt::blocking(move || measure_bucket(&views, &name, &limits)).await;
+            let measured = rt::blocking(move || measure_scopes(&views, &scopes, &limits)).await;
             match measured.map_err(io::Error::other).flatten() {
-                Ok((streams, stored)) => {
-                    let account = Account::Bucket(bucket);
-                    let accounts = &service.access.accounts;
-                    accounts.count(&account, &limits, streams, stored, Instant::now());
-                }
-                Err(error) => tracing::warn!(bucket, %error, "the size of a bucket cannot be read"),
+                Ok((streams, stored)) => service.access.accounts.count(&account, streams, stored),
+                Err(error) => tracing::warn!(?account, %error, "limited streams cannot be counted"),
             }
         }
         pause = MEASURE_EVERY.max(began.elapsed() * MEASURE_SHARE);
     }
 }
 
-/// How many streams a bucket has in these groups, and, if that is limited, how many bytes.
-fn measure_bucket(views: &[GroupView], bucket: &str, limits: &Limits) -> io::Result<(u64, u64)> {
+/// How many streams the scopes have in these groups, and, if that is limited, how many bytes.
+fn measure_scopes(views: &[GroupView], scopes: &[Scope], limits: &Limits) -> io::Result<(u64, u64)> {
     let (mut streams, mut stored) = (0, 0);
-    for view in views {
-        streams += view.streams_in(bucket)?;
+    for (view, scope) in views
+        .iter()
+        .flat_map(|view| scopes.iter().map(move |scope| (view, scope)))
+    {
+        // A bucket has a counter of its streams.
+        if scope.prefix.is_empty() && limits.stored.is_none() {
+            streams += view.streams_in(&scope.bucket)?;
+            continue;
+        }
         let mut after: Option<String> = None;
-        while limits.stored.is_some() {
-            let rows = view.list(bucket, "", after.as_deref(), ROWS)?;
+        loop {
+            let rows = view.list(&scope.bucket, &scope.prefix, after.as_deref(), ROWS)?;
+            streams += rows.len() as u64;
             stored += rows.iter().map(|(_, row)| row.tail.0 - row.earliest.0).sum::<u64>();
             match rows.last() {
                 Some((name, _)) if rows.len() == ROWS => after = Some(name.clone()),

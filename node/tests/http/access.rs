@@ -10,7 +10,7 @@ use node::{
     server::Environment,
 };
 
-use crate::server::{Server, TEXT, code, environment, header, within};
+use crate::server::{Server, TEXT, code, environment, header, with_server, within};
 
 const OPERATOR: &str = "of the operator";
 const WRITER: &str = "of the writer";
@@ -44,6 +44,7 @@ fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
     };
     let mut config = Config::default();
     config.server.listen = "127.0.0.1:0".to_owned();
+    config.access.rules = Some("access.toml".to_owned());
     within(async {
         let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
         test(&server).await;
@@ -159,9 +160,11 @@ fn reads_take_the_token_from_the_query_or_a_cookie() {
             "/v1/stream/chat/a?offset=-1&access_token={}",
             WRITER.replace(' ', "%20")
         );
+        let list = query.replace("/v1/stream/chat/a?offset=-1&", "/chat/streams?");
         let table = [
             ("GET", query.as_str(), &[][..], 200),
             ("GET", "/v1/stream/chat/a", &[("cookie", cookie.as_str())], 200),
+            ("GET", &list, &[], 200),
             ("GET", "/chat/streams", &[("cookie", cookie.as_str())], 200),
             // A page of another site could make a browser send these.
             ("POST", &query, &[], 401),
@@ -270,6 +273,91 @@ fn limits_answer_429_until_there_is_room_again() {
 }
 
 #[test]
+fn a_token_has_limits_for_the_streams_that_it_names() {
+    let tenant = NewToken {
+        name: "tenant",
+        token: "of the tenant",
+        rights: &[Right::Create, Right::Append],
+        on: &["chat/a-".to_owned()],
+        expires_ms: None,
+    };
+    with_rules(
+        &(tenant.to_toml() + "streams = 2\nstored = \"10B\"\n"),
+        async |server: &Server| {
+            let steps = async |table: &[(&str, &str, &str, &[u8], u16)]| {
+                for (token, method, name, body, expected) in table {
+                    let (status, _) = ask(server, token, method, &format!("/v1/stream/chat/{name}"), body).await;
+                    assert_eq!(status, *expected, "{token:?} {method} {name}");
+                }
+            };
+            steps(&[
+                (WRITER, "PUT", "b-1", b"belongs to another", 201),
+                (tenant.token, "PUT", "a-1", b"", 201),
+                // Asking again creates nothing.
+                (tenant.token, "PUT", "a-1", b"", 200),
+                (tenant.token, "PUT", "a-2", b"", 201),
+                (tenant.token, "PUT", "a-3", b"", 429),
+            ])
+            .await;
+            // They have been counted now.
+            rt::sleep(Duration::from_millis(2500)).await;
+            steps(&[
+                (tenant.token, "PUT", "a-3", b"", 429),
+                (tenant.token, "POST", "a-1", b"0123456789", 204),
+                (tenant.token, "POST", "a-2", b"x", 429),
+                (WRITER, "POST", "a-2", b"x", 204),
+            ])
+            .await;
+        },
+    );
+}
+
+#[test]
+fn a_long_read_keeps_to_the_bytes_a_second() {
+    let anonymous = "[anonymous]\non = \"all\"\nrights = [\"read\"]\nbytes_per_second = \"1MiB\"\n";
+    with_rules(anonymous, async |server: &Server| {
+        let bytes = vec![b'x'; 3 << 20];
+        assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/long", &bytes).await.0, 201);
+        let began = rt::Instant::now();
+        assert_eq!(server.read("long").await.len(), bytes.len());
+        // Half a second's worth is there at once, and the last piece is sent on credit.
+        assert!(began.elapsed() >= Duration::from_millis(1500), "{:?}", began.elapsed());
+    });
+}
+
+#[test]
+fn a_single_node_with_rules_answers_no_other_node() {
+    // What a node is told that wants to join the server.
+    let told = async |server: &Server| {
+        let mut config = Config::default();
+        config.server.node_id = 2;
+        let [address] = crate::ports::free_authorities();
+        (config.server.listen, config.server.advertise) = (address.clone(), Some(address));
+        config.cluster = Some(Cluster {
+            name: "other".to_owned(),
+            bootstrap_node_id: 1,
+            routes: vec![server.node.address().to_string()],
+            ..Cluster::default()
+        });
+        let other = Server::new(Node::start(config, environment()).await.expect("the node starts"));
+        loop {
+            let answer = other.call_at("GET", "/readyz/cluster", &[], b"").await;
+            let text = String::from_utf8_lossy(answer.body()).into_owned();
+            let mut reasons = ["belongs to the cluster", "closed the connection"].into_iter();
+            if let Some(reason) = reasons.find(|reason| text.contains(reason)) {
+                other.node.shutdown(Duration::ZERO).await;
+                return reason;
+            }
+            rt::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    with_server(async |server: &Server| assert_eq!(told(server).await, "belongs to the cluster"));
+    with_rules("", async |server: &Server| {
+        assert_eq!(told(server).await, "closed the connection")
+    });
+}
+
+#[test]
 fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
     let table = [
         ("127.0.0.1:0", true, ""),
@@ -282,7 +370,7 @@ fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
         } else {
             Access::closed(None)
         };
-        let rules = "[anonymous]\nrights = [\"metrics\"]\n";
+        let rules = "[anonymous]\non = \"all\"\nrights = [\"metrics\"]\n";
         access.set_rules(Rules::parse(rules).expect("valid rules"));
         let environment = Environment {
             access: Arc::new(access),
@@ -290,6 +378,7 @@ fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
         };
         let mut config = Config::default();
         config.server.listen = listen.to_owned();
+        config.access.rules = (!is_open).then(|| "access.toml".to_owned());
         config.cluster = Some(Cluster {
             name: "one".to_owned(),
             bootstrap_node_id: 1,

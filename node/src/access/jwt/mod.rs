@@ -8,7 +8,7 @@ mod tests;
 
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 
-use jsonwebtoken::{DecodingKey, Validation, decode, decode_header, errors::ErrorKind, jwk::Jwk};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode, decode_header, errors::ErrorKind, jwk::Jwk};
 use lru::LruCache;
 use net::rt::Mutex;
 use serde::Deserialize;
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::{
     grant::{Grant, Right, Scope},
-    limits::Limits,
+    limits::Account,
     token::Digest,
 };
 
@@ -41,8 +41,11 @@ pub struct JwtOptions {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     /// It is no JSON Web Token.
-    #[error("the token is damaged or cut off")]
+    #[error("the token is damaged, cut off, or not signed by a known algorithm")]
     Malformed,
+    /// It is signed with a shared secret.
+    #[error("the token is signed with a shared secret (HS256 and the like): sign it by RSA, ECDSA or Ed25519")]
+    SharedSecret,
     /// None of the known keys has signed it. The keys may have changed.
     #[error("the token is signed with a key that is not known here")]
     UnknownKey,
@@ -106,7 +109,7 @@ impl JwtVerifier {
             let is_for_signatures = key["use"].as_str().is_none_or(|of| of == "sig");
             let key = DecodingKey::from_jwk(&jwk).ok().filter(|_| is_for_signatures)?;
             let id = jwk.common.key_id;
-            (key.family() != jsonwebtoken::AlgorithmFamily::Hmac).then_some(Key { id, key })
+            (key.family() != AlgorithmFamily::Hmac).then_some(Key { id, key })
         });
         let keys: Vec<Key> = keys.collect();
         if keys.is_empty() {
@@ -154,6 +157,9 @@ impl JwtVerifier {
 
     fn check_signature(&self, token: &str) -> Result<Verified, JwtError> {
         let header = decode_header(token).map_err(|_| JwtError::Malformed)?;
+        if AlgorithmFamily::Hmac.algorithms().contains(&header.alg) {
+            return Err(JwtError::SharedSecret);
+        }
         // Times are compared with this node's clock, by `verify`.
         let mut validation = Validation::new(header.alg);
         (validation.validate_exp, validation.validate_aud) = (false, false);
@@ -204,10 +210,9 @@ fn verified(claims: Claims) -> Verified {
     // What is no time becomes 0, which has expired.
     let ms = |seconds: f64| (seconds * 1000.0) as u64;
     let grant = Grant {
-        name: claims.sub.unwrap_or_else(|| "without a subject".to_owned()),
+        account: Account::Subject(claims.sub.unwrap_or_default()),
         rights: rights(&claims.scope),
         expires_ms: Some(claims.exp.map_or(0, ms)),
-        limits: Limits::default(),
     };
     Verified {
         grant: Arc::new(grant),
@@ -224,7 +229,11 @@ fn rights(scope: &Value) -> Vec<(Right, Option<Scope>)> {
     };
     let right = |word: &&str| match word.split_once(':') {
         None => Some((Right::named(word)?, None)),
-        Some((right, on)) => Some((Right::named(right)?, Some(Scope::parse(on).ok()?))),
+        Some((right, on)) => {
+            // `operate:chat` must not give the whole cluster.
+            let right = Right::named(right).filter(|right| right.is_on_streams())?;
+            Some((right, Some(Scope::parse(on).ok()?)))
+        }
     };
     words.iter().filter_map(right).collect()
 }

@@ -55,13 +55,16 @@ fn a_token_gives_the_rights_of_its_scope() {
     let verifier = verifier(&[Issuer::new(2).jwk("old"), json!({ "kty": "new" }), issuer.jwk("new")]);
     let header = json!({ "alg": "EdDSA", "kid": "new" });
     for scope in [
-        json!("openid read append:chat/room-"),
+        json!("openid read append:chat/room- operate:chat"),
         json!(["read", "append:chat/room-"]),
     ] {
         let token = issuer.sign(&header, &claims(&scope));
         for _ in 0..2 {
             let grant = verifier.verify(&token, NOW_MS).expect("a valid token");
-            assert_eq!((grant.name.as_str(), grant.rights.len()), ("ann", 2));
+            assert_eq!(
+                (&grant.account, grant.rights.len()),
+                (&Account::Subject("ann".to_owned()), 2)
+            );
             let room = |prefix| Target::Streams { bucket: "chat", prefix };
             assert!(grant.allows(Right::Read, Target::Everything));
             assert!(grant.allows(Right::Append, room("room-1")) && !grant.allows(Right::Append, room("x")));
@@ -113,7 +116,7 @@ fn tokens_that_are_not_valid_are_refused_with_the_reason() {
             JwtError::UnknownKey,
         ),
         ("no signature", unsigned, JwtError::Malformed),
-        ("a shared secret", shared, JwtError::UnknownKey),
+        ("a shared secret", shared, JwtError::SharedSecret),
         ("expired", with("exp", json!(now - 61)), JwtError::Expired),
         ("an odd time", with("exp", json!("never")), JwtError::Malformed),
         ("no end", without("exp"), JwtError::Claim("exp")),

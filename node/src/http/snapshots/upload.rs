@@ -17,7 +17,7 @@ use super::super::{
     body::{self, BodyReader},
     errors::{ApiError, ErrorCode},
     refusal::{self, STREAM_SNAPSHOT_OFFSET},
-    request, response, target,
+    request, response,
 };
 use crate::{
     config::OnSnapshot,
@@ -34,8 +34,7 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 /// An upload that has begun.
 struct Upload<'a> {
     http: &'a Http,
-    /// Path and query of the request.
-    target: &'a str,
+    head: &'a Parts,
     stream: StreamName,
     blob: u64,
     /// Stored bytes.
@@ -98,7 +97,7 @@ impl Http {
         self.check_boundary(&stream, &row, offset).await?;
         let mut upload = Upload {
             http: self,
-            target: target(head),
+            head,
             stream,
             blob: 0,
             len: 0,
@@ -165,7 +164,7 @@ impl Upload<'_> {
             }
             Ok(other) => Err(unexpected_outcome(other)),
             Err(Failed::NotExecuted(error)) => Err(error),
-            Err(Failed::Unknown(because)) => Err(refusal::write_failed(WriteError::Unknown { because }, self.target)),
+            Err(Failed::Unknown(because)) => Err(refusal::write_failed(WriteError::Unknown { because }, self.head)),
         }
     }
 
@@ -197,7 +196,7 @@ impl Upload<'_> {
                     return Err(Failed::Unknown(unknown.unwrap_or_default()));
                 }
                 Ok(other) => return Err(Failed::NotExecuted(response::unexpected_outcome("PUT", &other))),
-                Err(error) => return Err(Failed::NotExecuted(refusal::write_failed(error, self.target))),
+                Err(error) => return Err(Failed::NotExecuted(refusal::write_failed(error, self.head))),
             };
             if rt::Instant::now() + PAUSE >= deadline {
                 return Err(Failed::Unknown(because));
