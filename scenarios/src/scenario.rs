@@ -5,11 +5,13 @@ use std::time::Duration;
 use jepsen::checker::PROPERTIES;
 use jepsen::verdict::Property;
 use jepsen::workload::Workload;
+use net::rng::RngSource;
 use sim::cluster::Shape;
 use sim::engine;
+use sim::fault::Fault;
 use sim::net::NetOptions;
 
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Nemesis, rng_of};
 
 /// What a run is made from.
 pub struct Scenario {
@@ -50,6 +52,24 @@ pub struct Scenario {
 pub const SIMULATION_SETTINGS: [&str; 3] = ["partial-io", "put-off", "suspend"];
 
 impl Scenario {
+    /// The faults that the nemeses inject in a run with this seed, by their times in the fault phase. Roles are not resolved.
+    #[must_use]
+    pub fn planned_faults(mut self, seed: u64) -> Vec<(Duration, Fault)> {
+        let mut faults = Vec::new();
+        for (number, nemesis) in (0..).zip(&mut self.nemeses) {
+            let (mut rng, mut at) = (rng_of(&RngSource::from_seed(seed), number), Duration::ZERO);
+            while let Some(injection) = nemesis.next(&mut rng) {
+                at += injection.after;
+                if at >= self.fault_phase {
+                    break;
+                }
+                faults.push((at, injection.fault));
+            }
+        }
+        faults.sort_by_key(|(at, _)| *at);
+        faults
+    }
+
     /// Three nodes, two groups, two streams and all properties, without clients and nemeses.
     #[must_use]
     pub fn new(name: &'static str) -> Self {

@@ -13,7 +13,7 @@ use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
 use crate::transport::SimTransport;
@@ -232,7 +232,7 @@ impl Execution {
     fn spawn_nemesis(&self, number: u32, mut nemesis: Box<dyn Nemesis>) -> JoinHandle<()> {
         let (cluster, without) = (self.cluster.clone(), self.without.clone());
         let (control, state, record) = (self.control.clone(), self.state.clone(), self.record.clone());
-        let mut rng = self.control.rng().stream(&format!("nemesis-{number}"));
+        let mut rng = rng_of(&self.control.rng(), number);
         self.control.spawn_on(HostId::WORLD, "nemesis", async move {
             while let Some(injection) = nemesis.next(&mut rng) {
                 cluster.sleep(injection.after).await;

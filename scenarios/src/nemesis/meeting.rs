@@ -45,12 +45,13 @@ impl MeetingFaults {
 }
 
 /// A number of any order of magnitude.
-fn log_uniform(rng: &mut dyn Rng, min: u64, max: u64) -> u64 {
+pub(crate) fn log_uniform(rng: &mut dyn Rng, min: u64, max: u64) -> u64 {
     let exponent = rng.random_range((min as f64).ln()..(max as f64).ln());
     exponent.exp() as u64
 }
 
-fn any_fault(rng: &mut dyn Rng, node: impl Fn() -> Target) -> Fault {
+/// A fault that loses no data, of any strength.
+pub(crate) fn any_fault(rng: &mut dyn Rng, node: impl Fn() -> Target) -> Fault {
     let by = millis(log_uniform(rng, 1, 5_000));
     match rng.random_range(0..18) {
         0 => Fault::Crash(node()),

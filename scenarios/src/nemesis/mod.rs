@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use net::rng::{RngSource, RngStream};
 use rand::{Rng, RngExt};
 use sim::fault::Fault;
 
@@ -16,6 +17,7 @@ mod sequence;
 
 pub use fault_cycle::{inject_and_heal, inject_and_heal_after};
 pub use meeting::MeetingFaults;
+pub(crate) use meeting::{any_fault, log_uniform};
 pub use rolling_restart::RollingRestart;
 pub use schedule::Schedule;
 pub use sequence::Sequence;
@@ -36,6 +38,11 @@ pub trait Nemesis: Send {
 
     /// What it does, for the report of a run.
     fn describe(&self) -> String;
+}
+
+/// The random numbers of a run's nemesis.
+pub(crate) fn rng_of(source: &RngSource, number: u32) -> RngStream {
+    source.stream(&format!("nemesis-{number}"))
 }
 
 /// Faults from their written form, see [`sim::fault`].

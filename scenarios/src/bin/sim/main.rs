@@ -10,6 +10,7 @@ mod explore;
 mod input;
 mod list;
 mod output;
+mod progress;
 mod shrink;
 mod summary;
 mod sweep;

@@ -143,8 +143,8 @@ impl Summary {
         )
     }
 
-    /// Prints the table at the end.
-    pub(crate) fn print(&self, spent: Duration) {
+    /// Prints the table at the end. So many seeds had run `earlier`, before the time that was `spent`.
+    pub(crate) fn print(&self, spent: Duration, earlier: usize) {
         println!(
             "  {:<24} {:>7} {:>7} {:>9} {:>9} {:>8} {:>7} {:>9} {:>7} {:>9} {:>7}",
             "", "seeds", "failed", "calls", "written", "unknown", "faults", "snapshots", "flips", "heal s", "s/seed"
@@ -187,10 +187,14 @@ impl Summary {
         let seeds: usize = self.scenarios.values().map(|sum| sum.seeds).sum();
         let lasted: f64 = self.scenarios.values().map(|sum| sum.lasted_s).sum();
         let spent = spent.as_secs_f64();
+        let resumed = match earlier {
+            0 => String::new(),
+            _ => format!("; {} of the seeds ran now,", seeds - earlier),
+        };
         println!(
-            "  {seeds} seeds, {:.1} hours simulated in {spent:.0} s, {:.1} seeds a second",
+            "  {seeds} seeds, {:.1} hours simulated{resumed} in {spent:.0} s, {:.1} seeds a second",
             lasted / 3600.0,
-            seeds as f64 / spent.max(0.001)
+            (seeds - earlier) as f64 / spent.max(0.001)
         );
     }
 }

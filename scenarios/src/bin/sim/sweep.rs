@@ -1,7 +1,9 @@
 //! `cargo sim sweep`: many seeds of one scenario, or of all, run by worker processes.
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
@@ -14,8 +16,10 @@ use scenarios::client_group::parse_range;
 use scenarios::engine::EngineKind;
 use scenarios::exploratory;
 use serde::Serialize;
+use sim::fault::KINDS;
 
 use super::input::{self, Without};
+use super::progress::ProgressFile;
 use super::summary::Summary;
 use super::worker::{Failed, SeedResult, Worker};
 
@@ -44,9 +48,15 @@ pub(crate) struct Sweep {
     /// Start no other seed after a failure
     #[arg(long, alias = "until-broken")]
     until_failure: bool,
+    /// Keep the results in this file, and don't run the seeds that are in it again: for long sweeps, in parts
+    #[arg(long, value_name = "FILE")]
+    resume: Option<PathBuf>,
     /// How many seconds one seed may take
     #[arg(long, alias = "patience", default_value_t = 120)]
     timeout: u64,
+    /// Only the seeds that inject one of these kinds of faults, see `list`
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(KINDS), hide_possible_values = true)]
+    with: Vec<String>,
     #[command(flatten)]
     without: Without,
 }
@@ -85,6 +95,12 @@ fn names(engine: EngineKind, name: Option<&str>) -> Result<Vec<String>, String> 
     Ok(names.map(str::to_owned).collect())
 }
 
+/// Whether a seed injects one of these kinds of faults.
+fn injects(name: &str, seed: u64, kinds: &[String]) -> bool {
+    let faults = exploratory::by_name(name, seed).map(|scenario| scenario.planned_faults(seed));
+    faults.iter().flatten().any(|(_, fault)| kinds.contains(&fault.kind()))
+}
+
 /// The seeds that no worker has begun.
 type Tasks = Arc<Mutex<std::vec::IntoIter<(String, u64)>>>;
 
@@ -111,10 +127,38 @@ fn start_workers(engine: EngineKind, sweep: &Sweep, tasks: &Tasks) -> Receiver<S
     results
 }
 
+/// What the seeds so far have shown.
+#[derive(Default)]
+struct Results {
+    summary: Summary,
+    failures: Vec<SeedResult>,
+}
+
+impl Results {
+    /// Counts a result, and prints it if it is a failure or JSON is asked for.
+    fn add(&mut self, engine: EngineKind, sweep: &Sweep, result: SeedResult) {
+        self.summary.add(&result);
+        if sweep.json {
+            println!("{}", serde_json::to_string(&result).unwrap_or_default());
+        }
+        if let Some(failed) = &result.failed {
+            if !sweep.json {
+                print_failure(engine, &sweep.without, &result, failed);
+            }
+            self.failures.push(result);
+        }
+    }
+
+    /// Whether no other seed is to start.
+    fn ends(&self, sweep: &Sweep) -> bool {
+        sweep.until_failure && !self.failures.is_empty()
+    }
+}
+
 /// Whether every property held in all runs.
 ///
 /// # Errors
-/// When there is no such scenario, or the engine can't run it.
+/// When there is no such scenario, the engine can't run it, or the file of `--resume` can't be used.
 pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
     let names = names(engine, sweep.name.as_deref())?;
     let seeds = match (&sweep.seeds, sweep.fresh) {
@@ -124,9 +168,29 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
     if sweep.fresh.is_some() && !sweep.json {
         println!("  fresh  --seeds {}..{}", seeds.start, seeds.end);
     }
+    let mut results = Results::default();
+    let mut done = BTreeSet::new();
+    let earlier = |result: SeedResult| {
+        if seeds.contains(&result.seed)
+            && names.contains(&result.name)
+            && done.insert((result.name.clone(), result.seed))
+        {
+            results.add(engine, sweep, result);
+        }
+    };
+    let options = format!("--engine {}{}", engine.name(), sweep.without.option());
+    let file = sweep.resume.as_deref();
+    let mut file = file
+        .map(|path| ProgressFile::open(path, &options, earlier))
+        .transpose()?;
     let tasks: Vec<(String, u64)> = seeds
         .flat_map(|seed| names.iter().map(move |name| (name.clone(), seed)))
+        .filter(|task| !done.contains(task) && !results.ends(sweep))
+        .filter(|(name, seed)| sweep.with.is_empty() || injects(name, *seed, &sweep.with))
         .collect();
+    if tasks.is_empty() && done.is_empty() {
+        return Err("none of these seeds injects such a fault".into());
+    }
     let all = tasks.len();
     let bar = match sweep.json {
         true => ProgressBar::hidden(),
@@ -138,21 +202,13 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
     let started = Instant::now();
     let (has_bar, mut reported) = (sweep.json || io::stderr().is_terminal(), started);
     let tasks = Arc::new(Mutex::new(tasks.into_iter()));
-    let mut summary = Summary::default();
-    let mut failures: Vec<SeedResult> = Vec::new();
     for result in start_workers(engine, sweep, &tasks) {
-        summary.add(&result);
-        if sweep.json {
-            println!("{}", serde_json::to_string(&result).unwrap_or_default());
+        if let Some(file) = &mut file {
+            file.append(&result)?;
         }
-        if let Some(failed) = &result.failed {
-            if !sweep.json {
-                bar.suspend(|| print_failure(engine, &sweep.without, &result, failed));
-            }
-            failures.push(result);
-        }
+        bar.suspend(|| results.add(engine, sweep, result));
         bar.inc(1);
-        let progress = format!("{} failed\n{}", failures.len(), summary.progress());
+        let progress = format!("{} failed\n{}", results.failures.len(), results.summary.progress());
         if !has_bar && reported.elapsed() >= REPORT_INTERVAL {
             reported = Instant::now();
             let (done, spent) = (bar.position(), started.elapsed().as_secs());
@@ -160,19 +216,19 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
         }
         bar.set_message(progress);
         // Earlier seeds are finished: which failure is the first must not depend on the speed of the workers.
-        if sweep.until_failure
-            && !failures.is_empty()
+        if results.ends(sweep)
             && let Ok(mut left) = tasks.lock()
         {
             *left = Vec::new().into_iter();
         }
     }
+    let Results { summary, mut failures } = results;
     failures.sort_by(|a, b| (a.seed, &a.name).cmp(&(b.seed, &b.name)));
     bar.finish_and_clear();
     if sweep.json {
         print_json(&summary, failures.first());
     } else {
-        summary.print(started.elapsed());
+        summary.print(started.elapsed(), done.len());
         for result in failures.iter().take(PAGES) {
             write_page(engine, &sweep.without, result);
         }
