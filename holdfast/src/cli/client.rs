@@ -119,7 +119,10 @@ impl Server {
 fn failed_exchange(error: &legacy::Error, is_safe: bool) -> Failure {
     let cause = root_cause(error);
     if is_not_trusted(cause) {
-        Failure::refused("not_trusted", format!("no secure connection: {cause}"))
+        Failure::refused(
+            "not_trusted",
+            format!("no secure connection: {cause}. To trust a certificate of your own, name it with --ca"),
+        )
     } else if error.is_connect() {
         Failure::unreachable(format!("no connection: {cause}"))
     } else {

@@ -206,7 +206,7 @@ impl NewToken<'_> {
 fn scopes(on: &Value) -> Result<Option<Vec<Scope>>, String> {
     let wrong = || format!("on is \"{ALL}\", or a list such as [\"chat\", \"logs/web-\"]");
     match on {
-        Value::String(word) if word == ALL => Ok(None),
+        Value::String(word) if word.eq_ignore_ascii_case(ALL) => Ok(None),
         Value::Array(list) if !list.is_empty() => {
             let scopes = list.iter().map(|text| Scope::parse(text.as_str().ok_or_else(wrong)?));
             Ok(Some(Scope::disjoint(scopes.collect::<Result<_, _>>()?)))
@@ -220,7 +220,8 @@ fn rights_on(rights: &[String], scopes: Option<&[Scope]>) -> Result<Vec<(Right, 
     let mut all = Vec::new();
     for name in rights {
         let names = Right::ALL.map(|(_, name)| name).join(", ");
-        let right = Right::named(name).ok_or_else(|| format!("{name:?} is no right: there are {names}"))?;
+        let right = Right::named(&name.to_ascii_lowercase())
+            .ok_or_else(|| format!("{name:?} is no right: there are {names}"))?;
         match scopes.filter(|_| right.is_on_streams()) {
             None => all.push((right, None)),
             Some(scopes) => all.extend(scopes.iter().map(|scope| (right, Some(scope.clone())))),
@@ -254,7 +255,7 @@ mod tests {
     #[test]
     fn a_file_has_tokens_and_limits() {
         let text = format!(
-            "\u{feff}{TOKEN}rights = [\"read\", \"append\"]\r\non = [\"chat/room-\"]\r\nexpires = 2027-01-01T00:00:00Z\r\n\
+            "\u{feff}{TOKEN}rights = [\"read\", \"Append\"]\r\non = [\"chat/room-\"]\r\nexpires = 2027-01-01T00:00:00Z\r\n\
              bytes_per_second = \"1MiB\"\n[anonymous]\nrights = [\"read\"]\non = [\"public\"]\n\
              [[bucket]]\nname = \"chat\"\nstreams = 10\nstored = \"1GiB\"\n[jwt]\nreaders = 3\n"
         );

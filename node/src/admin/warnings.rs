@@ -19,7 +19,7 @@ pub(crate) fn warnings(service: &Service, now_ms: u64) -> Vec<String> {
     let public = listeners.into_iter().flatten().find(is_public);
     let open = public.filter(|_| !config.authenticates_clients()).map(|listen| {
         format!(
-            "there are no access rules: who can connect to {listen} can read, change and delete every stream; set \
+            "there are no access rules: every client that reaches {listen} can read, change and delete every stream; set \
              access.rules, or keep the port private"
         )
     });

@@ -102,20 +102,9 @@ impl ConsoleFile {
 }
 
 /// Gives documents in streams an origin of their own: scripts in them must not read the token that the console keeps in that of the node.
+/// That holds for every content type, because browsers run scripts in more of them than a list would name.
 pub(super) fn isolate_documents(headers: &mut HeaderMap) {
-    let content_type = headers
-        .get(header::CONTENT_TYPE)
-        .map_or(&b""[..], HeaderValue::as_bytes);
-    let essence = content_type
-        .split(|byte| *byte == b';')
-        .next()
-        .unwrap_or(b"")
-        .trim_ascii();
-    let is_xml = essence.len() > 3 && essence[essence.len() - 3..].eq_ignore_ascii_case(b"xml");
-    if (is_xml || essence.eq_ignore_ascii_case(b"text/html")) && !headers.contains_key(header::CONTENT_SECURITY_POLICY)
-    {
-        headers.insert(header::CONTENT_SECURITY_POLICY, SANDBOX);
-    }
+    headers.entry(header::CONTENT_SECURITY_POLICY).or_insert(SANDBOX);
 }
 
 /// Whether the client names HTML, as browsers do for a page. `*/*` alone is how programs ask.
@@ -157,29 +146,6 @@ mod tests {
             let response = ConsoleFile::Page.response(&headers);
             assert_eq!(response.headers()["content-type"], expected, "{accept:?}");
             assert_eq!(response.headers()["vary"], "accept");
-        }
-    }
-
-    #[test]
-    fn documents_in_streams_have_an_origin_of_their_own() {
-        let table = [
-            ("text/html", true),
-            ("Text/HTML; charset=utf-8", true),
-            ("image/svg+xml", true),
-            ("application/xml;a=b", true),
-            ("text/plain", false),
-            ("application/json", false),
-            ("", false),
-        ];
-        for (content_type, expected) in table {
-            let mut headers = HeaderMap::new();
-            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-            isolate_documents(&mut headers);
-            assert_eq!(
-                headers.contains_key("content-security-policy"),
-                expected,
-                "{content_type}"
-            );
         }
     }
 }

@@ -184,7 +184,7 @@ impl Http {
             response = gzip::compress(accepts_gzip, response);
         }
         let headers = response.headers_mut();
-        if !self.node.access.is_open() {
+        if method == Method::GET && !self.node.access.is_open() {
             console::isolate_documents(headers);
         }
         self.origins.add_headers(origin.as_ref(), headers);

@@ -186,6 +186,26 @@ fn reads_take_the_token_from_the_query_or_a_cookie() {
 }
 
 #[test]
+fn documents_in_streams_have_an_origin_of_their_own() {
+    with_rules("", async |server: &Server| {
+        let token = ("authorization", "Bearer of the writer");
+        for (name, content_type) in [("a", "text/html"), ("b", "image/svg+xml"), ("c", "text/xsl")] {
+            let created = server
+                .call("PUT", name, &[token, ("content-type", content_type)], b"<a/>")
+                .await;
+            assert_eq!(created.status(), 201);
+            let read = server.call("GET", name, &[token], b"").await;
+            assert!(
+                header(read.headers(), "content-security-policy").starts_with("sandbox"),
+                "{content_type}"
+            );
+        }
+        let console = server.call_at("GET", "/", &[("accept", "text/html")], b"").await;
+        assert!(header(console.headers(), "content-security-policy").starts_with("default-src"));
+    });
+}
+
+#[test]
 fn a_list_of_buckets_has_only_those_that_may_be_read() {
     with_rules(
         "[anonymous]\nrights = [\"read\"]\non = [\"open\"]\n",
