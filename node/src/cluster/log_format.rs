@@ -39,9 +39,11 @@ impl FormatAgreement {
         theirs.supported >= self.mine.agreed
     }
 
-    /// Whether all these members are known to read a format.
-    pub(super) fn is_supported(&self, format: u8, me: u64, mut members: impl Iterator<Item = u64>) -> bool {
-        members.all(|node| node == me || self.supported.get(&node).is_some_and(|supported| *supported >= format))
+    /// Whether another member is known to read a format.
+    pub(super) fn is_supported(&self, format: u8, member: u64) -> bool {
+        self.supported
+            .get(&member)
+            .is_some_and(|supported| *supported >= format)
     }
 
     /// Given the members, of which this node is `me`: the format agreed on, if it is newer than before.

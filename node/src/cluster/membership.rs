@@ -264,13 +264,15 @@ impl ClusterMembership {
         formats.agreed.min(formats.supported)
     }
 
-    /// Whether every member reads a log format, except perhaps one that is lost: it could never say so.
-    pub(crate) fn others_support(&self, format: u8, lost: Option<u64>) -> bool {
-        let Some(record) = self.bootstrap_record() else {
-            return false;
-        };
-        let members = record.members.into_keys().filter(|member| Some(*member) != lost);
-        self.agreement().is_supported(format, self.member_id(), members)
+    /// The numbers of the nodes that are not known to read a log format.
+    pub(crate) fn nodes_below(&self, format: u8) -> Vec<u64> {
+        let members = self
+            .bootstrap_record()
+            .into_iter()
+            .flat_map(|record| record.members.into_keys());
+        let me = self.member_id();
+        let below = members.filter(|member| *member != me && !self.agreement().is_supported(format, *member));
+        below.map(node_number).collect()
     }
 
     /// Agrees on a newer log format, if every member reads it by now.

@@ -100,6 +100,19 @@ impl Operations {
         self.update(cancel).await
     }
 
+    /// Whether a majority confirms that a member is active, and that no operation is open that could take that back.
+    ///
+    /// # Errors
+    /// When the roster cannot be read.
+    pub(crate) async fn is_settled(&self, member: u64) -> Result<bool, Unavailable> {
+        let roster = self.store.read(false, self.deadline()).await?;
+        let is_active = roster
+            .nodes
+            .values()
+            .any(|node| node.member == member && node.role == Role::Active);
+        Ok(is_active && roster.open().is_none())
+    }
+
     /// Refuses what would cost the groups their majority, or take a living node for a lost one.
     fn check(&self, roster: &Roster, order: &Order) -> Result<(), OrderRefused> {
         let node = order.node().unwrap_or_default();
@@ -109,10 +122,6 @@ impl Operations {
             .nodes
             .get(&node)
             .is_some_and(|node| reachable.contains(&node.member));
-        let lost = match order {
-            Order::Replace { .. } => roster.nodes.get(&node).map(|node| node.member),
-            _ => None,
-        };
         match order {
             Order::Replace { .. } if answers => {
                 return harmful(format!(
@@ -140,14 +149,7 @@ impl Operations {
                 return harmful(format!("node {node} neither votes nor leads: activate it first"));
             }
             Order::Remove { lost: true, .. } => {}
-            _ if self.service.membership.log_format() < LOG_FORMAT_SEQUENCED
-                && !self.service.membership.others_support(LOG_FORMAT_SEQUENCED, lost) =>
-            {
-                return harmful(
-                    "not every node runs a version that can change members: upgrade all of them first".into(),
-                );
-            }
-            _ => {}
+            _ => self.check_versions(roster, order, &reachable)?,
         }
         let stays = roster.nodes.iter().filter(|(number, other)| {
             let leaves = matches!(
@@ -165,6 +167,33 @@ impl Operations {
             ));
         }
         Ok(())
+    }
+
+    /// Refuses an order while a node may run a version that can't change members.
+    fn check_versions(&self, roster: &Roster, order: &Order, reachable: &BTreeSet<u64>) -> Result<(), OrderRefused> {
+        let membership = &self.service.membership;
+        if membership.log_format() >= LOG_FORMAT_SEQUENCED {
+            return Ok(());
+        }
+        let mut unknown = membership.nodes_below(LOG_FORMAT_SEQUENCED);
+        if let Order::Replace { node } = order {
+            // A lost directory never says what it reads. If several are lost, each replacement would wait for the others.
+            let applicants = membership.applicants();
+            let is_away = |number| {
+                roster
+                    .nodes
+                    .get(&number)
+                    .is_none_or(|it| !reachable.contains(&it.member))
+            };
+            unknown.retain(|number| number != node && !(applicants.contains_key(number) && is_away(*number)));
+        }
+        match unknown.first() {
+            None => Ok(()),
+            Some(node) => Err(OrderRefused::Harmful(format!(
+                "not every node runs a version that can change members: upgrade all of them first. Node {node} has not said that it does; \
+                 if its disk is lost, start it with an empty directory"
+            ))),
+        }
     }
 
     /// The directory that a node has now, if it is not the one on the roster.

@@ -97,6 +97,19 @@ impl Node {
         Box::pin(async move { self.operations.cancel_open().await.map_err(|error| error.to_string()) })
     }
 
+    /// Whether a majority confirms that a member is active, and that no operation is open that could take that back.
+    ///
+    /// # Errors
+    /// When the roster cannot be read now.
+    pub fn is_settled(&self, member: u64) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async move {
+            self.operations
+                .is_settled(member)
+                .await
+                .map_err(|error| error.to_string())
+        })
+    }
+
     /// The operation that is not finished, as far as this node knows.
     #[must_use]
     pub fn open_operation(&self) -> Option<String> {

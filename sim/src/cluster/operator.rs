@@ -258,7 +258,7 @@ impl Cluster {
                 // Its damage was not found, or it cannot be filled again.
                 return;
             }
-            if self.has_joined(id) && self.votes(id) {
+            if self.has_joined(id) && self.votes(id) && self.is_settled(id).await {
                 return self.note_rejoined(id);
             }
         }
@@ -329,6 +329,17 @@ impl Cluster {
             groups.iter().all(|group| group.voters.contains(&member))
         };
         self.open_operation().is_none() && self.most_others(id).is_some_and(|others| others.iter().all(counts))
+    }
+
+    /// Whether a majority confirms that this node is a member for good. Nodes that have just started know of no operation that is open.
+    async fn is_settled(&self, id: u32) -> bool {
+        let machine = self.machine(id);
+        let Some(node) = machine.node() else { return false };
+        let asking = async move { node.is_settled(node.member_id()).await };
+        matches!(
+            self.0.control.spawn_on(machine.host, "settled", asking).await,
+            Ok(Ok(true))
+        )
     }
 
     fn note_rejoined(&self, id: u32) {
