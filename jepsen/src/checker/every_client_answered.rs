@@ -48,8 +48,7 @@ fn check(history: &History) -> Verdict {
     };
     for call in after().filter(|(event, _)| event.invoked.ns > recovery_ns + GRACE_NS) {
         let why = match &call.0.ending {
-            // An aborted read ends at once; one without an answer lasts until the client's deadline.
-            Ending::Unknown(_) if is_brief(call.0) && lost_its_stream(call.0, history) => continue,
+            Ending::Unknown(_) if is_aborted_read(call.0, history) => continue,
             Ending::Unknown(why) => why.as_str(),
             Ending::Refused(Refusal::Unavailable { code }) if OF_OTHERS.contains(&code.as_str()) => continue,
             Ending::Refused(Refusal::Unavailable { code }) => code.as_str(),
@@ -81,6 +80,12 @@ fn broken((event, of): Call<'_>, why: &str) -> Verdict {
     let because = format!("{stream}: call {event}{of}, of client {client} to {node}, {why}");
     let operations: Vec<u32> = of.is_empty().then_some(event.id).into_iter().collect();
     PROPERTY.broken(because, operations)
+}
+
+/// Whether this is a read that the server broke off because its stream was deleted or trimmed. One without an answer lasts until the client's
+/// deadline instead.
+pub(super) fn is_aborted_read(call: &Event, history: &History) -> bool {
+    is_brief(call) && lost_its_stream(call, history)
 }
 
 fn is_brief(call: &Event) -> bool {

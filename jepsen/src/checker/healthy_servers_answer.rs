@@ -1,6 +1,6 @@
 //! Before the first fault, every request gets its answer, and no server fails one.
 
-use super::every_client_answered::OF_OTHERS;
+use super::every_client_answered::{OF_OTHERS, is_aborted_read};
 use crate::history::{Ending, Event, History, Refusal, node_name};
 use crate::verdict::Verdict;
 
@@ -14,7 +14,7 @@ pub fn check(history: &History, first_fault_ns: u64) -> Verdict {
     let failed = history
         .all_events()
         .filter(is_before)
-        .find_map(|event| Some((event, failure(event)?)));
+        .find_map(|event| Some((event, failure(event, history)?)));
     let Some((event, why)) = failed else {
         return Verdict::Holds;
     };
@@ -28,10 +28,11 @@ pub fn check(history: &History, first_fault_ns: u64) -> Verdict {
 }
 
 /// Why a call failed for the server's sake.
-fn failure(event: &Event) -> Option<String> {
+fn failure(event: &Event, history: &History) -> Option<String> {
     match &event.ending {
         // It was stored, if perhaps by an earlier attempt.
         Ending::Unknown(why) if why.starts_with("stored") => None,
+        Ending::Unknown(_) if is_aborted_read(event, history) => None,
         Ending::Unknown(why) => Some(why.clone()),
         // Others may delete the bucket at the same time.
         Ending::Refused(Refusal::Unavailable { code })
@@ -48,6 +49,19 @@ fn failure(event: &Event) -> Option<String> {
 mod tests {
     use super::*;
     use crate::checker::history_builder::HistoryBuilder;
+
+    #[test]
+    fn a_read_may_be_aborted_only_while_its_stream_is_deleted() {
+        for is_deleted in [true, false] {
+            let mut run = HistoryBuilder::new();
+            let read = run.create().stored(1).begin_read();
+            if is_deleted {
+                run.delete();
+            }
+            run.end(read, Ending::Unknown("the connection broke".into()));
+            assert_eq!(check(&run.history(), u64::MAX) == Verdict::Holds, is_deleted);
+        }
+    }
 
     #[test]
     fn only_failures_before_the_first_fault_count() {

@@ -24,7 +24,10 @@ use super::record::Record;
 /// How long the cluster may take to serve after its start, and after all faults are healed.
 pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// A node must not end by itself.
+/// The exit code of a node that can't start.
+const REFUSES_TO_START: i32 = 2;
+
+/// A node must not end by itself, unless its disk is full when it starts.
 pub(super) const NODES_KEEP_RUNNING: &str = "nodes-keep-running";
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -227,7 +230,10 @@ impl Cluster {
                     println!("{:>7.1} s  {because}", self.now_ns() as f64 / 1e9);
                     let mut record = self.record.borrow_mut();
                     record.ended(&node.name, self.now_ns());
-                    record.violated(NODES_KEEP_RUNNING, because);
+                    // A node that one fault starts may find its disk filled by another.
+                    if !(status.code() == Some(REFUSES_TO_START) && because.contains("No space left on device")) {
+                        record.violated(NODES_KEEP_RUNNING, because);
+                    }
                 }
             }
             sleep(Duration::from_millis(200)).await;
