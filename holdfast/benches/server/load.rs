@@ -62,12 +62,28 @@ pub(crate) fn stream_name(at: usize) -> String {
 impl Load {
     /// Appends for the duration of the load.
     pub(crate) async fn append(&self, authorities: &[String]) -> Run {
-        self.run(authorities, u64::MAX).await
+        self.run(authorities, &Arc::new(u64::MAX.into())).await
+    }
+
+    /// Appends until something else has ended, however long that takes.
+    pub(crate) async fn append_during(&self, authorities: &[String], other: impl Future<Output = ()>) -> Run {
+        let (load, budget) = (
+            Self {
+                span: Duration::MAX,
+                ..*self
+            },
+            Arc::new(AtomicU64::new(u64::MAX)),
+        );
+        let end = async {
+            other.await;
+            budget.store(0, Ordering::Relaxed);
+        };
+        futures_util::future::join(load.run(authorities, &budget), end).await.0
     }
 
     /// Appends until this many are acknowledged, for the duration at most.
     pub(crate) async fn append_count(&self, authorities: &[String], count: usize) -> Run {
-        self.run(authorities, count as u64).await
+        self.run(authorities, &Arc::new(AtomicU64::new(count as u64))).await
     }
 
     /// Creates streams with one append each.
@@ -100,7 +116,8 @@ impl Load {
         }
     }
 
-    async fn run(&self, authorities: &[String], count: u64) -> Run {
+    /// Each append takes one from the budget.
+    async fn run(&self, authorities: &[String], budget: &Arc<AtomicU64>) -> Run {
         let client = Client::new(ClientOptions {
             idle_max: self.connections,
             ..ClientOptions::default()
@@ -125,11 +142,7 @@ impl Load {
             assert!(answer.status().is_success(), "PUT: {}", answer.status());
         }
         let body = Bytes::from(vec![b'x'; self.body]);
-        let (began, next, budget) = (
-            Instant::now(),
-            Arc::new(AtomicUsize::new(0)),
-            Arc::new(AtomicU64::new(count)),
-        );
+        let (began, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
         let mut tasks = Vec::new();
         for connection in 0..self.connections {
             // A client for each, so that each has its own connection.

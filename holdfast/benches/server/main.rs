@@ -25,6 +25,7 @@ mod null;
 #[path = "../../../storage/tests/ports/mod.rs"]
 mod ports;
 mod processes;
+mod replace;
 mod sink;
 
 use std::io::Write as _;
@@ -43,13 +44,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 16] = [
+const ALL: [&str; 17] = [
     "null",
     "append-one",
     "append-three",
     "hot-three",
     "idle",
     "restart",
+    "replace",
     "slow-readers",
     "fan-out",
     "catch-up",
@@ -76,6 +78,7 @@ fn main() {
                 "hot-three" => append(name, 3, &hot).await,
                 "idle" => idle().await,
                 "restart" => restart(100_000).await,
+                "replace" => replace::replace(1024, &spread).await,
                 "slow-readers" => slow_readers(8, 1024).await,
                 "fan-out" => fan_out(1000).await,
                 "catch-up" => catch_up(64).await,
