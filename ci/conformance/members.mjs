@@ -129,7 +129,8 @@ await until("node 3 has not ended", async () => !nodes.has(3))
 const journal = `${place(3)}.data/journal`
 const segment = `${journal}/${readdirSync(journal).sort()[0]}`
 const bytes = readFileSync(segment)
-const middle = bytes.findLastIndex((byte) => byte !== 0) >> 1
+// The rest of the segment is zeros. A loop over them would block the producers for seconds.
+const middle = bytes.indexOf(Buffer.alloc(16384)) >> 1
 bytes[bytes.findIndex((byte, at) => at > middle && byte !== 0)] ^= 4
 writeFileSync(segment, bytes)
 start(3)
