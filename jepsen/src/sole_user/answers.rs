@@ -9,6 +9,8 @@ use super::{Kind, Moment, Tagged, Tags, World};
 use crate::client::BEGINNING;
 use crate::history::{Action, NewStream, OwnCall, OwnReply, Producer, Source, Write};
 
+const TYPE_MISMATCH: &str = "content_type_mismatch";
+
 /// The answer that a request must get.
 #[derive(Debug, Default)]
 pub(super) struct Expected {
@@ -154,7 +156,7 @@ impl Stream {
             };
         }
         if !write.stored.is_empty() && media_type(&write.content_type) != media_type(&self.content_type) {
-            return Expected::refused(409, "content_type_mismatch");
+            return Expected::refused(409, TYPE_MISMATCH);
         }
         if let Some(producer) = producer.filter(|producer| self.is_repeat(producer)) {
             self.used = moment.span;
@@ -363,6 +365,13 @@ impl World {
         if call.if_match.is_some() {
             return Expected::refused(412, "precondition_failed");
         }
+        // The user may take a fork for existing that has expired, with a source that is another stream by now.
+        let source = new.source.as_ref().and_then(|base| self.streams.get(&base.stream));
+        if source.is_some_and(|source| media_type(&source.content_type) != media_type(&new.write.content_type))
+            && tags.1.is_some_and(|reply| reply.code == TYPE_MISMATCH)
+        {
+            return Expected::refused(409, TYPE_MISMATCH);
+        }
         let mut stream = Stream::new(moment.event, new, moment.span);
         if let Some(base) = &new.source
             && let Err(refused) = self.begin_fork(&mut stream, base, moment)
@@ -447,7 +456,12 @@ impl World {
         let refused_source = match &call.action {
             Action::Create(NewStream {
                 source: Some(source), ..
-            }) if reply.code.starts_with("fork_source_") || reply.code.starts_with("offset_") => Some(&source.stream),
+            }) if reply.code.starts_with("fork_source_")
+                || reply.code.starts_with("offset_")
+                || reply.code == TYPE_MISMATCH =>
+            {
+                Some(&source.stream)
+            }
             _ => None,
         };
         let is_free = reply.status == 201 || refused_source.is_some() || reply.code == "stream_not_found";

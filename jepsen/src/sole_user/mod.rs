@@ -199,7 +199,11 @@ impl Worlds {
                 let stream = before[next].streams.get(&pending.name);
                 let frees_its_source =
                     matches!(pending.call.action, Action::Delete) && stream.is_some_and(|stream| stream.base.is_some());
-                if !frees_its_source && !concerns(&pending.name, &pending.call, name, call) {
+                // A late fork has what was appended to its source late.
+                let is_inherited = before[next].pending.iter().any(|fork| {
+                    source(&fork.call) == Some(&pending.name) && concerns(&fork.name, &fork.call, name, call)
+                });
+                if !frees_its_source && !is_inherited && !concerns(&pending.name, &pending.call, name, call) {
                     continue;
                 }
                 let late = Moment {

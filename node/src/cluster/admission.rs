@@ -31,6 +31,8 @@ pub(super) fn older_copy(node: u64) -> String {
 pub(super) struct Admission {
     /// Data directories that must not come back.
     former: BTreeMap<UniqueId, u64>,
+    /// Whether a roster was read since the start.
+    has_roster: bool,
     /// Nodes that have asked to join, by number, and when they last did.
     applicants: BTreeMap<u64, (Applicant, Instant)>,
 }
@@ -49,7 +51,11 @@ impl ClusterMembership {
     /// If the disk fails.
     pub(crate) async fn follow_roster(&self, roster: &Roster, peers: &Peers) -> io::Result<()> {
         let data = self.identity().data;
-        self.observed().admission.former.clone_from(&roster.former);
+        {
+            let admission = &mut self.observed().admission;
+            admission.former.clone_from(&roster.former);
+            admission.has_roster = true;
+        }
         if roster.former.contains_key(&data) {
             self.leave(Exclusion::HasLeft);
             return Ok(());
@@ -62,6 +68,12 @@ impl ClusterMembership {
             ..identity
         })
         .await
+    }
+
+    /// Whether this node has joined later, and has yet to learn which nodes were members before.
+    pub(crate) fn awaits_roster(&self) -> bool {
+        let member = self.member_id();
+        member != node_number(member) && !self.observed().admission.has_roster
     }
 
     /// Why a directory is refused that has left this cluster.

@@ -15,6 +15,8 @@ pub(super) struct FormatAgreement {
     mine: LogFormats,
     /// The newest format that each of the others reads.
     supported: BTreeMap<u64, u8>,
+    /// The agreed format that [`Self::update`] has returned last, or that was stored.
+    reported: u8,
 }
 
 impl FormatAgreement {
@@ -24,6 +26,7 @@ impl FormatAgreement {
         Self {
             mine: LogFormats { supported, agreed },
             supported: BTreeMap::new(),
+            reported: agreed,
         }
     }
 
@@ -46,16 +49,19 @@ impl FormatAgreement {
             .is_some_and(|supported| *supported >= format)
     }
 
-    /// Given the members, of which this node is `me`: the format agreed on, if it is newer than before.
+    /// Given the members, of which this node is `me`: the agreed format if it has to be stored, also if another member has told it.
     pub(super) fn update(&mut self, me: u64, members: impl Iterator<Item = u64>) -> Option<u8> {
         let supported = |node| match node == me {
             true => self.mine.supported,
             false => self.supported.get(&node).copied().unwrap_or(FIRST_FORMAT),
         };
         let by_all = members.map(supported).min().unwrap_or(FIRST_FORMAT);
-        (by_all > self.mine.agreed).then(|| {
-            self.mine.agreed = by_all;
-            by_all
+        self.mine.agreed = self.mine.agreed.max(by_all);
+        // A node that was downgraded keeps a directory that it can open.
+        let agreed = self.mine.agreed.min(self.mine.supported);
+        (agreed > self.reported).then(|| {
+            self.reported = agreed;
+            agreed
         })
     }
 }
@@ -103,7 +109,7 @@ mod tests {
     fn a_restarted_member_learns_the_agreed_format_from_others() {
         let mut agreement = FormatAgreement::new(4, None);
         assert!(agreement.note(2, formats(4, 4)));
-        assert_eq!(agreement.update(1, [1, 2, 3].into_iter()), None);
+        assert_eq!(agreement.update(1, [1, 2, 3].into_iter()), Some(4), "it is stored");
         assert_eq!(agreement.mine().agreed, 4);
         assert!(
             !agreement.note(3, formats(3, 3)),

@@ -96,6 +96,11 @@ pub(crate) fn heartbeat_every(record_every: Duration) -> Duration {
     record_every.min(HEARTBEAT_EVERY_MAX)
 }
 
+/// Whether another cluster has restored the objects. The first owner has restored nothing, also if it has left and this node doesn't know of it.
+fn is_taken_over(generation: u64, owner: &Owner, is_ours: impl Fn(UniqueId) -> bool) -> bool {
+    generation > 0 && !is_ours(UniqueId(owner.data))
+}
+
 fn generation_of(prefix: &str, name: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok())?
@@ -154,7 +159,7 @@ impl Store {
     pub(crate) async fn generation(&self, cluster: u128, is_ours: impl Fn(UniqueId) -> bool) -> Result<u64, String> {
         match self.owner(cluster).await? {
             None => Ok(0),
-            Some((generation, owner)) if is_ours(UniqueId(owner.data)) => Ok(generation),
+            Some((generation, owner)) if !is_taken_over(generation, &owner, is_ours) => Ok(generation),
             Some((generation, _)) => Err(format!("restoration {generation} of the cluster is another's")),
         }
     }
@@ -206,7 +211,7 @@ pub(crate) async fn wait_for_new_owner(
         rt::sleep(every).await;
         let Some(cluster) = store.cluster() else { continue };
         match store.owner(cluster).await {
-            Ok(Some((generation, owner))) if !is_ours(UniqueId(owner.data)) => {
+            Ok(Some((generation, owner))) if is_taken_over(generation, &owner, &is_ours) => {
                 return format!(
                     "cluster {} was given up for lost and restored from the cold store (restoration {generation}): this node \
                      belongs to what it was before. Stop all its nodes, and keep their data directories until you know that \
@@ -316,6 +321,22 @@ mod tests {
                 Duration::from_secs(heartbeat)
             );
         }
+    }
+
+    #[test]
+    fn an_unknown_first_owner_ends_no_node() {
+        rt::block_on(async {
+            let store = store();
+            let ends = async || {
+                let waiting = wait_for_new_owner(store.clone(), Duration::from_millis(1), |_| false);
+                rt::timeout(Duration::from_millis(500), waiting).await.is_ok()
+            };
+            assert_eq!(store.claim_generation(7, 0, &owner(1)).await, Ok(true));
+            assert!(!ends().await);
+            assert_eq!(store.claim_generation(7, 1, &owner(2)).await, Ok(true));
+            assert!(ends().await);
+        })
+        .unwrap();
     }
 
     #[test]

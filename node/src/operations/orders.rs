@@ -191,7 +191,7 @@ impl Operations {
             None => Ok(()),
             Some(node) => Err(OrderRefused::Harmful(format!(
                 "not every node runs a version that can change members: upgrade all of them first. Node {node} has not said that it does; \
-                 if its disk is lost, start it with an empty directory"
+                 if its disk is lost, start it with an empty directory, or remove it with --lost"
             ))),
         }
     }

@@ -271,7 +271,8 @@ async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
 /// Ends this node when its cluster was given up for lost, and its objects belong to another.
 async fn watch_owner(service: Arc<Service>, lifecycle: Arc<Lifecycle>, store: Arc<Store>) {
     let every = objects::heartbeat_every(service.config.cold.record_every);
-    let because = objects::wait_for_new_owner(store, every, |data| service.membership.is_member_directory(data)).await;
+    let may_be_ours = |data| service.membership.awaits_roster() || service.membership.is_member_directory(data);
+    let because = objects::wait_for_new_owner(store, every, may_be_ours).await;
     tracing::error!(because, "the cluster was restored elsewhere");
     lifecycle.end(Ending::Failed(because));
 }

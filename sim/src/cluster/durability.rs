@@ -21,10 +21,14 @@ struct Committed {
 
 impl Committed {
     fn of(node: &Node, status: &GroupStatus) -> Option<Self> {
-        let (voters, _) = node.groups().applied_members(status.group);
+        let (mut voters, _) = node.groups().applied_members(status.group);
         // During a change of members, entries behind the applied one may be committed by other sets of voters.
         let is_settled = matches!(&voters[..], [only] if only.iter().eq(&status.voters));
         let entry = if is_settled { status.committed } else { status.applied };
+        // Once the entry that ends a joint configuration is in the log, the set that stays commits the entries before it, too.
+        if let Some(stays) = voters.iter().find(|set| set.iter().eq(&status.voters)) {
+            voters = vec![stays.clone()];
+        }
         entry.map(place).map(|entry| Self { entry, voters })
     }
 
