@@ -5,7 +5,7 @@
 //! whole.
 
 use crate::client::BEGINNING;
-use crate::history::{Action, Answer, Ending, Event, History, Op, Refusal, Seen, node_name};
+use crate::history::{Action, Answer, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -49,6 +49,7 @@ fn check(history: &History) -> Verdict {
     for call in after().filter(|(event, _)| event.invoked.ns > recovery_ns + GRACE_NS) {
         let why = match &call.0.ending {
             Ending::Unknown(_) if is_aborted_read(call.0, history) => continue,
+            Ending::Unknown(_) if awaits_predecessor(call.0, history) => continue,
             Ending::Unknown(why) => why.as_str(),
             Ending::Refused(Refusal::Unavailable { code }) if OF_OTHERS.contains(&code.as_str()) => continue,
             Ending::Refused(Refusal::Unavailable { code }) => code.as_str(),
@@ -86,6 +87,29 @@ fn broken((event, of): Call<'_>, why: &str) -> Verdict {
 /// deadline instead.
 pub(super) fn is_aborted_read(call: &Event, history: &History) -> bool {
     is_brief(call) && lost_its_stream(call, history)
+}
+
+/// Whether this is a producer's append whose predecessor was not acknowledged since the stream was created. Each leader lets it wait, which
+/// together may take longer than the client does.
+fn awaits_predecessor(call: &Event, history: &History) -> bool {
+    fn producer(event: &Event) -> Option<&Producer> {
+        match &event.op {
+            Op::Append(append) => append.producer.as_ref(),
+            _ => None,
+        }
+    }
+    let Some(own) = producer(call).filter(|own| own.seq > 0) else {
+        return false;
+    };
+    let is_predecessor = |other: &Producer| (&other.id, other.epoch, other.seq) == (&own.id, own.epoch, own.seq - 1);
+    let earlier = history
+        .events
+        .iter()
+        .rev()
+        .filter(|event| event.stream == call.stream && event.precedes(call));
+    !earlier
+        .take_while(|event| !matches!(event.ending, Ending::Done(Answer::Created { new: true, .. })))
+        .any(|event| matches!(event.ending, Ending::Done(_)) && producer(event).is_some_and(is_predecessor))
 }
 
 fn is_brief(call: &Event) -> bool {
@@ -144,6 +168,24 @@ mod tests {
             last.invoked.ns += GRACE_NS;
             (last.op, last.ending) = (Op::Append(append(2)), ending);
             assert!(matches!(check(&history), Verdict::Broken { .. }));
+        }
+    }
+
+    #[test]
+    fn an_append_may_stay_unanswered_only_while_its_predecessor_is_missing() {
+        for (first_seq, is_valid) in [(0, false), (7, true)] {
+            let mut run = HistoryBuilder::new();
+            run.create().begin_recovery().stored(1).unknown(2);
+            let mut history = run.history();
+            for (event, seq) in history.events[1..].iter_mut().zip([first_seq, 1]) {
+                let Op::Append(append) = &mut event.op else {
+                    panic!("it is an append")
+                };
+                let id = "p".to_owned();
+                append.producer = Some(Producer { id, epoch: 0, seq });
+            }
+            history.events[2].invoked.ns += 2 * GRACE_NS;
+            assert_eq!(check(&history) == Verdict::Holds, is_valid);
         }
     }
 

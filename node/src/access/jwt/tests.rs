@@ -132,7 +132,7 @@ fn tokens_that_are_not_valid_are_refused_with_the_reason() {
     ];
     for (what, token, expected) in table {
         assert_eq!(
-            verifier.verify(&token, NOW_MS).map(|grant| grant.name.clone()),
+            verifier.verify(&token, NOW_MS).map(|grant| grant.account.clone()),
             Err(expected),
             "{what}"
         );
@@ -171,8 +171,8 @@ fn signatures_by_ecdsa_and_rsa_are_verified() {
         verifier
             .verify(rsa_token, 1_300_819_379_000)
             .expect("a valid token")
-            .name,
-        "without a subject"
+            .account,
+        Account::Subject(String::new())
     );
     let text = format!(
         "{}.{}",
@@ -181,7 +181,10 @@ fn signatures_by_ecdsa_and_rsa_are_verified() {
     );
     let signature = key.sign(&random, text.as_bytes()).expect("a signature");
     let token = format!("{text}.{}", BASE64.encode(signature));
-    assert_eq!(verifier.verify(&token, NOW_MS).expect("a valid token").name, "ann");
+    assert_eq!(
+        verifier.verify(&token, NOW_MS).expect("a valid token").account,
+        Account::Subject("ann".to_owned())
+    );
 }
 
 #[test]
