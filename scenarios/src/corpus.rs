@@ -64,26 +64,20 @@ impl Failure {
     /// What to record of a run. `None` if it passed.
     #[must_use]
     pub fn of(run: &Run, commit: String) -> Option<Self> {
-        run.first_failure()?;
-        Some(Self::recording(run, commit))
-    }
-
-    /// The record of a run, whether or not it passed.
-    #[must_use]
-    pub fn recording(run: &Run, commit: String) -> Self {
+        let violated = run.first_failure()?.law.clone();
         let faults = run.faults.iter().map(|(at, fault)| TimedFault {
             at_ms: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
             fault: fault.clone(),
         });
-        Self {
+        Some(Self {
             scenario: run.name.into(),
             seed: run.seed,
             commit,
-            violated: run.first_failure().map_or(String::new(), |failure| failure.law.clone()),
+            violated,
             parameters: Some(run.parameters.clone()),
             faults: faults.collect(),
             ..Self::default()
-        }
+        })
     }
 
     /// The scenario of the seed. `None` if there is none of this name any more.

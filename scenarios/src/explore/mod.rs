@@ -1,131 +1,158 @@
 //! Coverage-guided search for failures: runs of the swarm that reached something new are kept, varied and combined.
 //!
-//! What a run reached is a set of [features](features): rare events, and which fault was present when each happened. The search depends only on
-//! its seed, the runs that it begins with, and the code: plans come in batches of a fixed size, whatever the number of threads.
+//! | file | does |
+//! |---|---|
+//! | `features` | what a run has reached: events, and the faults that they met |
+//! | `drawing` | new runs, with options that have rarely been together |
+//! | `variation` | runs that are made of kept ones |
+//!
+//! Every run is a record of parameters and faults, so it can be repeated up to any moment. The search depends only on its seed, the runs that it
+//! begins with, and the code: runs come in batches of a fixed size, whatever the number of threads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
 
+use jepsen::checker::something_happened;
+use jepsen::verdict::CheckResult;
 use net::rng::{RngSource, RngStream};
-use rand::{Rng, RngExt};
+use rand::RngExt;
+use rand::seq::IndexedRandom;
 
 use crate::corpus::Failure;
 use crate::run::Run;
-use crate::scenario::Scenario;
 
+mod drawing;
 mod features;
 mod variation;
 
-pub use features::{Feature, of as features_of};
+use drawing::OptionPairs;
+pub use features::{Feature, Reached};
 
 /// The scenario that new runs are drawn from.
 pub const SCENARIO: &str = "swarm";
 
-/// How many plans are made before the outcome of the first is known.
+/// How many runs are planned before the outcome of the first is known.
 pub const BATCH: usize = 8;
 
-/// The share of runs that are drawn anew.
-const NEW: f64 = 0.25;
+/// The largest share of runs that are variations. New runs find frequent bugs sooner, so a search begins with those.
+const VARIED: f64 = 0.6;
 
-/// A run to come.
-#[derive(Clone, Debug)]
-pub enum Plan {
-    /// The swarm with this seed.
-    New(u64),
-    /// A run that was varied. Only its recorded parameters and faults count.
-    Varied(Box<Failure>),
-}
+/// After so many runs it is half of that.
+const HALFWAY: f64 = 300.0;
 
-impl Plan {
-    /// What to run, and the seed of the simulation. `None`: nodes refuse the settings.
-    #[must_use]
-    pub fn scenario(&self) -> Option<(Scenario, u64)> {
-        match self {
-            Self::New(seed) => Some((crate::exploratory::by_name(SCENARIO, *seed)?, *seed)),
-            Self::Varied(record) => {
-                let is_possible = record.parameters.as_ref().is_some_and(|it| it.is_possible());
-                is_possible.then(|| Some((record.by_faults()?, record.rng())))?
-            }
-        }
-    }
-}
+/// The share of variations that get a fault aimed at an event.
+const AIMED: f64 = 0.5;
 
-/// The record of a run, with which it can be repeated and varied.
+/// Of how many faults the one is aimed that has met the event least often.
+const FAULTS: usize = 3;
+
+/// How many runs are kept for each event.
+const KEPT_MAX: usize = 8;
+
+/// The first property that a run violates. Faults may leave a varied run nothing to do, which is no failure.
 #[must_use]
-pub fn record(plan: &Plan, run: &Run) -> Failure {
-    let violated = run.first_failure().map_or(String::new(), |failure| failure.law.clone());
-    match plan {
-        Plan::New(_) => Failure::recording(run, String::new()),
-        Plan::Varied(record) => Failure {
-            violated,
-            ..Failure::clone(record)
-        },
-    }
+pub fn failure_of(run: &Run) -> Option<&CheckResult> {
+    let mut results = run.results.iter();
+    results.find(|result| result.law != something_happened::PROPERTY.name && run.violates(&result.law))
 }
 
-/// A kept run.
+/// A run that is kept for one of its events.
 struct Kept {
-    record: Failure,
-    /// How often it was varied.
-    varied: u64,
+    record: Arc<Failure>,
+    moments: Vec<Range<u64>>,
+    steps: u64,
 }
 
 /// See the [module](self).
 pub struct Explorer {
     rng: RngStream,
-    kept: Vec<Kept>,
+    /// By event, the newest last.
+    kept: BTreeMap<String, VecDeque<Kept>>,
     reached: BTreeMap<Feature, u64>,
+    options: OptionPairs,
+    planned: f64,
     /// Draws each run anew, for comparison.
     blind: bool,
 }
 
 impl Explorer {
-    /// A search that begins with these runs.
+    /// A search that has reached nothing.
     #[must_use]
-    pub fn new(seed: u64, begin_with: Vec<Failure>, blind: bool) -> Self {
-        let kept = begin_with.into_iter().map(|record| Kept { record, varied: 0 });
+    pub fn new(seed: u64, blind: bool) -> Self {
         Self {
             rng: RngSource::from_seed(seed).stream("explore"),
-            kept: kept.collect(),
+            kept: BTreeMap::new(),
             reached: BTreeMap::new(),
+            options: OptionPairs::default(),
+            planned: 0.0,
             blind,
         }
     }
 
     /// The next runs.
-    pub fn plan(&mut self) -> Vec<Plan> {
+    pub fn plan(&mut self) -> Vec<Failure> {
         (0..BATCH).map(|_| self.next()).collect()
     }
 
-    fn next(&mut self) -> Plan {
-        let rng = &mut self.rng;
-        if self.blind || self.kept.is_empty() || rng.random_bool(NEW) {
-            // Small enough to be typed.
-            return Plan::New(rng.next_u64() >> 32);
+    fn next(&mut self) -> Failure {
+        if self.blind {
+            return drawing::draw(&mut self.rng);
         }
-        // The newest ones, and those that were varied least, promise most.
-        let count = self.kept.len();
-        let newest = count - 1 - rng.random_range(0..count.min(24));
-        let any = rng.random_range(0..count);
-        let parent = if self.kept[any].varied < self.kept[newest].varied {
-            any
-        } else {
-            newest
-        };
-        self.kept[parent].varied += 1;
-        let other = &self.kept[rng.random_range(0..count)].record;
-        Plan::Varied(Box::new(variation::vary(&self.kept[parent].record, other, rng)))
+        self.planned += 1.0;
+        let share = VARIED * self.planned / (self.planned + HALFWAY);
+        let varied = self.rng.random_bool(share).then(|| self.varied()).flatten();
+        varied.unwrap_or_else(|| self.options.draw_least_tried(&mut self.rng))
     }
 
-    /// Takes what a run has reached. Whether some of it is new, and the run was kept.
-    pub fn note(&mut self, record: Failure, features: &BTreeSet<Feature>) -> bool {
-        let mut is_new = false;
-        for feature in features {
-            let times = self.reached.entry(feature.clone()).or_default();
-            is_new |= *times == 0;
-            *times += 1;
+    /// A variation of a run with a rare event; `None` while no run is kept.
+    fn varied(&mut self) -> Option<Failure> {
+        let (rng, reached) = (&mut self.rng, &self.reached);
+        let runs_with = |feature: &Feature| reached.get(feature).copied().unwrap_or(0);
+        let events: Vec<_> = self.kept.iter().collect();
+        let choose = |rng: &mut RngStream| {
+            let rarity = |(event, _): &(&String, _)| 1.0 / (runs_with(&Feature::alone(event)) as f64).sqrt();
+            let (event, kept) = *events.choose_weighted(rng, rarity).ok()?;
+            let two = [(); 2].map(|()| &kept[rng.random_range(0..kept.len())]);
+            Some((event, two.into_iter().min_by_key(|kept| kept.steps)?))
+        };
+        let (event, kept) = choose(rng)?;
+        let Some(moment) = kept.moments.choose(rng).filter(|_| rng.random_bool(AIMED)) else {
+            let (_, other) = choose(rng)?;
+            return Some(variation::vary(&kept.record, &other.record, rng));
+        };
+        let faults = [(); FAULTS].map(|()| variation::fault_for(&kept.record, rng));
+        let (fault, _) = faults.into_iter().min_by_key(|(fault, role)| {
+            runs_with(&Feature {
+                event: event.clone(),
+                during: Some((fault.kind(), *role)),
+            })
+        })?;
+        Some(variation::aim(&kept.record, moment, fault, rng))
+    }
+
+    /// Takes what a run without a failure has reached. Whether some of it is new, and the run was kept.
+    pub fn note(&mut self, record: &Failure, mut reached: Reached) -> bool {
+        let mut with_news = Vec::new();
+        for feature in reached.features {
+            if !self.reached.contains_key(&feature) {
+                with_news.push(feature.event.clone());
+            }
+            *self.reached.entry(feature).or_default() += 1;
         }
-        if is_new && !self.blind {
-            self.kept.push(Kept { record, varied: 0 });
+        with_news.dedup();
+        let (is_new, record) = (!with_news.is_empty(), Arc::new(record.clone()));
+        for event in with_news {
+            let moments = reached.moments.remove(&event).unwrap_or_default();
+            let kept = self.kept.entry(event).or_default();
+            if kept.len() == KEPT_MAX {
+                kept.pop_front();
+            }
+            kept.push_back(Kept {
+                record: record.clone(),
+                moments,
+                steps: reached.steps,
+            });
         }
         is_new
     }
@@ -141,45 +168,58 @@ impl Explorer {
 mod tests {
     use super::*;
 
-    fn feature(event: &str) -> Feature {
-        Feature {
-            event: event.into(),
-            during: None,
+    fn reached(events: &[&str]) -> Reached {
+        let moments = events
+            .iter()
+            .map(|event| ((*event).to_owned(), vec![1000..1001, 1000..1001]));
+        Reached {
+            features: events.iter().map(|event| Feature::alone(event)).collect(),
+            moments: moments.collect(),
+            steps: 1,
         }
     }
 
     #[test]
     fn the_same_seed_and_outcomes_give_the_same_plans() {
         let search = || {
-            let mut explorer = Explorer::new(5, Vec::new(), false);
+            let mut explorer = Explorer::new(5, false);
+            explorer.planned = HALFWAY;
             let mut plans = Vec::new();
-            for round in 0..6 {
-                for (number, plan) in explorer.plan().into_iter().enumerate() {
-                    plans.push(format!("{plan:?}"));
-                    let Plan::New(seed) = plan else { continue };
-                    let scenario = crate::exploratory::by_name(SCENARIO, seed).unwrap();
-                    let record = Failure {
-                        scenario: SCENARIO.into(),
-                        seed,
-                        parameters: Some(crate::parameters::Parameters::of(&scenario)),
-                        ..Failure::default()
-                    };
-                    explorer.note(record, &BTreeSet::from([feature(&format!("{round} {number}"))]));
+            for _ in 0..4 {
+                for plan in explorer.plan() {
+                    explorer.note(&plan, reached(&[&plans.len().to_string()]));
+                    plans.push(plan);
                 }
             }
             plans
         };
         let plans = search();
         assert_eq!(plans, search());
-        assert!(plans.iter().any(|plan| plan.starts_with("Varied")));
+        assert!(plans.iter().any(|plan| plan.rng.is_some()), "some are varied");
+    }
+
+    #[test]
+    fn a_fault_is_aimed_at_an_event_of_a_kept_run() {
+        let mut explorer = Explorer::new(5, false);
+        let kept = Failure {
+            faults: Vec::new(),
+            ..explorer.next()
+        };
+        explorer.note(&kept, reached(&["a"]));
+        let varied = std::iter::repeat_with(|| explorer.varied().expect("a run is kept"));
+        let aimed = varied.take(20).find(|run| run.rng == kept.rng).expect("one is aimed");
+        assert_eq!((aimed.faults[0].at_ms, aimed.parameters), (1000, kept.parameters));
     }
 
     #[test]
     fn only_what_is_new_is_kept() {
-        let mut explorer = Explorer::new(5, Vec::new(), false);
-        assert!(explorer.note(Failure::default(), &BTreeSet::from([feature("a")])));
-        assert!(!explorer.note(Failure::default(), &BTreeSet::from([feature("a")])));
-        assert!(explorer.note(Failure::default(), &BTreeSet::from([feature("a"), feature("b")])));
-        assert_eq!(explorer.reached()[&feature("a")], 3);
+        let mut explorer = Explorer::new(5, false);
+        assert!(explorer.note(&Failure::default(), reached(&["a"])));
+        assert!(!explorer.note(&Failure::default(), reached(&["a"])));
+        assert!(explorer.note(&Failure::default(), reached(&["a", "b"])));
+        assert_eq!(
+            (explorer.reached()[&Feature::alone("a")], explorer.kept["a"].len()),
+            (3, 1)
+        );
     }
 }

@@ -1,48 +1,19 @@
-//! Variations of a run: other luck, other moments, and parts of another run.
+//! Variations of a run: a fault that is aimed at one of its events, other random numbers, other moments, and faults of another run.
+
+use std::ops::Range;
 
 use net::rng::RngStream;
+use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
-use sim::fault::Target;
+use sim::fault::{Fault, Target};
 
+use super::features::Role;
 use crate::corpus::{Failure, TimedFault};
+use crate::nemesis::{any_fault, log_uniform};
 
-/// A run that differs from another in one to three ways.
-pub(super) fn vary(run: &Failure, other: &Failure, rng: &mut RngStream) -> Failure {
-    let mut run = run.clone();
-    run.violated.clear();
-    run.rng = Some(rng.next_u64() >> 32);
-    for _ in 0..rng.random_range(1..=3) {
-        change(&mut run, other, rng);
-    }
-    let nodes = run.parameters.as_ref().map_or(1, |parameters| parameters.nodes);
-    run.faults.retain_mut(|timed| {
-        let mut targets = timed.fault.targets_mut().into_iter();
-        targets.all(|target| !matches!(target, Target::Nodes(ids) if ids.iter().any(|id| *id > nodes)))
-    });
-    let begins_old = run
-        .parameters
-        .as_ref()
-        .is_some_and(|parameters| parameters.earlier_version);
-    run.faults.retain(|timed| {
-        let kind = timed.fault.kind();
-        if begins_old {
-            // Members can only change once every node is upgraded.
-            !OF_OPERATORS.contains(&kind.as_str())
-        } else {
-            kind != UPGRADE
-        }
-    });
-    run.faults.sort_by_key(|timed| timed.at_ms);
-    run
-}
-
-/// A node of an earlier version is upgraded.
-const UPGRADE: &str = "old-index";
-
-/// What operators do to the members of the cluster.
-const OF_OPERATORS: [&str; 7] = [
-    "replace-disk",
-    "damage-journal",
+/// Faults that need a certain cluster: one of an earlier version, or one of today's.
+const OF_OPERATORS: [&str; 6] = [
+    "old-index",
     "leave-and-rejoin",
     "drain-and-activate",
     "restart-in-turn",
@@ -50,72 +21,86 @@ const OF_OPERATORS: [&str; 7] = [
     "cancel-operation",
 ];
 
-fn change(run: &mut Failure, other: &Failure, rng: &mut RngStream) {
-    let phase_ms = run
-        .parameters
-        .as_ref()
-        .map_or(10_000, |parameters| parameters.fault_phase_ms.max(1));
-    let harmful = |faults: &[TimedFault]| -> Vec<usize> {
-        let places = 0..faults.len();
-        places.filter(|place| !faults[*place].fault.is_repair()).collect()
+/// A fault for this run, and the role that it is meant to hit.
+pub(super) fn fault_for(run: &Failure, rng: &mut RngStream) -> (Fault, Role) {
+    let groups = run.parameters.as_ref().map_or(1, |parameters| parameters.groups);
+    let group = rng.random_range(0..groups);
+    let (target, role) = match rng.random_range(0..5) {
+        0 | 1 => (Target::LeaderOf(group), Role::Leader),
+        2 | 3 => (Target::FollowerOf(group), Role::Follower),
+        _ => return (Fault::PowerLoss(Target::Everyone), Role::Other),
     };
-    let own = harmful(&run.faults);
-    let theirs = harmful(&other.faults);
-    match rng.random_range(0..7) {
-        // Only the luck is another.
-        0 => {}
+    (any_fault(rng, || target.clone()), role)
+}
+
+/// The same run up to this moment, which a fault then hits.
+pub(super) fn aim(run: &Failure, moment: &Range<u64>, fault: Fault, rng: &mut RngStream) -> Failure {
+    let mut run = run.clone();
+    let at_ms = moment.start + log_uniform(rng, 1, moment.end - moment.start + 1) - 1;
+    add(&mut run, TimedFault { at_ms, fault }, rng);
+    run.faults.sort_by_key(|timed| timed.at_ms);
+    run
+}
+
+/// A run with other random numbers, whose faults differ in up to two ways.
+pub(super) fn vary(run: &Failure, other: &Failure, rng: &mut RngStream) -> Failure {
+    let mut run = run.clone();
+    run.rng = Some(rng.next_u64() >> 32);
+    for _ in 0..rng.random_range(0..=2) {
+        change(&mut run, other, rng);
+    }
+    run.faults.sort_by_key(|timed| timed.at_ms);
+    run
+}
+
+/// Adds a fault with its repair.
+fn add(run: &mut Failure, timed: TimedFault, rng: &mut RngStream) {
+    let healed_ms = timed.at_ms + log_uniform(rng, 50, 5000);
+    let repairs = timed.fault.healed_by().to_vec().into_iter();
+    run.faults.push(timed);
+    run.faults.extend(repairs.map(|fault| TimedFault {
+        at_ms: healed_ms,
+        fault,
+    }));
+}
+
+fn change(run: &mut Failure, other: &Failure, rng: &mut RngStream) {
+    let Some(parameters) = &run.parameters else { return };
+    let (phase_ms, nodes) = (parameters.fault_phase_ms.max(1), parameters.nodes);
+    let own: Vec<usize> = (0..run.faults.len())
+        .filter(|at| !run.faults[*at].fault.is_repair())
+        .collect();
+    let theirs: Vec<&TimedFault> = other.faults.iter().filter(|timed| fits(&timed.fault, nodes)).collect();
+    match (rng.random_range(0..5), own.choose(rng).copied()) {
         // A fault comes at another moment.
-        1 if !own.is_empty() => {
-            let timed = &mut run.faults[own[rng.random_range(0..own.len())]];
-            let by = moment(rng);
-            timed.at_ms = if rng.random_bool(0.5) {
-                timed.at_ms + by
-            } else {
-                timed.at_ms.saturating_sub(by)
+        (0, Some(at)) => {
+            let (timed, by) = (&mut run.faults[at], log_uniform(rng, 1, 2000));
+            timed.at_ms = match rng.random_bool(0.5) {
+                true => timed.at_ms + by,
+                false => timed.at_ms.saturating_sub(by),
             };
         }
-        // It comes again soon.
-        2 if !own.is_empty() => {
-            let mut again = run.faults[own[rng.random_range(0..own.len())]].clone();
-            again.at_ms += moment(rng);
-            run.faults.push(again);
+        // It comes once more.
+        (1, Some(at)) if fits(&run.faults[at].fault, nodes) => {
+            let (at_ms, fault) = (rng.random_range(0..phase_ms), run.faults[at].fault.clone());
+            add(run, TimedFault { at_ms, fault }, rng);
         }
-        3 if own.len() > 1 => {
-            run.faults.remove(own[rng.random_range(0..own.len())]);
-        }
-        // Faults of the other run, from a moment on.
-        4 => {
-            let from_ms = rng.random_range(0..phase_ms);
-            run.faults.retain(|timed| timed.at_ms < from_ms);
-            run.faults
-                .extend(other.faults.iter().filter(|timed| timed.at_ms >= from_ms).cloned());
-        }
-        // One of its faults, with its repair.
-        5 if !theirs.is_empty() => {
-            let mut timed = other.faults[theirs[rng.random_range(0..theirs.len())]].clone();
-            timed.at_ms = rng.random_range(0..phase_ms);
-            let healed_ms = timed.at_ms + moment(rng);
-            let repairs = timed.fault.healed_by().to_vec().into_iter();
-            run.faults.extend(repairs.map(|fault| TimedFault {
-                at_ms: healed_ms,
-                fault,
-            }));
-            run.faults.push(timed);
-        }
-        // Its clients, or its whole cluster.
+        (2, Some(at)) if own.len() > 1 => drop(run.faults.remove(at)),
+        // The faults of the other run join its own, from a moment on.
         _ => {
-            if let (Some(mine), Some(theirs)) = (&mut run.parameters, &other.parameters) {
-                if rng.random_bool(0.5) {
-                    mine.clients.clone_from(&theirs.clients);
-                } else {
-                    *mine = theirs.clone();
-                }
-            }
+            let later = rng.random_range(0..phase_ms)..phase_ms;
+            run.faults
+                .extend(theirs.into_iter().filter(|timed| later.contains(&timed.at_ms)).cloned());
         }
     }
 }
 
-/// Milliseconds of any order of magnitude up to some seconds.
-fn moment(rng: &mut RngStream) -> u64 {
-    1 << rng.random_range(0..12)
+/// Whether a fault may be added to any run of so many nodes. Damage can only be told from a torn write where clients write short records.
+fn fits(fault: &Fault, nodes: u32) -> bool {
+    let mut copy = fault.clone();
+    let has_its_nodes = copy
+        .targets_mut()
+        .iter()
+        .all(|target| target.ids().iter().all(|id| *id <= nodes));
+    has_its_nodes && !fault.damages() && !OF_OPERATORS.contains(&fault.kind().as_str())
 }

@@ -257,6 +257,12 @@ impl RaftLogStorage<Types> for GroupLog {
                 "entries of group {group} from {from} on were to be removed, and all below {committed} are committed"
             )));
         }
+        tracing::info!(
+            event = "log_truncated",
+            group = self.shared.group,
+            from,
+            "entries of an earlier leader are replaced"
+        );
         state.truncate(from);
         let record = self.record(RecordKind::Truncate, log_id(0, from), Vec::new());
         // Not waited for: later entries come later in the journal, too, so they cannot survive without it.

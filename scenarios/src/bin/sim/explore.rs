@@ -1,15 +1,16 @@
 //! `cargo sim explore`: searches for failures, guided by what runs reach.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use jepsen::verdict::Verdict;
 use scenarios::corpus::Failure;
-use scenarios::explore::{Explorer, Feature, Plan, SCENARIO, features_of, record};
+use scenarios::explore::{BATCH, Explorer, Reached, SCENARIO, failure_of};
 use scenarios::runner::run;
 
 use super::input::commit;
@@ -42,98 +43,83 @@ pub(crate) struct Explore {
     jobs: u32,
 }
 
-/// What is left of a run.
-struct Outcome {
-    record: Failure,
-    features: std::collections::BTreeSet<Feature>,
-    because: Option<String>,
-}
+/// What a run has reached, or the property that it violates and why.
+type Outcome = Result<Reached, (String, String)>;
 
 /// Whether nothing failed.
 ///
 /// # Errors
 /// When a file can't be read or written.
 pub(crate) fn explore(arguments: &Explore) -> Result<bool, String> {
-    let begin_with = arguments.corpus.as_deref().map_or(Ok(Vec::new()), read)?;
-    let mut known = begin_with.len();
-    let mut explorer = Explorer::new(arguments.seed, begin_with, arguments.blind);
     let began = Instant::now();
     let lasts = arguments
         .minutes
         .map(|minutes| Duration::from_secs_f64(minutes.clamp(0.0, 1e6) * 60.0));
-    let (mut runs, mut failures) = (0, BTreeMap::new());
+    let mut explorer = Explorer::new(arguments.seed, arguments.blind);
+    // What these reach depends on the code, so they run again.
+    let corpus = arguments.corpus.as_deref().map_or(Ok(Vec::new()), read)?;
+    let (mut known, mut files) = (corpus.chunks(BATCH), corpus.len());
+    let (mut runs, mut violated) = (0, BTreeSet::new());
     while lasts.is_none_or(|lasts| began.elapsed() < lasts) && arguments.runs.is_none_or(|most| runs < most) {
-        let plans = explorer.plan();
-        for (plan, outcome) in plans.iter().zip(execute(&plans, arguments.jobs as usize)) {
-            let Some(outcome) = outcome else { continue };
+        let (records, folder) = match known.next() {
+            Some(known) => (known.to_vec(), None),
+            None => (explorer.plan(), arguments.corpus.as_deref()),
+        };
+        for (record, outcome) in records.iter().zip(execute(&records, arguments.jobs)) {
             runs += 1;
-            let Outcome {
-                record,
-                features,
-                because,
-            } = outcome;
-            if let Some(because) = because
-                && !failures.contains_key(&record.violated)
-            {
-                let path = write(&record, Path::new(FOLDER), &record.violated)?;
-                println!("  run {runs} violates {}: {because}", record.violated);
-                println!("    cargo sim run {SCENARIO} {}", replay(plan, &path));
-                failures.insert(record.violated.clone(), path);
-            }
-            if explorer.note(record.clone(), &features)
-                && let Some(folder) = &arguments.corpus
-            {
-                write(&record, folder, &format!("{known:05}"))?;
-                known += 1;
+            match outcome {
+                Ok(reached) => {
+                    if let (true, Some(folder)) = (explorer.note(record, reached), folder) {
+                        write(record, folder, &format!("{files:05}-{}", record.seed))?;
+                        files += 1;
+                    }
+                }
+                Err((property, because)) if violated.insert(property.clone()) => {
+                    let failure = Failure {
+                        violated: property.clone(),
+                        ..record.clone()
+                    };
+                    let path = write(&failure, Path::new(FOLDER), &property)?;
+                    let spent = began.elapsed().as_secs_f64();
+                    println!("  run {runs} after {spent:.0} s violates {property}: {because}");
+                    println!("    cargo sim run {SCENARIO} --faults {}", path.display());
+                }
+                Err(_) => {}
             }
         }
-        if arguments.until_failure && !failures.is_empty() {
+        if arguments.until_failure && !violated.is_empty() {
             break;
         }
     }
-    report(&explorer, runs, began.elapsed(), failures.len());
-    Ok(failures.is_empty())
+    report(&explorer, runs, began.elapsed(), violated.len());
+    Ok(violated.is_empty())
 }
 
-/// Runs all plans, in so many threads. `None`: nodes refuse its settings.
-fn execute(plans: &[Plan], jobs: usize) -> Vec<Option<Outcome>> {
-    let mut outcomes: Vec<Option<Outcome>> = plans.iter().map(|_| None).collect();
-    let share = plans.len().div_ceil(jobs);
-    thread::scope(|scope| {
-        for (plans, outcomes) in plans.chunks(share).zip(outcomes.chunks_mut(share)) {
-            scope.spawn(move || {
-                for (plan, outcome) in plans.iter().zip(outcomes) {
-                    *outcome = one(plan);
-                }
-            });
-        }
+/// Runs all records, in so many threads.
+fn execute(records: &[Failure], jobs: u32) -> Vec<Outcome> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let places = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        let outcomes = places.map_while(|place| Some((place, one(records.get(place)?))));
+        outcomes.collect::<Vec<_>>()
+    };
+    let mut outcomes: Vec<(usize, Outcome)> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        let ended = threads.into_iter().map(|thread| thread.join());
+        ended
+            .flat_map(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     });
-    outcomes
+    outcomes.sort_by_key(|(place, _)| *place);
+    outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
-/// The arguments that repeat a run.
-fn replay(plan: &Plan, written: &Path) -> String {
-    match plan {
-        Plan::New(seed) => format!("--seed {seed}"),
-        Plan::Varied(_) => format!("--faults {}", written.display()),
+fn one(record: &Failure) -> Outcome {
+    let run = run(record.by_faults().expect("there is a swarm"), record.rng(), None);
+    match failure_of(&run).map(|failure| (&failure.law, &failure.verdict)) {
+        Some((property, Verdict::Broken { because, .. })) => Err((property.clone(), because.clone())),
+        _ => Ok(Reached::by(&run)),
     }
-}
-
-fn one(plan: &Plan) -> Option<Outcome> {
-    let (scenario, rng) = plan.scenario()?;
-    let run = run(scenario, rng, None);
-    let because = run.first_failure().map(|failure| match &failure.verdict {
-        Verdict::Broken { because, .. } | Verdict::Unknown { because } => because.clone(),
-        Verdict::Holds => String::new(),
-    });
-    Some(Outcome {
-        record: Failure {
-            commit: commit(),
-            ..record(plan, &run)
-        },
-        features: features_of(&run),
-        because,
-    })
 }
 
 fn read(folder: &Path) -> Result<Vec<Failure>, String> {
@@ -146,12 +132,26 @@ fn read(folder: &Path) -> Result<Vec<Failure>, String> {
         .map_err(named)?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     paths.sort();
-    let read = |path: &PathBuf| Failure::read(path).map_err(|error| error.to_string());
+    let read = |path: &PathBuf| {
+        let record = Failure::read(path).map_err(|error| error.to_string())?;
+        let is_possible = record.parameters.as_ref().is_some_and(|it| it.is_possible());
+        match is_possible && record.scenario == SCENARIO {
+            true => Ok(record),
+            false => Err(format!(
+                "{}: no run of the {SCENARIO} with settings that nodes accept",
+                path.display()
+            )),
+        }
+    };
     paths.iter().map(read).collect()
 }
 
 fn write(record: &Failure, folder: &Path, name: &str) -> Result<PathBuf, String> {
     let path = folder.join(format!("{name}.toml"));
+    let record = Failure {
+        commit: commit(),
+        ..record.clone()
+    };
     fs::create_dir_all(folder)
         .and_then(|()| record.write(Some(&path)))
         .map_err(|error| format!("{}: {error}", path.display()))
@@ -168,7 +168,7 @@ fn report(explorer: &Explorer, runs: u64, took: Duration, failures: usize) {
         pairs.len(),
     );
     println!("  reached");
-    for (feature, runs) in alone.iter().filter(|(feature, _)| !feature.event.ends_with("or more")) {
+    for (feature, runs) in &alone {
         println!("  {runs:>7}  {feature}");
     }
     let mut rarest = pairs;
