@@ -56,18 +56,17 @@ pub(super) fn restart_within_a_lease() -> Scenario {
 pub(super) fn deposed_leader() -> Scenario {
     let power_fails = faults([
         "power-loss everyone",
-        "power-loss a-minority",
+        "power-loss everyone",
         "crash everyone",
         "power-loss follower-of-0",
-        "power-loss follower-of-1",
     ]);
     // The leader is isolated for long enough to be replaced; power fails soon after its tail was truncated, before anything is flushed.
     // Slow disks and small batches stretch the time between the truncation and the end of the new tail.
     let nemesis = Sequence::default()
         .then(500..2000, faults(["isolate leader-of-0", "isolate leader-of-1"]))
-        .then(2500..4500, faults(["slow-disk everyone by 15ms", "heal"]))
+        .then(2500..4500, faults(["slow-disk everyone by 40ms"]))
         .then(0..1, faults(["heal"]))
-        .then(20..900, power_fails)
+        .then(300..1500, power_fails)
         .then(0..1, faults(["mend-disk everyone"]))
         .then(50..800, faults(["restart everyone"]));
     let busy = |workload: Workload| workload.thinking(millis(10)..millis(200));
@@ -76,6 +75,7 @@ pub(super) fn deposed_leader() -> Scenario {
         nemeses: vec![Box::new(nemesis)],
         ..Scenario::new("deposed-leader")
     };
-    scenario.shape.config.raft.batch_entries = 2;
+    let raft = &mut scenario.shape.config.raft;
+    (raft.batch_entries, raft.appends_in_flight) = (2, 1);
     scenario
 }

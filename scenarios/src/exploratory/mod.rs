@@ -16,6 +16,7 @@ mod elections;
 mod expiry;
 mod extremes;
 mod fair_weather;
+mod faults_meet;
 mod forks_under_partitions;
 mod leader_churn;
 mod members;
@@ -106,6 +107,7 @@ scenarios! {
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
         "nodes restart while an isolated leader may still answer reads";
     "deposed-leader" = |_| elections::deposed_leader(), "power fails just after a replaced leader has returned";
+    "faults-meet" = |_| faults_meet::faults_meet(), "two or three faults meet on one node, such as a slow link and a freeze";
     "without-the-right" = |_| without_the_right::without_the_right(),
         "nodes have access rules, and some requests come without the right token";
     "buckets-race" = |_| buckets_race::buckets_race(), "buckets are deleted while clients create streams in them";

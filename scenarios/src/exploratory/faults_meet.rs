@@ -1,0 +1,29 @@
+//! Faults meet on one node: a slow link and then a freeze, a slow disk and then a power loss.
+
+use jepsen::workload::{Workload, appenders, heads, producers, readers};
+
+use crate::nemesis::{MeetingFaults, Sequence, faults, millis};
+use crate::scenario::Scenario;
+
+pub(super) fn faults_meet() -> Scenario {
+    let aimed = Sequence::default()
+        // Answers are under way when the leader is frozen, and it reads them when the others have elected another.
+        .then(500..2000, faults(["slow-link leader-of-0 by 60ms jitter 1ms"]))
+        .then(300..900, faults(["freeze leader-of-0"]))
+        .then(2500..4000, faults(["thaw everyone"]))
+        .then(200..600, faults(["heal"]))
+        // Votes are not yet synced when the power fails.
+        .then(500..1000, faults(["slow-disk everyone by 700ms"]))
+        .then(0..1, faults(["crash leader-of-0"]))
+        .then(1500..4500, faults(["power-loss everyone"]))
+        .then(0..1, faults(["mend-disk everyone"]))
+        .then(0..1, faults(["restart everyone"]));
+    let busy = |workload: Workload| workload.thinking(millis(10)..millis(150));
+    let mut scenario = Scenario {
+        clients: [appenders(2), producers(1), readers(2), heads(3)].map(busy).into(),
+        fault_phase: millis(16_000),
+        ..Scenario::new("faults-meet")
+    };
+    scenario.nemeses = vec![Box::new(MeetingFaults::of(scenario.shape.nodes)), Box::new(aimed)];
+    scenario
+}
