@@ -338,7 +338,8 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
             )
         };
         assert_eq!(ends(0).unwrap().0[..2], [Offset(6), Offset(8)]);
-        assert_eq!(groups.status()[0].snapshots, 1);
+        // The state is served before it is flushed, and the snapshot counted after that.
+        until("the snapshot is counted", || groups.status()[0].snapshots == 1).await;
         assert_eq!(
             groups.status()[0].flushed.map(|id| id.index > 40),
             Some(true),
