@@ -102,7 +102,7 @@ impl Scope {
 
     fn covers(&self, target: Target<'_>) -> bool {
         match target {
-            Target::Any | Target::Everything => false,
+            Target::Any => false,
             Target::Streams { bucket, prefix } => bucket == self.bucket && prefix.starts_with(&self.prefix),
         }
     }
@@ -113,8 +113,6 @@ impl Scope {
 pub enum Target<'a> {
     /// No stream in particular.
     Any,
-    /// All streams.
-    Everything,
     /// The streams of a bucket whose names begin with a text.
     Streams {
         /// The bucket.
@@ -197,7 +195,6 @@ mod tests {
             (Right::Read, stream("chat2", "room-1"), false),
             (Right::Append, stream("chat", "other"), true),
             (Right::Delete, stream("chat", "room-1"), false),
-            (Right::Read, Target::Everything, false),
             (Right::Operate, Target::Any, false),
         ];
         for (right, target, expected) in table {
@@ -211,7 +208,7 @@ mod tests {
     fn operators_may_read_metrics_and_no_streams() {
         let operator = grant(&[(Right::Operate, "")]);
         assert!(operator.allows(Right::Metrics, Target::Any));
-        assert!(!operator.allows(Right::Read, Target::Everything));
+        assert!(!operator.allows(Right::Read, Target::Any));
         assert!(!grant(&[(Right::Metrics, "")]).allows(Right::Operate, Target::Any));
     }
 

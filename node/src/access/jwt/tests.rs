@@ -66,7 +66,7 @@ fn a_token_gives_the_rights_of_its_scope() {
                 (&Account::Subject("ann".to_owned()), 2)
             );
             let room = |prefix| Target::Streams { bucket: "chat", prefix };
-            assert!(grant.allows(Right::Read, Target::Everything));
+            assert_eq!(grant.buckets(Right::Read), None, "in all buckets");
             assert!(grant.allows(Right::Append, room("room-1")) && !grant.allows(Right::Append, room("x")));
         }
     }
