@@ -54,12 +54,23 @@ impl Client {
         if response.status().as_u16() == 200 {
             return Ok(response);
         }
+        Err(match self.whole(response).await {
+            Ok(response) => not_done(&Op::Head, &response),
+            Err(ending) => ending,
+        })
+    }
+
+    /// A response with all of its body, or the outcome of a call whose response breaks off.
+    pub(super) async fn whole(&self, response: Response<Box<dyn Pieces>>) -> Result<Response<Bytes>, Ending> {
         let (head, mut body) = response.into_parts();
         let mut whole = Vec::new();
-        while let Piece::Bytes(bytes) = body.next(self.deadline).await {
-            whole.extend_from_slice(&bytes);
+        loop {
+            match body.next(self.deadline).await {
+                Piece::Bytes(bytes) => whole.extend_from_slice(&bytes),
+                Piece::End => return Ok(Response::from_parts(head, whole.into())),
+                Piece::Late | Piece::Broken(_) => return Err(Ending::Unknown("the answer broke off".into())),
+            }
         }
-        Err(not_done(&Op::Head, &Response::from_parts(head, whole.into())))
     }
 
     async fn receive_events(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Policy, Producer};
+use super::{Live, Policy, Producer};
 
 /// A request to a stream of its only user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +43,10 @@ pub enum Action {
         from: String,
         /// `max_bytes`.
         max_bytes: Option<u64>,
-        /// `live=long-poll`. Only where bytes, or the end, are there.
-        long_poll: bool,
+        /// A long-poll, only where bytes or the end are there; or events, up to the tail.
+        live: Option<Live>,
+        /// `Accept-Encoding: gzip`.
+        gzip: bool,
     },
     /// PUT of a snapshot.
     Publish {
@@ -123,12 +125,16 @@ pub struct OwnReply {
     pub closed: bool,
     /// `Stream-Up-To-Date`.
     pub up_to_date: bool,
-    /// `ETag`.
+    /// `ETag`; of a compressed response without its mark as weak.
     pub etag: Option<String>,
     /// `Content-Type`.
     pub content_type: Option<String>,
     /// `Stream-TTL`.
     pub ttl_s: Option<u32>,
+    /// `Stream-Retention-Age` and `Stream-Retention-Bytes`.
+    pub keeps: Policy,
+    /// Whether `Cache-Control` lets a cache use it again without asking.
+    pub is_fresh: bool,
     /// `Stream-Earliest-Offset`.
     pub earliest: Option<u64>,
     /// `Stream-Snapshot-Offset`.
@@ -137,11 +143,33 @@ pub struct OwnReply {
     pub producer: Option<(u64, u64)>,
     /// `Producer-Expected-Seq`.
     pub expected: Option<u64>,
-    /// The body of a read.
+    /// The body of a read, decoded.
     pub body: Vec<u8>,
+    /// The data of each event, decoded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<Vec<u8>>,
+    /// `Stream-SSE-Data-Encoding`.
+    pub base64: bool,
 }
 
 impl OwnCall {
+    /// A request without conditions and pauses.
+    #[must_use]
+    pub fn of(action: Action) -> Self {
+        Self {
+            action,
+            if_match: None,
+            if_none_match: None,
+            pause: Duration::ZERO,
+        }
+    }
+
+    /// Whether it reads by server-sent events.
+    #[must_use]
+    pub fn is_for_events(&self) -> bool {
+        matches!(self.action, Action::Read { live, .. } if live == Some(Live::Sse))
+    }
+
     /// Whether it may change a stream.
     #[must_use]
     pub fn writes(&self) -> bool {
@@ -174,13 +202,19 @@ impl fmt::Display for OwnCall {
             Action::Read {
                 from,
                 max_bytes,
-                long_poll,
+                live,
+                gzip,
             } => {
                 write!(f, "read from {from}")?;
                 if let Some(max) = max_bytes {
                     write!(f, " at most {max}")?;
                 }
-                f.write_str(if *long_poll { " by long-poll" } else { "" })?;
+                f.write_str(match live {
+                    Some(Live::LongPoll) => " by long-poll",
+                    Some(Live::Sse) => " by events",
+                    None => "",
+                })?;
+                f.write_str(if *gzip { " in gzip" } else { "" })?;
             }
             Action::Publish { at, blob } => write!(f, "publish {} bytes at {at}", blob.len())?,
             Action::Fetch { at } => write!(f, "fetch snapshot {at}")?,

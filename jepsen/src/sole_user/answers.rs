@@ -4,81 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::contents::media_type;
+use super::expected::{Expected, precondition_failed};
 use super::stream::Stream;
 use super::{Kind, Moment, Tagged, Tags, World};
 use crate::client::BEGINNING;
 use crate::history::{Action, NewStream, OwnCall, OwnReply, Producer, Source, Write};
 
 const TYPE_MISMATCH: &str = "content_type_mismatch";
-
-/// The answer that a request must get.
-#[derive(Debug, Default)]
-pub(super) struct Expected {
-    status: u16,
-    code: &'static str,
-    next: Option<u64>,
-    closed: Option<bool>,
-    producer: Option<(u64, u64)>,
-    /// What is wrong with the rest of the answer.
-    objection: Option<String>,
-}
-
-impl Expected {
-    fn refused(status: u16, code: &'static str) -> Self {
-        Self {
-            status,
-            code,
-            ..Self::default()
-        }
-    }
-
-    /// An answer that says where the stream ends.
-    fn at(status: u16, stream: &Stream) -> Self {
-        Self {
-            status,
-            next: Some(stream.tail),
-            closed: Some(stream.closed),
-            ..Self::default()
-        }
-    }
-
-    fn with_code(self, code: &'static str) -> Self {
-        Self { code, ..self }
-    }
-
-    fn objecting(self, objection: Option<String>) -> Self {
-        Self { objection, ..self }
-    }
-
-    /// Compares it with the answer that came.
-    pub(super) fn check(&self, reply: &OwnReply) -> Result<(), String> {
-        let Self { status, code, .. } = self;
-        if (reply.status, &*reply.code) != (*status, code) {
-            return Err(format!("should be answered {status} {code}"));
-        }
-        if let Some(next) = self.next
-            && reply.next != Some(next)
-        {
-            return Err(format!("should say that the stream ends at {next}"));
-        }
-        if let Some(closed) = self.closed
-            && reply.closed != closed
-        {
-            let is = if closed { "is" } else { "isn't" };
-            return Err(format!("should say that the stream {is} closed"));
-        }
-        if let Some((epoch, seq)) = self.producer
-            && reply.producer != self.producer
-        {
-            return Err(format!("should say that epoch {epoch} seq {seq} was accepted last"));
-        }
-        self.objection.clone().map_or(Ok(()), Err)
-    }
-}
-
-fn precondition_failed(stream: &Stream) -> Expected {
-    Expected::at(412, stream).with_code("precondition_failed")
-}
 
 /// What the stream's tags stand for, and the answer if there is one.
 type Known<'a> = (Option<&'a BTreeMap<String, Tagged>>, Option<&'a OwnReply>);
@@ -101,9 +33,13 @@ impl Stream {
         }
     }
 
+    fn fails_if_match(&self, call: &OwnCall, tags: Known<'_>) -> bool {
+        call.if_match.as_ref().is_some_and(|etag| !self.is_at(etag, tags, true))
+    }
+
     /// Whether the conditions of a write forbid it.
     fn forbids(&self, call: &OwnCall, tags: Known<'_>) -> bool {
-        call.if_match.as_ref().is_some_and(|etag| !self.is_at(etag, tags, true))
+        self.fails_if_match(call, tags)
             || call
                 .if_none_match
                 .as_ref()
@@ -197,81 +133,6 @@ impl Stream {
         }
     }
 
-    fn head(&self, call: &OwnCall, reply: Option<&OwnReply>) -> Expected {
-        let Some(reply) = reply else { return Expected::default() };
-        let is_known = call.if_none_match.is_some() && reply.etag == call.if_none_match;
-        let snapshot = self.snapshot.as_ref().map(|(at, _)| *at);
-        let objection = [
-            (reply.content_type.as_ref() != Some(&self.content_type))
-                .then(|| format!("should have the type {}", self.content_type)),
-            (reply.ttl_s != self.ttl_s).then(|| format!("should have the TTL {:?}", self.ttl_s)),
-            (reply.snapshot != snapshot).then(|| format!("should name the snapshot {snapshot:?}")),
-        ];
-        Expected::at(if is_known { 304 } else { 200 }, self).objecting(objection.into_iter().flatten().next())
-    }
-
-    fn read(
-        &mut self,
-        call: &OwnCall,
-        from: &str,
-        long_poll: bool,
-        reply: Option<&OwnReply>,
-        moment: &Moment<'_>,
-    ) -> Expected {
-        let start = match from {
-            BEGINNING => self.earliest,
-            "now" => self.tail,
-            offset => offset.parse().unwrap_or(u64::MAX),
-        };
-        if start > self.tail {
-            return Expected {
-                next: Some(self.tail),
-                ..Expected::refused(400, "offset_beyond_tail")
-            };
-        }
-        if start < self.earliest {
-            return Expected::refused(410, "offset_trimmed");
-        }
-        let kind = Kind::of(&self.content_type);
-        if kind == Kind::Json && !self.begins_a_message(start) {
-            return Expected::refused(400, "bad_offset");
-        }
-        self.used = moment.span;
-        let Some(reply) = reply else { return Expected::default() };
-        let is_known = call.if_none_match.is_some() && reply.etag == call.if_none_match;
-        let status = match () {
-            () if is_known => 304,
-            () if long_poll && start == self.tail => 204,
-            () => 200,
-        };
-        let next = reply.next.unwrap_or(u64::MAX);
-        let is_tail = next == self.tail;
-        let expected = Expected {
-            status,
-            closed: Some(self.closed && is_tail),
-            ..Expected::default()
-        };
-        if next < start || next > self.tail || next == start && !is_tail {
-            return expected.objecting(Some(format!("should end after {start}, and not after {}", self.tail)));
-        }
-        let body = kind.as_read(&self.slice(start, next));
-        let objection = [
-            (reply.up_to_date != is_tail).then(|| "should say rightly whether it reached the tail".to_owned()),
-            (reply.ttl_s != self.ttl_s).then(|| format!("should have the TTL {:?}", self.ttl_s)),
-            (status == 200 && reply.body != body).then(|| {
-                let common = reply
-                    .body
-                    .iter()
-                    .zip(&body)
-                    .take_while(|(one, other)| one == other)
-                    .count();
-                let (got, wanted) = (reply.body.len(), body.len());
-                format!("has other bytes than were stored, from byte {common} on ({got} bytes, not {wanted})")
-            }),
-        ];
-        expected.objecting(objection.into_iter().flatten().next())
-    }
-
     fn publish(&mut self, at: u64, blob: &[u8], moment: &Moment<'_>) -> Expected {
         let refused = |status, code| Expected::refused(status, code);
         match &self.snapshot {
@@ -343,8 +204,11 @@ impl World {
                 self.remove(name);
                 Expected::refused(204, "")
             }
+            Action::Head if stream.fails_if_match(call, tags) => precondition_failed(stream),
             Action::Head => stream.head(call, reply),
-            Action::Read { from, long_poll, .. } => stream.read(call, from, *long_poll, reply, moment),
+            Action::Read {
+                from, max_bytes, live, ..
+            } => stream.read(call, from, (*max_bytes, *live), reply, moment),
             Action::Publish { at, blob } => stream.publish(*at, blob, moment),
             Action::Fetch { at } => stream.fetch(*at, reply),
             Action::Trim { at } => stream.trim(*at, reply),
@@ -401,7 +265,7 @@ impl World {
         if offset < source.earliest {
             return refused(410, "offset_trimmed");
         }
-        let kind = Kind::of(&source.content_type);
+        let kind = source.kind();
         let at = offset + kind.length_of(base.sub, &source.slice(offset, source.tail));
         if !fork.has_own_lifetime {
             (fork.ttl_s, fork.expires_ms) = (source.ttl_s, source.expires_ms);
@@ -464,7 +328,9 @@ impl World {
             }
             _ => None,
         };
-        let is_free = reply.status == 201 || refused_source.is_some() || reply.code == "stream_not_found";
+        let matches_none = matches!(call.action, Action::Create(_)) && reply.status == 412 && reply.next.is_none();
+        let is_free =
+            reply.status == 201 || matches_none || refused_source.is_some() || reply.code == "stream_not_found";
         self.let_end(name, is_free, reply.code == "stream_gone", moment);
         let name = refused_source.unwrap_or(name);
         self.let_end(
@@ -477,7 +343,7 @@ impl World {
         let Some(stream) = self.streams.get_mut(name) else {
             return;
         };
-        let is_json = Kind::of(&stream.content_type) == Kind::Json;
+        let is_json = stream.kind() == Kind::Json;
         let begins_at = match &call.action {
             Action::Read { from, .. } if from == BEGINNING && [200, 204].contains(&reply.status) => reply
                 .next

@@ -4,11 +4,14 @@
 //! |---|---|
 //! | `stream` | one stream: its bytes, and what it may forget |
 //! | `answers` | what each request does, and how it is answered |
+//! | `reads` | the same for HEAD and GET |
+//! | `expected` | an answer, and its comparison with the one that came |
 //! | `contents` | bodies as users have them |
+//! | `names` | names at their limits |
 //!
 //! A write of unknown outcome may take effect at any later time, or never. So there may be several [`World`]s; each answer rules out those
-//! that it contradicts. Time decides when a stream expires and what it forgets. A server may do so late, but never before one of its clocks
-//! shows that it may.
+//! that it contradicts. Time decides when a stream expires and what it forgets. A server never does so before one of its clocks
+//! shows that it may, and shows no stream that has expired by all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +20,9 @@ use crate::history::{Action, Answer, Ending, History, NewStream, OwnCall, OwnRep
 
 mod answers;
 mod contents;
+mod expected;
+pub(crate) mod names;
+mod reads;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -37,6 +43,12 @@ pub(crate) trait Clocks {
 
     /// Whether a server's clock may have shown a time of the run.
     fn may_have_shown(&self, until_ns: u64, ms: u64) -> bool;
+
+    /// Whether a time has passed for all servers during a call, since something that happened before `since_ns`.
+    fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool;
+
+    /// Whether the clocks of all servers were beyond a time of the run during a call.
+    fn must_show(&self, call: Span, ms: u64) -> bool;
 }
 
 /// A client knows nothing of the servers' clocks.
@@ -49,6 +61,14 @@ impl Clocks for Unknown {
 
     fn may_have_shown(&self, _: u64, _: u64) -> bool {
         true
+    }
+
+    fn must_have_passed(&self, _: u64, _: Span, _: u64) -> bool {
+        false
+    }
+
+    fn must_show(&self, _: Span, _: u64) -> bool {
+        false
     }
 }
 
@@ -72,6 +92,25 @@ impl Clocks for History {
         }
         let latest = self.shown_ms(0..=until_ns);
         latest.is_none_or(|(_, to)| to + ROUNDED_MS >= i64::try_from(ms).unwrap_or(i64::MAX))
+    }
+
+    fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool {
+        let latest_ms = match self.clock_error_ms {
+            Some(error_ms) => Some(since_ns / 1_000_000 + error_ms),
+            None => self.shown_ms(0..=since_ns).and_then(|(_, to)| to.try_into().ok()),
+        };
+        latest_ms.is_some_and(|latest_ms| self.must_show(call, latest_ms + ms))
+    }
+
+    fn must_show(&self, call: Span, ms: u64) -> bool {
+        let earliest_ms = match self.clock_error_ms {
+            Some(error_ms) => (call.began_ns / 1_000_000).checked_sub(error_ms),
+            None => {
+                let shown = self.shown_ms(call.began_ns..=call.ended_ns);
+                shown.and_then(|(from, _)| from.try_into().ok())
+            }
+        };
+        earliest_ms.is_some_and(|earliest_ms| earliest_ms > ms + ROUNDED_MS.unsigned_abs())
     }
 }
 
@@ -118,6 +157,8 @@ pub(crate) struct World {
 pub(crate) struct Worlds {
     possible: Vec<World>,
     tags: Tags,
+    /// When the last request ended that may have renewed the TTL of a name; `None` once one may still do so.
+    used_ns: BTreeMap<Arc<str>, Option<u64>>,
     is_unclear: bool,
 }
 
@@ -126,6 +167,7 @@ impl Worlds {
         Self {
             possible: vec![World::default()],
             tags: BTreeMap::new(),
+            used_ns: BTreeMap::new(),
             is_unclear: false,
         }
     }
@@ -154,9 +196,13 @@ impl Worlds {
         if !matches!(ending, Ending::Done(_)) {
             self.may_have_forked(call);
         }
+        let used_ns = self.note_use(name, call, ending, moment);
         match ending {
             _ if self.is_unclear => Ok(()),
-            Ending::Done(Answer::Own(reply)) => self.answered(name, call, reply, moment),
+            Ending::Done(Answer::Own(reply)) => {
+                self.answered(name, call, reply, moment)?;
+                self.check_expiry(name, reply, used_ns, moment)
+            }
             Ending::Unknown(_) | Ending::Open if call.writes() => {
                 let pending = Arc::new(Pending {
                     name: name.clone(),
@@ -171,6 +217,36 @@ impl Worlds {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the last use before this call.
+    fn note_use(&mut self, name: &Arc<str>, call: &OwnCall, ending: &Ending, moment: &Moment<'_>) -> Option<u64> {
+        let used_ns = self.used_ns.entry(name.clone()).or_insert(Some(0));
+        let before = *used_ns;
+        if call.action != Action::Head {
+            // A server notices late that a reader of events is gone.
+            let has_ended = matches!(ending, Ending::Done(_)) && !call.is_for_events();
+            *used_ns = before.and(has_ended.then_some(moment.span.ended_ns));
+        }
+        before
+    }
+
+    /// A successful answer shows that the stream has not expired, unless it has created it.
+    fn check_expiry(
+        &self,
+        name: &str,
+        reply: &OwnReply,
+        used_ns: Option<u64>,
+        moment: &Moment<'_>,
+    ) -> Result<(), String> {
+        let is_overdue = |world: &World| {
+            let stream = world.streams.get(name).filter(|stream| stream.id != moment.event);
+            stream.is_some_and(|stream| stream.must_have_expired(used_ns, moment.span, moment.clocks))
+        };
+        if reply.status < 400 && self.possible.iter().all(is_overdue) {
+            return Err("should find that the stream has expired".to_owned());
+        }
+        Ok(())
     }
 
     /// A fork that failed may have kept its source for a while.

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Clocks;
+use super::{Clocks, Kind};
 use crate::history::{NewStream, Policy, Producer, Source, Write};
+
+/// After so many times its TTL an unused stream has expired. A renewal that a server has sent again may arrive late, and add one.
+const TTLS_MAX: u64 = 4;
 
 /// From the beginning to the end of a call, in nanoseconds of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,6 +113,10 @@ impl Stream {
         }
     }
 
+    pub(crate) fn kind(&self) -> Kind {
+        Kind::of(&self.content_type)
+    }
+
     pub(super) fn push(&mut self, bytes: Vec<u8>, at: Span) {
         if !bytes.is_empty() {
             let start = self.tail;
@@ -141,6 +148,19 @@ impl Stream {
     pub(super) fn may_have_expired(&self, until_ns: u64, clocks: &dyn Clocks) -> bool {
         let by_ttl = |ttl_s| clocks.may_have_passed(self.used, until_ns, u64::from(ttl_s) * 1000);
         self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.may_have_shown(until_ns, ms))
+    }
+
+    /// Whether it must have expired before a call. `used_ns`: it was not used after this time, if that is known.
+    pub(super) fn must_have_expired(&self, used_ns: Option<u64>, call: Span, clocks: &dyn Clocks) -> bool {
+        let by_ttl = |(ttl_s, used_ns)| clocks.must_have_passed(used_ns, call, u64::from(ttl_s) * 1000 * TTLS_MAX);
+        self.ttl_s.zip(used_ns).is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
+    }
+
+    /// Whether it has more than its retention by size allows: an eighth more, and one append.
+    pub(super) fn keeps_too_much(&self) -> bool {
+        let oldest = self.pieces.iter().find(|piece| piece.end() > self.earliest);
+        let exceeds = |(bytes, oldest): (u64, &Arc<Piece>)| self.tail - oldest.end() >= bytes + bytes / 8;
+        self.keeps.bytes.zip(oldest).is_some_and(exceeds)
     }
 
     /// Whether everything before an offset may be gone.

@@ -1,9 +1,7 @@
 //! Answers of a server that is right, and of some that are wrong.
 
-use std::time::Duration;
-
 use super::*;
-use crate::history::{Policy, Producer, Write};
+use crate::history::{Live, Policy, Producer, Write};
 
 const MS: u64 = 1_000_000;
 
@@ -33,12 +31,7 @@ impl Play {
     fn end(&mut self, name: &str, action: Action, ending: Ending) -> Result<(), String> {
         self.event += 1;
         self.now_ms += 1000;
-        let call = OwnCall {
-            action,
-            if_match: None,
-            if_none_match: None,
-            pause: Duration::ZERO,
-        };
+        let call = OwnCall::of(action);
         let moment = Moment {
             event: self.event,
             span: Span {
@@ -77,14 +70,17 @@ fn create(options: NewStream) -> Action {
     Action::Create(NewStream { write, ..options })
 }
 
-fn read() -> Action {
-    let from = crate::client::BEGINNING.into();
-    let (max_bytes, long_poll) = (None, false);
+fn read_by(live: Option<Live>, from: &str, max_bytes: Option<u64>) -> Action {
     Action::Read {
-        from,
+        from: from.into(),
         max_bytes,
-        long_poll,
+        live,
+        gzip: false,
     }
+}
+
+fn read() -> Action {
+    read_by(None, crate::client::BEGINNING, None)
 }
 
 fn status(status: u16, next: u64) -> OwnReply {
@@ -164,8 +160,61 @@ fn a_stream_expires_only_after_its_last_use() {
 }
 
 #[test]
+fn a_stream_that_is_not_used_must_expire() {
+    for (pause_ms, is_right) in [(0, true), (10_000, false)] {
+        let mut play = Play::new();
+        let options = NewStream {
+            ttl_s: Some(2),
+            ..NewStream::default()
+        };
+        play.call("own-1-0", create(options), status(201, 0)).unwrap();
+        play.now_ms += pause_ms;
+        assert_eq!(play.call("own-1-0", append("a"), status(204, 1)).is_ok(), is_right);
+    }
+}
+
+#[test]
+fn events_have_the_text_with_their_own_line_ends() {
+    for (next, data, is_right) in [
+        (5, "a\n b", true),
+        (5, "a\nb", false),
+        (5, "a\r\n b", false),
+        (6, "a\n b\n", false),
+    ] {
+        let mut play = Play::new();
+        play.call("own-1-0", create(NewStream::default()), status(201, 0))
+            .unwrap();
+        play.call("own-1-0", append("a\r\n b\r"), status(204, 6)).unwrap();
+        let reply = OwnReply {
+            events: vec![data.into()],
+            ..shows(next, "")
+        };
+        let read = play.call("own-1-0", read_by(Some(Live::Sse), "0", None), reply);
+        assert_eq!(read.is_ok(), is_right, "{data:?}");
+    }
+}
+
+#[test]
+fn a_response_ends_between_two_characters() {
+    for (next, is_right) in [(1, true), (3, false)] {
+        let mut play = Play::new();
+        play.call("own-1-0", create(NewStream::default()), status(201, 0))
+            .unwrap();
+        play.call("own-1-0", append("a€"), status(204, 4)).unwrap();
+        let reply = OwnReply {
+            body: "a€".as_bytes()[..next].into(),
+            ..status(200, next as u64)
+        };
+        assert_eq!(
+            play.call("own-1-0", read_by(None, "0", Some(3)), reply).is_ok(),
+            is_right
+        );
+    }
+}
+
+#[test]
 fn a_stream_forgets_whole_appends_that_it_need_not_keep() {
-    for (seen, is_right) in [("aabbcc", true), ("bbcc", true), ("cc", false), ("bcc", false)] {
+    for (seen, is_right) in [("aabbcc", false), ("bbcc", true), ("cc", false), ("bcc", false)] {
         let mut play = Play::new();
         let options = NewStream {
             keeps: Policy {

@@ -1,6 +1,7 @@
 //! Clients with streams of their own, created with every option drawn at random, and used in every way. Whatever options meet on one
 //! stream, its only user knows each answer: see [`sole_user`](crate::sole_user).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use rand::{Rng, RngExt};
 
 use super::{ClientTask, RunState};
 use crate::client::{BEGINNING, Client};
-use crate::history::{Action, Answer, Ending, NewStream, OwnCall, Policy, Producer, Source, Write};
-use crate::sole_user::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
+use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
+use crate::sole_user::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds, names};
 
 /// Streams of a client.
 const STREAMS: usize = 6;
@@ -23,21 +24,33 @@ const FINAL_READS: u32 = 20;
 /// Lifetimes in seconds, from one that ends within the run to a year.
 const TTLS: [u32; 6] = [1, 2, 5, 60, 86_400, 31_536_000];
 
+/// The longest `Producer-Id` and `Stream-Seq`.
+const HEADER_BYTES_MAX: usize = 256;
+
+/// The greatest `Producer-Epoch`.
+const EPOCH_MAX: u64 = (1 << 53) - 1;
+
 struct User {
     worlds: Worlds,
     tags: Vec<(Arc<str>, String)>,
+    /// Until when each stream is left alone, in nanoseconds of the run.
+    rests: BTreeMap<Arc<str>, u64>,
 }
 
 pub(super) async fn run(mut task: ClientTask) {
     let mut user = User {
         worlds: Worlds::new(),
         tags: Vec::new(),
+        rests: BTreeMap::new(),
     };
     while task.next_turn().await {
         let name: Arc<str> = format!("{PREFIX}{}-{}", task.client.id, task.rng.random_range(0..STREAMS)).into();
+        let began_ns = task.client.transport.now_ns();
+        if user.rests.get(&name).is_some_and(|until_ns| began_ns < *until_ns) {
+            continue;
+        }
         let call = user.next_call(&mut task, &name);
         let node = task.node;
-        let began_ns = task.client.transport.now_ns();
         let (event, ending) = task.client.own(node, &name, &call).await;
         let ended_ns = task.client.transport.now_ns();
         let moment = Moment {
@@ -49,6 +62,7 @@ pub(super) async fn run(mut task: ClientTask) {
             // The checker finds the same.
             return;
         }
+        user.may_rest(&mut task, &name, ended_ns);
         if let Ending::Done(Answer::Own(reply)) = ending
             && let Some(etag) = reply.etag
             && user.worlds.knows(&name, &etag)
@@ -60,6 +74,17 @@ pub(super) async fn run(mut task: ClientTask) {
 }
 
 impl User {
+    /// A stream with a short TTL is often left alone for most of it: then a single call must renew it.
+    fn may_rest(&mut self, task: &mut ClientTask, name: &Arc<str>, now_ns: u64) {
+        let ttl_s = self.worlds.likely().streams.get(name).and_then(|stream| stream.ttl_s);
+        if let Some(ttl_s @ ..=2) = ttl_s
+            && !task.one_in(3)
+        {
+            let rest_ms = u64::from(ttl_s) * task.rng.random_range(400..900);
+            self.rests.insert(name.clone(), now_ns + rest_ms * 1_000_000);
+        }
+    }
+
     fn next_call(&self, task: &mut ClientTask, name: &Arc<str>) -> OwnCall {
         let stream = self
             .worlds
@@ -67,12 +92,7 @@ impl User {
             .streams
             .get(name)
             .filter(|stream| !stream.is_deleted);
-        let mut call = OwnCall {
-            action: Action::Head,
-            if_match: None,
-            if_none_match: None,
-            pause: Duration::ZERO,
-        };
+        let mut call = OwnCall::of(Action::Head);
         let Some(stream) = stream else {
             call.action = match task.rng.random_range(0..20) {
                 0 => Action::Delete,
@@ -81,31 +101,14 @@ impl User {
                 3 => Action::Append(write(task, Kind::Text, None)),
                 _ => Action::Create(self.new_stream(task, name)),
             };
-            if matches!(call.action, Action::Create(_)) && task.one_in(10) {
-                call.if_none_match = Some("*".into());
-            }
+            self.add_conditions(task, name, &mut call);
             return call;
         };
-        let kind = Kind::of(&stream.content_type);
-        call.action = match task.rng.random_range(0..100) {
+        let kind = stream.kind();
+        let actions = if names::may_have_snapshots(name) { 100 } else { 89 };
+        call.action = match task.rng.random_range(0..actions) {
             0..42 => Action::Append(write(task, kind, Some(stream))),
-            42..68 => {
-                let (from, at_tail) = match task.rng.random_range(0..8) {
-                    0..4 => (BEGINNING.into(), stream.earliest == stream.tail),
-                    4 => ("now".into(), true),
-                    5 => ((stream.tail + 1).to_string(), false),
-                    _ => {
-                        let at = boundary(task.rng.as_mut(), stream);
-                        (format!("{at:020}"), at == stream.tail)
-                    }
-                };
-                let max_bytes = task.one_in(4).then(|| task.rng.random_range(1..200));
-                Action::Read {
-                    long_poll: task.one_in(6) && (stream.closed || !at_tail) && from != "now",
-                    max_bytes,
-                    from,
-                }
-            }
+            42..68 => any_read(task, stream),
             68..76 => Action::Head,
             76..80 => Action::Create(self.new_stream(task, name)),
             80..84 => Action::Create(again(task, stream)),
@@ -136,16 +139,17 @@ impl User {
     /// Some calls have a condition, with a tag that may be old.
     fn add_conditions(&self, task: &mut ClientTask, name: &Arc<str>, call: &mut OwnCall) {
         let mut own = self.tags.iter().filter(|(of, _)| of == name);
-        let place = task.rng.random_range(0..2);
-        let (true, Some((_, etag))) = (task.one_in(5), own.nth(place)) else {
+        let etag = own.nth(task.rng.random_range(0..2)).map(|(_, etag)| etag.clone());
+        if !task.one_in(5) {
             return;
-        };
-        let etag = Some(etag.clone());
-        match &call.action {
-            Action::Append(write) if write.producer.is_some() => {}
-            Action::Append(_) | Action::Delete => call.if_match = etag,
-            Action::Head => call.if_none_match = etag,
-            Action::Read { long_poll: false, .. } => call.if_none_match = etag,
+        }
+        let any = Some("*".to_owned());
+        match (&call.action, task.rng.random_range(0..3)) {
+            (Action::Append(write), _) if write.producer.is_some() => {}
+            (Action::Create(_), 0) => call.if_none_match = any,
+            (Action::Create(new), 1) if new.source.is_none() => call.if_match = etag.or(any),
+            (Action::Append(_) | Action::Delete, 0 | 1) | (Action::Head, 0) => call.if_match = etag,
+            (Action::Delete | Action::Head | Action::Read { live: None, .. }, _) => call.if_none_match = etag,
             _ => {}
         }
     }
@@ -158,7 +162,7 @@ impl User {
             .collect();
         let source = (!others.is_empty() && task.one_in(3)).then(|| others[task.rng.random_range(0..others.len())]);
         let kind = match source {
-            Some((_, stream)) => Kind::of(&stream.content_type),
+            Some((_, stream)) => stream.kind(),
             None => Kind::ALL[task.rng.random_range(0..3)],
         };
         let mut first = write(task, kind, None);
@@ -186,6 +190,34 @@ impl User {
     }
 }
 
+/// A read from anywhere, in any way.
+fn any_read(task: &mut ClientTask, stream: &Stream) -> Action {
+    let (from, at_tail) = match task.rng.random_range(0..8) {
+        0..4 => (BEGINNING.into(), stream.earliest == stream.tail),
+        4 => ("now".into(), true),
+        5 => ((stream.tail + 1).to_string(), false),
+        _ => {
+            let at = boundary(task.rng.as_mut(), stream);
+            (format!("{at:020}"), at == stream.tail)
+        }
+    };
+    let live = match task.rng.random_range(0..6) {
+        0 if (stream.closed || !at_tail) && from != "now" => Some(Live::LongPoll),
+        1 => Some(Live::Sse),
+        _ => None,
+    };
+    Action::Read {
+        // Events don't say where they begin.
+        from: match live {
+            Some(Live::Sse) if from == BEGINNING => stream.earliest.to_string(),
+            _ => from,
+        },
+        max_bytes: task.one_in(3).then(|| task.rng.random_range(1..200)),
+        live,
+        gzip: task.one_in(2),
+    }
+}
+
 /// A place in a stream where a fork may begin.
 fn fork_of(task: &mut ClientTask, name: &Arc<str>, stream: &Stream) -> Source {
     let own = stream.pieces.iter().filter(|piece| piece.start >= stream.earliest);
@@ -199,7 +231,7 @@ fn fork_of(task: &mut ClientTask, name: &Arc<str>, stream: &Stream) -> Source {
         let piece = own[task.rng.random_range(0..own.len())];
         source.offset = Some(piece.start);
         if task.one_in(2) {
-            source.sub = match Kind::of(&stream.content_type) {
+            source.sub = match stream.kind() {
                 Kind::Json => 1,
                 _ => task.rng.random_range(0..=piece.bytes.len() as u64),
             };
@@ -211,9 +243,12 @@ fn fork_of(task: &mut ClientTask, name: &Arc<str>, stream: &Stream) -> Source {
 /// The options that a stream was created with, sometimes with a difference.
 fn again(task: &mut ClientTask, stream: &Stream) -> NewStream {
     let mut again = stream.as_created();
-    if task.one_in(3) {
-        again.ttl_s = Some(7);
-        again.expires_ms = None;
+    match task.rng.random_range(0..8) {
+        0 | 1 => (again.ttl_s, again.expires_ms) = (Some(7), None),
+        2 => again.keeps.bytes = Some(77),
+        3 => again.keeps.age_s = Some(7),
+        4 => again.write.close ^= true,
+        _ => {}
     }
     again
 }
@@ -230,7 +265,8 @@ fn read(from: String) -> Action {
     Action::Read {
         from,
         max_bytes: None,
-        long_poll: false,
+        live: None,
+        gzip: false,
     }
 }
 
@@ -247,22 +283,27 @@ fn write(task: &mut ClientTask, kind: Kind, stream: Option<&Stream>) -> Write {
         gzip: task.one_in(5),
         ..Write::default()
     };
-    let known = stream.and_then(|stream| stream.producers.get("p").copied());
+    // One user of four has headers as long as they may be.
+    let (id_bytes, seq_digits) = if task.client.id.is_multiple_of(4) {
+        (HEADER_BYTES_MAX, HEADER_BYTES_MAX)
+    } else {
+        (1, 8)
+    };
+    let id = "p".repeat(id_bytes);
+    let known = stream.and_then(|stream| stream.producers.get(&id).copied());
     if !task.one_in(3) {
         let (epoch, seq) = match known {
+            None if task.one_in(10) => (EPOCH_MAX - 1, 0),
             None => (0, 0),
             Some((epoch, last)) => match task.rng.random_range(0..40) {
-                0 => (epoch + 1, 0),
+                0 if epoch < EPOCH_MAX => (epoch + 1, 0),
                 1 if epoch > 0 => (epoch - 1, last),
                 2..6 => (epoch, last.saturating_sub(task.rng.random_range(0..2))),
+                6 if task.one_in(4) => (epoch, last + 2),
                 _ => (epoch, last + 1),
             },
         };
-        write.producer = Some(Producer {
-            id: "p".into(),
-            epoch,
-            seq,
-        });
+        write.producer = Some(Producer { id, epoch, seq });
     }
     let Some(stream) = stream else { return write };
     if task.one_in(6) {
@@ -271,7 +312,7 @@ fn write(task: &mut ClientTask, kind: Kind, stream: Option<&Stream>) -> Write {
             .as_ref()
             .and_then(|seq| seq.parse::<u64>().ok())
             .unwrap_or(10);
-        write.seq = Some(format!("{:08}", last + task.rng.random_range(0..3)));
+        write.seq = Some(format!("{:0seq_digits$}", last + task.rng.random_range(0..3)));
     }
     if task.one_in(25) {
         write.close = true;
@@ -291,12 +332,7 @@ pub(super) async fn final_reads(client: &mut Client, state: &RunState) {
         for node in state.present_nodes().into_iter().filter(|_| stream.starts_with(PREFIX)) {
             let mut from = BEGINNING.to_owned();
             for _ in 0..FINAL_READS {
-                let call = OwnCall {
-                    action: read(from),
-                    if_match: None,
-                    if_none_match: None,
-                    pause: Duration::ZERO,
-                };
+                let call = OwnCall::of(read(from));
                 let Ending::Done(Answer::Own(reply)) = client.own(node, &stream, &call).await.1 else {
                     break;
                 };

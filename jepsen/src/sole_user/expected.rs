@@ -1,0 +1,73 @@
+//! The answer that a request of a sole user must get.
+
+use super::stream::Stream;
+use crate::history::OwnReply;
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Expected {
+    pub(super) status: u16,
+    pub(super) code: &'static str,
+    pub(super) next: Option<u64>,
+    pub(super) closed: Option<bool>,
+    pub(super) producer: Option<(u64, u64)>,
+    /// What is wrong with the rest of the answer.
+    pub(super) objection: Option<String>,
+}
+
+impl Expected {
+    pub(super) fn refused(status: u16, code: &'static str) -> Self {
+        Self {
+            status,
+            code,
+            ..Self::default()
+        }
+    }
+
+    /// An answer that says where the stream ends.
+    pub(super) fn at(status: u16, stream: &Stream) -> Self {
+        Self {
+            status,
+            next: Some(stream.tail),
+            closed: Some(stream.closed),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn with_code(self, code: &'static str) -> Self {
+        Self { code, ..self }
+    }
+
+    pub(super) fn objecting(self, objection: Option<String>) -> Self {
+        Self { objection, ..self }
+    }
+
+    /// Compares it with the answer that came.
+    pub(super) fn check(&self, reply: &OwnReply) -> Result<(), String> {
+        let Self { status, code, .. } = self;
+        if (reply.status, &*reply.code) != (*status, code) {
+            return Err(format!("should be answered {status} {code}"));
+        }
+        if let Some(next) = self.next
+            && reply.next != Some(next)
+        {
+            return Err(format!("should say that the stream ends at {next}"));
+        }
+        if let Some(closed) = self.closed
+            && reply.closed != closed
+        {
+            let is = if closed { "is" } else { "isn't" };
+            return Err(format!("should say that the stream {is} closed"));
+        }
+        if let Some((epoch, seq)) = self.producer
+            && reply.producer != self.producer
+        {
+            return Err(format!("should say that epoch {epoch} seq {seq} was accepted last"));
+        }
+        self.objection.clone().map_or(Ok(()), Err)
+    }
+}
+
+pub(super) fn precondition_failed(stream: &Stream) -> Expected {
+    Expected::at(412, stream).with_code("precondition_failed")
+}

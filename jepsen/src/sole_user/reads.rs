@@ -1,0 +1,174 @@
+//! How a sole user's HEAD and GET are answered.
+
+use super::expected::Expected;
+use super::stream::Stream;
+use super::{Kind, Moment};
+use crate::client::BEGINNING;
+use crate::history::{Live, OwnCall, OwnReply};
+
+/// The bytes of the longest character: a response has at least one.
+const CHARACTER_BYTES_MAX: u64 = 4;
+
+/// `max_bytes` and `live`.
+type Options = (Option<u64>, Option<Live>);
+
+/// The first objection whose condition holds.
+fn first<const N: usize>(objections: [(bool, &str); N]) -> Option<String> {
+    let found = objections.into_iter().find(|(holds, _)| *holds);
+    found.map(|(_, objection)| objection.to_owned())
+}
+
+fn differs(got: &[u8], wanted: &[u8]) -> Option<String> {
+    (got != wanted).then(|| {
+        let common = got.iter().zip(wanted).take_while(|(one, other)| one == other).count();
+        let (got, wanted) = (got.len(), wanted.len());
+        format!("has other bytes than were stored, from byte {common} on ({got} bytes, not {wanted})")
+    })
+}
+
+/// How many bytes at the end of a text are the beginning of a character.
+fn incomplete_character(text: &[u8]) -> u64 {
+    let rest = text.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
+    let may_go_on = str::from_utf8(rest).is_err_and(|error| error.error_len().is_none());
+    if may_go_on { rest.len() as u64 } else { 0 }
+}
+
+fn is_known(call: &OwnCall, reply: &OwnReply) -> bool {
+    call.if_none_match.is_some() && reply.etag == call.if_none_match
+}
+
+impl Stream {
+    pub(super) fn head(&self, call: &OwnCall, reply: Option<&OwnReply>) -> Expected {
+        let Some(reply) = reply else { return Expected::default() };
+        let snapshot = self.snapshot.as_ref().map(|(at, _)| *at);
+        let objection = [
+            (reply.content_type.as_ref() != Some(&self.content_type))
+                .then(|| format!("should have the type {}", self.content_type)),
+            (reply.ttl_s != self.ttl_s).then(|| format!("should have the TTL {:?}", self.ttl_s)),
+            (reply.keeps != self.keeps).then(|| format!("should have the retention {:?}", self.keeps)),
+            (reply.snapshot != snapshot).then(|| format!("should name the snapshot {snapshot:?}")),
+            reply.is_fresh.then(|| "should not be kept by caches".to_owned()),
+        ];
+        let status = if is_known(call, reply) { 304 } else { 200 };
+        Expected::at(status, self).objecting(objection.into_iter().flatten().next())
+    }
+
+    pub(super) fn read(
+        &mut self,
+        call: &OwnCall,
+        from: &str,
+        options: Options,
+        reply: Option<&OwnReply>,
+        moment: &Moment<'_>,
+    ) -> Expected {
+        let start = match from {
+            BEGINNING => self.earliest,
+            "now" => self.tail,
+            offset => offset.parse().unwrap_or(u64::MAX),
+        };
+        if start > self.tail {
+            return Expected {
+                next: Some(self.tail),
+                ..Expected::refused(400, "offset_beyond_tail")
+            };
+        }
+        if start < self.earliest {
+            return Expected::refused(410, "offset_trimmed");
+        }
+        if self.kind() == Kind::Json && !self.begins_a_message(start) {
+            return Expected::refused(400, "bad_offset");
+        }
+        self.used = moment.span;
+        let Some(reply) = reply else { return Expected::default() };
+        let next = reply.next.unwrap_or(u64::MAX);
+        let status = match options.1 {
+            _ if is_known(call, reply) => 304,
+            Some(Live::LongPoll) if start == self.tail => 204,
+            _ => 200,
+        };
+        let objection = match options.1 {
+            _ if !(start..=self.tail).contains(&next) => Some(format!("should end between {start} and {}", self.tail)),
+            Some(Live::Sse) => self.objection_to_events(start, next, reply),
+            _ if from == BEGINNING && status == 200 && self.keeps_too_much() => {
+                Some("shows bytes that should be deleted".to_owned())
+            }
+            _ => self.objection_to_response(start, next, options, reply),
+        };
+        Expected {
+            status,
+            closed: Some(self.closed && next == self.tail),
+            objection,
+            ..Expected::default()
+        }
+    }
+
+    fn objection_to_response(&self, start: u64, next: u64, options: Options, reply: &OwnReply) -> Option<String> {
+        let (max_bytes, live) = options;
+        let (kind, stored, is_tail) = (self.kind(), self.slice(start, next), next == self.tail);
+        let is_continued = self.slice(next, next + 1).first().is_some_and(|byte| byte >> 6 == 0b10);
+        // Without a body it is not known where a stream with retention begins.
+        let max_bytes = max_bytes.filter(|_| reply.status == 200);
+        let is_too_long = max_bytes.is_some_and(|max| next - start > max.max(CHARACTER_BYTES_MAX));
+        let expires = self.ttl_s.is_some() || self.expires_ms.is_some();
+        let may_change = expires || is_tail && !self.closed && live.is_none();
+        first([
+            (next == start && !is_tail, "should have at least one byte"),
+            (
+                reply.up_to_date != is_tail,
+                "should say rightly whether it reached the tail",
+            ),
+            (reply.ttl_s != self.ttl_s, "should have the TTL of the stream"),
+            (
+                reply.is_fresh && may_change,
+                "should be checked by caches before each use",
+            ),
+            (
+                kind != Kind::Json && is_too_long,
+                "should have at most the bytes that were asked for",
+            ),
+            (
+                kind == Kind::Text && is_continued && incomplete_character(&stored) > 0,
+                "should end between two characters",
+            ),
+        ])
+        .or_else(|| differs(&reply.body, &kind.as_read(&stored)).filter(|_| reply.status == 200))
+    }
+
+    fn objection_to_events(&self, start: u64, next: u64, reply: &OwnReply) -> Option<String> {
+        let (kind, stored) = (self.kind(), self.slice(start, next));
+        // What the next append may continue waits for it.
+        let waiting = match self.slice(start, self.tail) {
+            _ if kind != Kind::Text || self.closed => 0,
+            text if text.ends_with(b"\r") => 1,
+            text => incomplete_character(&text),
+        };
+        let (got, wanted) = match kind {
+            Kind::Bytes => (reply.events.concat(), stored),
+            Kind::Text => {
+                let text = String::from_utf8_lossy(&stored);
+                (
+                    reply.events.concat(),
+                    text.replace("\r\n", "\n").replace('\r', "\n").into(),
+                )
+            }
+            Kind::Json => {
+                let messages = |array: &Vec<u8>| Some(array.strip_prefix(b"[")?.strip_suffix(b"]")?.to_vec());
+                let Some(messages) = reply.events.iter().map(messages).collect::<Option<Vec<_>>>() else {
+                    return Some("should have an array in each event".to_owned());
+                };
+                ([b"[", &messages.join(&b',')[..], b"]"].concat(), kind.as_read(&stored))
+            }
+        };
+        first([
+            (
+                reply.base64 != (kind == Kind::Bytes),
+                "should be in base64 exactly if it is neither text nor JSON",
+            ),
+            (
+                reply.up_to_date && next != self.tail - waiting,
+                "should say rightly whether it reached the tail",
+            ),
+        ])
+        .or_else(|| differs(&got, &wanted))
+    }
+}
