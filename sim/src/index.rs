@@ -218,6 +218,11 @@ impl SimulatedIndex {
         self.lock().flushed.clone()
     }
 
+    /// One of those.
+    pub fn durable_row(&self, key: &[u8]) -> Option<Bytes> {
+        self.lock().flushed.get(key).cloned()
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         // A poisoned lock means that a test has failed already.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)

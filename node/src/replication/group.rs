@@ -35,7 +35,7 @@ use crate::replication::{
 };
 
 /// Proposals of one group that may be under way.
-const PROPOSALS: usize = 4096;
+pub(super) const PROPOSALS: usize = 4096;
 
 /// Bytes of entries on their way to one follower beyond which the next ones wait.
 const WINDOW_BYTES: usize = 4 << 20;

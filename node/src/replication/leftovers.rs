@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use crate::keys::{Chunk, Key, KeyRange, Location, number};
+use crate::replication::group::{Group, PROPOSALS};
 use crate::replication::{GroupView, Groups};
 use crate::stream::StreamRow;
 
@@ -24,6 +25,8 @@ struct Found {
     names: BTreeSet<(String, String)>,
     /// Streams by the deadlines that are waited for.
     due: BTreeSet<(String, String)>,
+    /// Streams whose rows say that they have such a deadline.
+    with_deadline: BTreeSet<(String, String)>,
     other: Option<String>,
 }
 
@@ -56,6 +59,9 @@ impl Found {
                 self.owners.insert(row.incarnation);
                 if row.refs == 0 {
                     self.earliest.insert(row.incarnation, row.earliest.0);
+                }
+                if row.deadline_key_ms.is_some() {
+                    self.with_deadline.insert((bucket.to_owned(), name.to_owned()));
                 }
                 self.owners.extend(row.snapshot.map(|snapshot| snapshot.blob));
                 *self.streams.entry(bucket.to_owned()).or_default() += 1;
@@ -153,12 +159,38 @@ impl Found {
                 "buckets hold so many streams: {streams:?}, but {counted:?} are counted"
             ));
         }
+        if let Some((_, name)) = self.with_deadline.difference(&self.due).next() {
+            return Some(format!("`{name}`, whose deadline is missing"));
+        }
         let due = self.due.difference(&self.names).next();
         due.map(|(_, name)| format!("a deadline of `{name}`, which doesn't exist"))
     }
 }
 
 impl Groups {
+    /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 4] {
+        let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
+        [
+            (
+                "proposals",
+                sum(|group| PROPOSALS - group.proposals.available_permits()),
+            ),
+            (
+                "segments that snapshots need",
+                sum(|group| group.machine.state().pins.len()),
+            ),
+            (
+                "deleted streams that are being read",
+                sum(|group| group.machine.state().retained.len()),
+            ),
+            (
+                "bytes of the tail cache beyond its limit",
+                self.shared.tail.excess() as u64,
+            ),
+        ]
+    }
+
     /// The first thing on this node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask
     /// again.
     ///

@@ -63,6 +63,7 @@ pub use read::view::{GroupView, ReadError, RetentionGuard};
 pub use restore::Restoration;
 pub use start::{Dependencies, Settings, StartError};
 pub use state_machine::forks::UnconfirmedReference;
+pub use state_machine::position::applied_index;
 pub use state_machine::tiering::{TierSizes, TieringLimits};
 pub use status::{EntryId, GroupStatus, LeaderChanges, StatusChanges};
 pub use transport::Transport;

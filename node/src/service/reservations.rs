@@ -12,6 +12,7 @@ impl Service {
             ("appends that wait for their predecessor", self.writer.early_appends()),
         ];
         all.extend(self.reader.reservations());
+        all.extend(self.groups.reservations());
         if let Some(cold) = &self.cold {
             all.extend(cold.reservations());
         }

@@ -1,6 +1,8 @@
 //! Tasks lose their core where they take a lock, and others run between two locks. In one thread nothing else shows such races.
 
-use jepsen::workload::{appenders, closers, forkers, heads, producers, recreators, snapshotters, sole_users, tailers};
+use jepsen::workload::{
+    appenders, closers, forkers, heads, pipelined_producers, producers, recreators, snapshotters, sole_users, tailers,
+};
 use net::rng::RngSource;
 use rand::RngExt;
 
@@ -13,7 +15,9 @@ pub(super) fn between_locks(source: &RngSource) -> Scenario {
     let is_quiet = source.stream("between locks").random_bool(0.5);
     let clients = if is_quiet {
         vec![
-            appenders(2).thinking(millis(300)..millis(3000)),
+            appenders(1).thinking(millis(2000)..millis(6000)),
+            // The second append of a burst comes just when the readers of the first begin to wait again.
+            pipelined_producers(1).thinking(millis(1500)..millis(3000)),
             tailers(12).thinking(millis(0)..millis(5)),
         ]
     } else {
@@ -45,6 +49,8 @@ pub(super) fn between_locks(source: &RngSource) -> Scenario {
     if is_quiet {
         // Longer than a change may take to arrive.
         scenario.shape.config.http.long_poll_timeout = millis(4000);
+        // A heartbeat would wake a reader that was not told.
+        scenario.shape.config.http.sse_heartbeat = millis(5000);
         scenario.recovery_phase = millis(15_000);
     }
     scenario

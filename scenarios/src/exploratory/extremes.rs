@@ -8,13 +8,13 @@ use net::rng::{RngSource, RngStream};
 use node::config::WriteRouting;
 use rand::RngExt;
 
-use crate::nemesis::millis;
+use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
 /// An option: its name, which also seeds its random numbers; in how many of a thousand runs it is used; and what it does.
 type Extreme = (&'static str, u32, fn(&mut Scenario, &mut RngStream));
 
-const EXTREMES: [Extreme; 15] = [
+const EXTREMES: [Extreme; 16] = [
     // Seven busy nodes take many times the CPU time of three.
     ("seven nodes", 30, |scenario, _| {
         scenario.shape.nodes = 7;
@@ -63,15 +63,23 @@ const EXTREMES: [Extreme; 15] = [
         scenario.shape.config.cache.read_piece = 4 << 10;
         scenario.shape.config.http.max_read = 128 << 10;
     }),
+    // A heartbeat would wake a reader that was not told.
+    ("rare heartbeats of events", 500, |scenario, _| {
+        scenario.shape.config.http.sse_heartbeat = millis(5000);
+    }),
     ("clients are redirected", 100, |scenario, _| {
         scenario.shape.config.http.write_routing = WriteRouting::Redirect;
     }),
-    // Enough for all clients at once, and not for what is never given back.
+    // Enough for all clients at once, and not for what is never given back, nor for an overload.
     ("tight limits", 150, |scenario, rng| {
         let http = &mut scenario.shape.config.http;
         http.max_waiters = rng.random_range(60..120);
         http.max_connections = rng.random_range(100..200);
         http.max_inflight = (http.max_body * 4).max(1 << 20);
+        if !scenario.nemeses.is_empty() && rng.random_bool(0.3) {
+            let overloads = faults(["overload anyone", "overload leader-of-0"]);
+            scenario.nemeses.push(inject_and_heal(overloads, 1000..4000, 500..3000));
+        }
     }),
     ("no habits of the world", 100, |scenario, _| {
         (scenario.net, scenario.engine) = Default::default();

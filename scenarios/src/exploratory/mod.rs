@@ -19,6 +19,7 @@ mod fair_weather;
 mod faults_meet;
 mod forks_under_partitions;
 mod leader_churn;
+mod limits;
 mod members;
 mod minority_partition;
 mod older_copy;
@@ -95,7 +96,7 @@ scenarios! {
     "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one after the other under load";
     "rolling-upgrade" = |_| rolling_upgrade::rolling_upgrade(),
         "a cluster of an earlier version is upgraded node by node, with both versions side by side";
-    "snapshot-catch-up" = |_| snapshot_catch_up::snapshot_catch_up(), "a follower was away until it needs a snapshot";
+    "snapshot-catch-up" = snapshot_catch_up::snapshot_catch_up, "a follower was away until it needs a snapshot";
     "clock-chaos" = |_| clock_chaos::clock_chaos(), "wall clocks are wrong, drift and jump";
     "expiry-in-time" = |_| expiry::expiry_in_time(),
         "streams with a TTL, while leaders change and clocks are a little wrong";
@@ -107,7 +108,9 @@ scenarios! {
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
         "nodes restart while an isolated leader may still answer reads";
     "deposed-leader" = |_| elections::deposed_leader(), "power fails just after a replaced leader has returned";
-    "faults-meet" = |_| faults_meet::faults_meet(), "two or three faults meet on one node, such as a slow link and a freeze";
+    "faults-meet" = faults_meet::faults_meet, "two or three faults meet on one node, such as a slow link and a freeze";
+    "limits-are-reached" = |_| limits::limits_are_reached(),
+        "more readers, bodies and connections come than nodes have room for";
     "without-the-right" = |_| without_the_right::without_the_right(),
         "nodes have access rules, and some requests come without the right token";
     "buckets-race" = |_| buckets_race::buckets_race(), "buckets are deleted while clients create streams in them";

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use node::Node;
-use node::replication::GroupStatus;
+use node::keys::Key;
+use node::replication::{GroupStatus, applied_index};
 use storage::journal::{self, Journal, RecordKind, RecoveredRecord};
 
 use super::Cluster;
 use super::machine::Machine;
 use super::watch::place;
-use crate::invariant::{Durable, Violation, committed_is_on_a_majority};
+use crate::invariant::{Durable, Violation, committed_is_on_a_majority, flushed_is_durable};
 
 /// What is committed in a group.
 struct Committed {
@@ -19,12 +20,20 @@ struct Committed {
     voters: Vec<BTreeSet<u64>>,
 }
 
+/// Whether no change of members is under way, by the sets of voters that are applied.
+pub(super) fn is_settled(applied: &[BTreeSet<u64>], status: &GroupStatus) -> bool {
+    matches!(applied, [only] if only.iter().eq(&status.voters))
+}
+
 impl Committed {
     fn of(node: &Node, status: &GroupStatus) -> Option<Self> {
         let (mut voters, _) = node.groups().applied_members(status.group);
         // During a change of members, entries behind the applied one may be committed by other sets of voters.
-        let is_settled = matches!(&voters[..], [only] if only.iter().eq(&status.voters));
-        let entry = if is_settled { status.committed } else { status.applied };
+        let entry = if is_settled(&voters, status) {
+            status.committed
+        } else {
+            status.applied
+        };
         // Once the entry that ends a joint configuration is in the log, the set that stays commits the entries before it, too.
         if let Some(stays) = voters.iter().find(|set| set.iter().eq(&status.voters)) {
             voters = vec![stays.clone()];
@@ -53,6 +62,14 @@ impl Cluster {
         if let Err(broken) = self.check_disks().await {
             self.record_violation(broken);
         }
+    }
+
+    /// Compares what a node counts as flushed with the rows that every crash keeps.
+    pub(super) fn check_flushed(&self, id: u32, status: &GroupStatus) -> Result<(), Violation> {
+        let group = status.group;
+        let row = self.machine(id).index.durable_row(&Key::Applied { group }.encode());
+        let durable = row.and_then(|row| applied_index(&row).ok());
+        flushed_is_durable(id, group, status.flushed.map(|entry| entry.index), durable)
     }
 
     /// Looks for committed entries on the disks; reads only as many disks as are needed for a majority.

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 59] = [
+    const ALL: [&str; 60] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -115,6 +115,7 @@ mod tests {
         "narrow-link n1,n3 to 64000Bps",
         "mute n1,n3",
         "slow-accept n1,n3 by 300ms",
+        "overload n1,n3",
         "reset-connections n1,n3",
         "heal",
         "slow-disk n1,n3 by 20ms",

@@ -175,9 +175,14 @@ impl Cluster {
         self.engine().set_drift(machine.host, 0);
     }
 
+    pub(crate) fn repair_network(&self) {
+        self.links().heal_all();
+        self.end_overload();
+    }
+
     /// Ends every fault, and starts every node. The order, node by node, is part of what a seed means.
     pub(crate) fn repair_all(&self) {
-        self.links().heal_all();
+        self.repair_network();
         self.repair_cold();
         for machine in &self.0.machines {
             machine.repair_disk();

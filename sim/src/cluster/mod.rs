@@ -4,11 +4,11 @@
 //! |---|---|
 //! | `mod.rs` | size, settings and state of a cluster |
 //! | `machine.rs` | start, stop and restart of nodes |
-//! | `inject.rs` | fault injection |
+//! | `inject.rs`, `overload.rs` | fault injection; more clients than a node has room for |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
 //! | `upgrade.rs` | nodes of an earlier version |
 //! | `levels.rs`, `spans.rs` | progress, incarnations and leaderships over time |
-//! | `watch.rs`, `durability.rs` | invariants and convergence; what is on the disks |
+//! | `watch.rs`, `durability.rs`, `leases.rs` | invariants and convergence; what is on the disks; what voters have promised |
 //! | `rare.rs` | counters of rare events |
 //! | `operator.rs`, `members.rs` | changes of the cluster's members, and checks of them |
 //! | `damage.rs`, `restore.rs` | damaged disks; restore from backup |
@@ -21,11 +21,13 @@ mod durability;
 pub mod fault;
 mod forks;
 mod inject;
+mod leases;
 mod levels;
 pub mod links;
 mod machine;
 mod members;
 mod operator;
+mod overload;
 mod rare;
 mod restore;
 mod spans;
@@ -218,6 +220,8 @@ struct State {
     refilling: BTreeSet<u32>,
     /// Machines with a new, empty disk, and what was applied of each group when they got it.
     renewed: BTreeMap<u32, BTreeMap<u32, u64>>,
+    /// The tasks that overload nodes.
+    overloads: Vec<net::rt::JoinHandle<()>>,
     directories: OneLogPerReplicaId,
     leases: LeasesArePromised,
     /// Whether any number of nodes may be damaged.

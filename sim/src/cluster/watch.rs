@@ -11,7 +11,7 @@ use super::machine::Machine;
 use super::spans::{Span, SpanKind};
 use super::{Cluster, Level, Rare};
 use crate::engine::HostId;
-use crate::invariant::{Ballot, Confirmed, Observation, Violation};
+use crate::invariant::{Ballot, Observation, Violation};
 
 /// How often the cold store is checked, in simulated time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -133,7 +133,13 @@ impl Cluster {
             if let Some(first) = node.groups().journal().segments().first() {
                 self.state().seen.journal((machine.id, incarnation), first.id);
             }
-            let groups = self.observe_groups(machine.id, incarnation, &node, node.groups().status())?;
+            let statuses = node.groups().status();
+            if !self.is_damaged(machine.id) {
+                statuses
+                    .iter()
+                    .try_for_each(|status| self.check_flushed(machine.id, status))?;
+            }
+            let groups = self.observe_groups(machine.id, incarnation, &node, statuses)?;
             self.state().levels.observe(machine.id, at_ns, &groups);
             self.check_leases(machine, &node)?;
             for seen in groups {
@@ -147,31 +153,6 @@ impl Cluster {
         }
         self.state().spans.end_observation(at_ns);
         self.check_members_of_leaders()
-    }
-
-    /// Checks the last reads that each group has confirmed here. Nodes that forgot votes with their disks are exempt.
-    fn check_leases(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
-        if self.state().may_damage_all || self.is_damaged(machine.id) {
-            return Ok(());
-        }
-        let groups = node.groups();
-        for status in groups.status().iter().filter(|status| leads(status)) {
-            let Some((term, asked)) = groups.last_confirmed(status.group) else {
-                continue;
-            };
-            let mut ago = Duration::ZERO;
-            self.0.control.as_host(machine.host, &mut || ago = asked.elapsed());
-            // The clock of a machine may run 1 % too slow.
-            let ago_ns = u64::try_from((ago * 102 / 100).as_nanos()).unwrap_or(u64::MAX);
-            self.state().leases.confirmed(&Confirmed {
-                group: status.group,
-                leader: node.member_id(),
-                term,
-                asked_ns: self.0.control.now_ns().saturating_sub(ago_ns),
-                voters: &status.voters,
-            })?;
-        }
-        Ok(())
     }
 
     /// Observes one incarnation of a node: a group whenever its state has changed.
@@ -378,7 +359,7 @@ fn observe(node: &Node, status: &GroupStatus, at_ns: u64, incarnation: u64) -> O
     }
 }
 
-fn leads(status: &GroupStatus) -> bool {
+pub(super) fn leads(status: &GroupStatus) -> bool {
     status.role == "Leader" && status.vote_committed
 }
 

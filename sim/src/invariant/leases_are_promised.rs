@@ -1,6 +1,7 @@
 //! A leader answers reads only while a majority of the voters has promised no other node its vote.
 //!
-//! Else another leader may have been elected before the read began, and have acknowledged appends that the read lacks.
+//! Else another leader may have been elected before the read began, and have acknowledged appends that the read lacks. A voter has
+//! promised nothing once it has voted in a later term, or has heard no leader for so long that it would.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,8 @@ pub struct Confirmed<'a> {
     pub asked_ns: u64,
     /// The voters, as the leader knows them.
     pub voters: &'a [u64],
+    /// Members whose last promise ended before the reads asked.
+    pub unbound: &'a [u64],
 }
 
 impl LeasesArePromised {
@@ -37,7 +40,7 @@ impl LeasesArePromised {
     /// Takes a leader that was confirmed.
     ///
     /// # Errors
-    /// When a majority had voted in a later term before the reads asked.
+    /// When no majority was bound to it as the reads asked.
     pub fn confirmed(&self, confirmed: &Confirmed<'_>) -> Result<(), Violation> {
         let Confirmed {
             group,
@@ -45,12 +48,13 @@ impl LeasesArePromised {
             term,
             asked_ns,
             voters,
+            unbound,
         } = *confirmed;
         let has_left = |voter: &&u64| {
             let mut later = self
                 .votes
                 .range((group, **voter, term + 1)..=(group, **voter, u64::MAX));
-            later.any(|(_, at_ns)| *at_ns < asked_ns)
+            unbound.contains(voter) || later.any(|(_, at_ns)| *at_ns < asked_ns)
         };
         let left: Vec<u64> = voters.iter().filter(has_left).copied().collect();
         if (voters.len() - left.len()) * 2 > voters.len() {
@@ -59,7 +63,7 @@ impl LeasesArePromised {
         Violation::of(
             "leases-are-promised",
             format!(
-                "n{leader} answered reads as the leader of group {group} in term {term}, after {left:?} had voted in a later one"
+                "n{leader} answered reads as the leader of group {group} in term {term}, when {left:?} had voted in a later one or were free to"
             ),
         )
     }
@@ -83,10 +87,20 @@ mod tests {
             term: 5,
             asked_ns,
             voters: &[1, 2, 3],
+            unbound: &[],
         };
         votes.vote(0, 2, 6, 100);
         votes.vote(1, 3, 6, 100);
         assert_eq!(votes.confirmed(&confirmed(200)), Ok(()));
+        let unbound = &[3];
+        assert!(
+            votes
+                .confirmed(&Confirmed {
+                    unbound,
+                    ..confirmed(200)
+                })
+                .is_err()
+        );
         votes.vote(0, 3, 6, 150);
         assert_eq!(votes.confirmed(&confirmed(150)), Ok(()), "the reads had asked before");
         assert!(votes.confirmed(&confirmed(151)).is_err());

@@ -17,6 +17,7 @@
 //! [`cold_stays_for_the_grace`] |
 //! | committed entries are on the synced disks of a majority of each set of voters | `docs/internals/testing.md` |
 //! [`committed_is_on_a_majority`] |
+//! | what a node counts as flushed survives every crash | the log below it is purged | [`flushed_is_durable`] |
 //! | a leader answers reads only while a majority has promised it no other vote | `docs/concepts.md` | [`leases_are_promised`] |
 //! | a member has one data directory for ever | Raft assumes it | [`one_log_per_replica_id`] |
 //! | what a leader counts as stored by a member is in that member's log | Raft assumes it | [`only_members_count`] |
@@ -27,6 +28,7 @@ pub mod cold_stays_for_the_grace;
 pub mod committed_is_on_a_majority;
 pub mod committed_never_changes;
 pub mod enough_copies;
+pub mod flushed_is_durable;
 pub mod forks_leak_nothing;
 pub mod leases_are_promised;
 pub mod log_terms_grow;
@@ -42,6 +44,7 @@ pub use cold_keeps_what_is_referred_to::{cold_keeps_what_is_referred_to, incompl
 pub use cold_stays_for_the_grace::{ColdStaysForTheGrace, OfGroup, Referring};
 pub use committed_is_on_a_majority::{Durable, committed_is_on_a_majority};
 pub use enough_copies::enough_copies;
+pub use flushed_is_durable::flushed_is_durable;
 pub use forks_leak_nothing::forks_leak_nothing;
 pub use leases_are_promised::{Confirmed, LeasesArePromised};
 pub use one_log_per_replica_id::OneLogPerReplicaId;

@@ -34,6 +34,14 @@ impl Groups {
         self.group(group).batcher().confirmed
     }
 
+    /// Until when this node gives no vote in a group, because a leader may rely on that. For the simulator.
+    #[must_use]
+    pub fn promised_until(&self, group: u32) -> Instant {
+        let (group, promise) = (self.group(group), self.shared.settings.raft.election_min);
+        let heard = group.last_heard.get();
+        heard.map_or(group.votes_from, |heard| group.votes_from.max(heard + promise))
+    }
+
     /// How long ago a quorum last answered this node as the leader of a group. Zero if it doesn't lead, or is the only voter.
     pub(crate) fn time_since_quorum(&self, group: u32) -> Duration {
         let metrics = self.group(group).raft.metrics();

@@ -82,6 +82,11 @@ impl TailCache {
         (skip < bytes.len()).then(|| bytes.slice(skip..))
     }
 
+    /// By how much it is larger than it may be.
+    pub(crate) fn excess(&self) -> usize {
+        self.bytes().saturating_sub(self.bytes_max)
+    }
+
     /// The present size, overhead included.
     pub fn bytes(&self) -> usize {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner).bytes

@@ -31,6 +31,15 @@ pub(crate) struct AppliedPosition {
 /// Term, index and digest in the applied row.
 type AppliedLogId = (u64, u64, u64);
 
+/// The index of the entry that an applied row names.
+///
+/// # Errors
+/// If the row is damaged.
+pub fn applied_index(row: &[u8]) -> io::Result<u64> {
+    let (_, index, _): AppliedLogId = versioned::decode("applied row", VERSION, &Applied::decode(row)?.log_id)?;
+    Ok(index)
+}
+
 impl AppliedPosition {
     /// Reads the position from the index.
     ///

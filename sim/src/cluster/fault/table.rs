@@ -27,8 +27,8 @@ const NOTHING: &[Fault] = &[];
 const JOURNAL: &str = "journal";
 
 /// The words of all faults that break something.
-pub const KINDS: [&str; 46] = {
-    let (mut kinds, mut next, mut row) = ([""; 46], 0, 0);
+pub const KINDS: [&str; 47] = {
+    let (mut kinds, mut next, mut row) = ([""; 47], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -140,6 +140,9 @@ faults! { |cluster|
         /// From the handshake to the program.
         by: Duration = "by {}",
     } = "slow-accept", healed by NETWORK => cluster.each(whom, |it| cluster.links().accept_late(it.host, *by));
+
+    /// More readers, request bodies and connections come than small limits allow.
+    Overload(whom: Target) = "overload", healed by NETWORK => cluster.each(whom, |it| cluster.overload(it));
 
     /// Every open connection is reset.
     ResetConnections(whom: Target) = "reset-connections", healed by NOTHING
@@ -358,7 +361,7 @@ faults! { |cluster|
     Thaw(whom: Target) = "thaw", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.engine().thaw(it.host));
 
     /// Every network fault ends.
-    Heal = "heal", healed by NOTHING, Repair => cluster.links().heal_all();
+    Heal = "heal", healed by NOTHING, Repair => cluster.repair_network();
 
     /// Every fault of the disk ends. Lost and damaged data stays so.
     MendDisk(whom: Target) = "mend-disk", healed by NOTHING, Repair => cluster.each(whom, |it| it.repair_disk());

@@ -1,0 +1,28 @@
+//! Nodes with small limits are overloaded: they refuse readers, bodies and connections, and have room again afterwards.
+
+use jepsen::workload::{appenders, producers, readers, sole_users, tailers};
+
+use crate::nemesis::{faults, inject_and_heal, millis};
+use crate::scenario::Scenario;
+
+pub(super) fn limits_are_reached() -> Scenario {
+    let overloads = faults(["overload leader-of-0", "overload anyone"]);
+    let outages = faults(["reset-connections anyone", "stop anyone", "slow-disk anyone by 100ms"]);
+    let mut scenario = Scenario {
+        clients: vec![appenders(2), producers(1), readers(1), tailers(3), sole_users(1)],
+        nemeses: vec![
+            inject_and_heal(overloads, 500..2000, 1000..4000),
+            inject_and_heal(outages, 2000..6000, 500..2000),
+        ],
+        fault_phase: millis(10_000),
+        ..Scenario::new("limits-are-reached")
+    };
+    let http = &mut scenario.shape.config.http;
+    http.max_waiters = 12;
+    http.max_connections = 50;
+    http.max_body = 128 << 10;
+    http.max_inflight = 1 << 20;
+    // Bodies count as slow after this time, which is longer than clients pause.
+    http.stall_timeout = millis(1500);
+    scenario
+}

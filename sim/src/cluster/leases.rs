@@ -1,0 +1,68 @@
+//! Leases, seen from inside: what leaders have confirmed, and what their voters had promised.
+
+use std::time::Duration;
+
+use net::rt::Instant;
+use node::Node;
+
+use super::Cluster;
+use super::durability::is_settled;
+use super::machine::Machine;
+use super::watch::leads;
+use crate::invariant::{Confirmed, Violation};
+
+/// By how many of a hundred the clocks of two machines may differ in speed, and a little more.
+const DRIFT_PERCENT: u32 = 3;
+
+impl Cluster {
+    /// Checks the last reads that each group has confirmed here. Nodes that forgot votes with their disks are exempt.
+    pub(super) fn check_leases(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
+        if self.state().may_damage_all || self.is_damaged(machine.id) {
+            return Ok(());
+        }
+        let groups = node.groups();
+        for status in groups.status().iter().filter(|status| leads(status)) {
+            let Some((term, asked)) = groups.last_confirmed(status.group) else {
+                continue;
+            };
+            let ago = self.elapsed_on(machine, asked) * (100 + DRIFT_PERCENT) / 100;
+            let ago_ns = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
+            let mut unbound = self.unbound_for(status.group, ago);
+            // While the voters change, half of them may be a majority of both sets.
+            let is_settled = is_settled(&groups.applied_members(status.group).0, status);
+            unbound.retain(|member| is_settled && *member != node.member_id());
+            self.state().leases.confirmed(&Confirmed {
+                group: status.group,
+                leader: node.member_id(),
+                term,
+                asked_ns: self.engine().now_ns().saturating_sub(ago_ns),
+                voters: &status.voters,
+                unbound: &unbound,
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The running members whose last promise in a group ended more than this time ago.
+    fn unbound_for(&self, group: u32, time: Duration) -> Vec<u64> {
+        let nodes = self
+            .0
+            .machines
+            .iter()
+            .filter_map(|machine| Some((machine, machine.node()?)));
+        let is_unbound = |(machine, node): &(&Machine, Node)| {
+            let has_group = group < node.groups().count() && !self.is_damaged(machine.id);
+            has_group && self.elapsed_on(machine, node.groups().promised_until(group)) > time
+        };
+        nodes.filter(is_unbound).map(|(_, node)| node.member_id()).collect()
+    }
+
+    /// How long ago a time of a machine's clock was; zero if it is yet to come.
+    fn elapsed_on(&self, machine: &Machine, at: Instant) -> Duration {
+        let mut elapsed = Duration::ZERO;
+        self.engine().as_host(machine.host, &mut || {
+            elapsed = Instant::now().saturating_duration_since(at)
+        });
+        elapsed
+    }
+}

@@ -1,0 +1,93 @@
+//! Overload: more readers, request bodies and connections than a node has room for. What it refuses must leave nothing reserved.
+
+use std::future::pending;
+use std::io;
+use std::time::Duration;
+
+use futures_util::future::{join_all, join3};
+use net::rt::{self, TcpStream};
+use node::config::Config;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::Cluster;
+use super::access::USER;
+use super::machine::Machine;
+
+/// In a bucket that no other client uses.
+const STREAM: &str = "/v1/stream/overload/news";
+
+/// How many more of each kind come than there is room for.
+const EXCESS: u64 = 4;
+
+/// The most readers and connections: limits above this are not reached.
+const CONNECTIONS_MAX: u64 = 200;
+
+/// The same for bytes of bodies.
+const BODY_BYTES_MAX: u64 = 4 << 20;
+
+/// The bytes at the end of a body that are sent one by one, and the pause before each. The last one never is.
+const SLOW_BYTES: u64 = 200;
+const SLOW_PAUSE: Duration = Duration::from_millis(400);
+
+/// Between the readers and the idle connections, which would leave no room for them.
+const IDLE_AFTER: Duration = Duration::from_millis(300);
+
+impl Cluster {
+    /// Clients that are in no history take all that a node offers, until [`Cluster::end_overload`].
+    pub(crate) fn overload(&self, machine: &Machine) {
+        let load = load(machine.authority(), self.shape().config.clone());
+        let task = self.engine().spawn_on(self.clients()[0], "overload", load);
+        self.state().overloads.push(task);
+    }
+
+    /// Their connections are closed.
+    pub(crate) fn end_overload(&self) {
+        let tasks = std::mem::take(&mut self.state().overloads);
+        tasks.iter().for_each(rt::JoinHandle::abort);
+    }
+}
+
+async fn load(to: String, config: Config) {
+    let (http, to) = (&config.http, &to);
+    if let Ok(mut created) = send(to, "PUT", "", 0).await {
+        // If it fails, readers and bodies are refused for another reason.
+        let _answered = created.read(&mut [0; 512]).await;
+    }
+    let count = |limit: u64| 0..limit.min(CONNECTIONS_MAX) + EXCESS;
+    let readers = count(http.max_waiters).map(|_| hold(send(to, "GET", "?offset=now&live=sse", 0)));
+    let bodies = count(http.max_inflight.min(BODY_BYTES_MAX) / http.max_body).map(|_| upload(to, http.max_body));
+    let idle = async {
+        rt::sleep(IDLE_AFTER).await;
+        let left = http.max_connections.saturating_sub(http.max_waiters);
+        join_all(count(left).map(|_| hold(TcpStream::connect(to)))).await
+    };
+    join3(join_all(readers), join_all(bodies), idle).await;
+}
+
+/// Sends the head of a request.
+async fn send(to: &str, method: &str, query: &str, body_bytes: u64) -> io::Result<TcpStream> {
+    let mut connection = TcpStream::connect(to).await?;
+    let head = format!(
+        "{method} {STREAM}{query} HTTP/1.1\r\nHost: {to}\r\nAuthorization: Bearer {USER}\r\n\
+         Content-Type: application/octet-stream\r\nContent-Length: {body_bytes}\r\n\r\n"
+    );
+    connection.write_all(head.as_bytes()).await?;
+    Ok(connection)
+}
+
+async fn hold(connecting: impl Future<Output = io::Result<TcpStream>>) {
+    let _connection = connecting.await;
+    pending().await
+}
+
+/// Sends a body that never ends.
+async fn upload(to: &str, bytes: u64) -> io::Result<()> {
+    let mut connection = send(to, "POST", "", bytes).await?;
+    let at_once = bytes.saturating_sub(SLOW_BYTES);
+    connection.write_all(&vec![0; at_once as usize]).await?;
+    for _ in at_once + 1..bytes {
+        rt::sleep(SLOW_PAUSE).await;
+        connection.write_all(&[0]).await?;
+    }
+    pending().await
+}

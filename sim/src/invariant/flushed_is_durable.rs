@@ -1,0 +1,32 @@
+//! What a node counts as flushed is in the part of its index that every crash keeps.
+//!
+//! The log below it is purged. A power loss would show the mistake only between that purge and the next flush.
+
+use super::Violation;
+
+/// Checks the last entry that a replica counts as flushed against the last one that its durable rows have applied.
+///
+/// # Errors
+/// When it counts more.
+pub fn flushed_is_durable(node: u32, group: u32, counted: Option<u64>, durable: Option<u64>) -> Result<(), Violation> {
+    if counted <= durable {
+        return Ok(());
+    }
+    Violation::of(
+        "flushed-is-durable",
+        format!("n{node} counts group {group} as flushed up to {counted:?}, and a crash may leave only {durable:?}"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_may_count_less_than_is_durable_and_not_more() {
+        assert_eq!(flushed_is_durable(1, 0, None, None), Ok(()));
+        assert_eq!(flushed_is_durable(1, 0, Some(4), Some(5)), Ok(()));
+        assert!(flushed_is_durable(1, 0, Some(6), Some(5)).is_err());
+        assert!(flushed_is_durable(1, 0, Some(0), None).is_err());
+    }
+}
