@@ -16,6 +16,7 @@ use crate::transport::{Transport, TransportError};
 
 mod events;
 mod live;
+pub(crate) mod long_names;
 mod own;
 mod response;
 

@@ -10,10 +10,9 @@ use http::{Method, Request, Response, StatusCode, request::Builder};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::events::{Event, Events};
-use super::{Client, OptionalHeader, is_true, not_done, request, rfc3339, text, unanswered, with_policy};
+use super::{Client, OptionalHeader, is_true, long_names, not_done, request, rfc3339, text, unanswered, with_policy};
 use crate::client::{error_code, malformed};
 use crate::history::{Action, Answer, BucketOp, Ending, Live, NewStream, Op, OwnCall, OwnReply, Policy, Write};
-use crate::sole_user::names;
 use crate::transport::{Piece, Pieces};
 
 impl Client {
@@ -118,7 +117,7 @@ impl Client {
 }
 
 fn encoded(stream: &str) -> String {
-    utf8_percent_encode(&names::on_the_server(stream), NON_ALPHANUMERIC).to_string()
+    utf8_percent_encode(&long_names::on_the_server(stream), NON_ALPHANUMERIC).to_string()
 }
 
 fn path(stream: &str) -> String {

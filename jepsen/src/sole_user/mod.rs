@@ -7,7 +7,6 @@
 //! | `reads` | the same for HEAD and GET |
 //! | `expected` | an answer, and its comparison with the one that came |
 //! | `contents` | bodies as users have them |
-//! | `names` | names at their limits |
 //!
 //! A write of unknown outcome may take effect at any later time, or never. So there may be several [`World`]s; each answer rules out those
 //! that it contradicts. Time decides when a stream expires and what it forgets. A server never does so before one of its clocks
@@ -21,7 +20,6 @@ use crate::history::{Action, Answer, Ending, History, NewStream, OwnCall, OwnRep
 mod answers;
 mod contents;
 mod expected;
-pub(crate) mod names;
 mod reads;
 mod stream;
 #[cfg(test)]

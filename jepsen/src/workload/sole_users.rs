@@ -8,9 +8,9 @@ use std::time::Duration;
 use rand::{Rng, RngExt};
 
 use super::{ClientTask, RunState};
-use crate::client::{BEGINNING, Client};
+use crate::client::{BEGINNING, Client, long_names};
 use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
-use crate::sole_user::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds, names};
+use crate::sole_user::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
 
 /// Streams of a client.
 const STREAMS: usize = 6;
@@ -105,7 +105,7 @@ impl User {
             return call;
         };
         let kind = stream.kind();
-        let actions = if names::may_have_snapshots(name) { 100 } else { 89 };
+        let actions = if long_names::may_have_snapshots(name) { 100 } else { 89 };
         call.action = match task.rng.random_range(0..actions) {
             0..42 => Action::Append(write(task, kind, Some(stream))),
             42..68 => any_read(task, stream),
