@@ -25,8 +25,8 @@ const SEEN: [(&str, &str, u64); 7] = [
     ("bucket deletion finished by another node", "buckets-race", 141),
     ("failed fork released its source", "forks-under-partitions", 125),
     ("drain timed out", "old-bytes-move", 104),
-    ("incomplete snapshot discarded", "snapshot-catch-up", 105),
-    ("snapshot restarted", "snapshot-catch-up", 181),
+    ("incomplete snapshot discarded", "snapshot-catch-up", 104),
+    ("snapshot restarted", "snapshot-catch-up", 150),
     ("upload of a stream snapshot abandoned", "snapshots-race-trims", 102),
     ("disk damage found", "worn-disks", 103),
 ];

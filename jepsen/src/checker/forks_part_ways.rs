@@ -151,10 +151,10 @@ fn incarnations(history: &History) -> Streams<'_> {
 }
 
 impl Incarnation<'_> {
-    /// Whether it may have existed during a call.
+    /// Whether it may have existed during a call, which goes on if its outcome is unknown.
     fn may_exist_during(&self, call: &Event) -> bool {
         let is_over = |deleted: &Event| deleted.is_done() && deleted.precedes(call);
-        self.created.invoked.order < call.returned_order() && !self.deleted.is_some_and(is_over)
+        self.created.invoked.order < call.settled_order() && !self.deleted.is_some_and(is_over)
     }
 
     /// How many bytes it has from its source, if answer or request show it.
@@ -264,7 +264,7 @@ fn own(incarnation: &Incarnation<'_>, call: &Event, pieces: &[Piece], whole: boo
 /// Whether the records of this append may come next.
 fn may_follow(incarnation: &Incarnation<'_>, there: &[u32], append: &Event, call: &Event) -> Result<(), String> {
     let first = Piece::first_of(append);
-    if append.invoked.order > call.returned_order() {
+    if append.invoked.order > call.settled_order() {
         return Err(format!("{first} was appended only later, by call {append}"));
     }
     if there.contains(&append.id) {

@@ -349,3 +349,13 @@ fn an_append_of_unknown_outcome_may_be_stored_in_the_recreated_stream() {
         assert_eq!(run.verdict() == Verdict::Holds, is_valid, "{is_valid}");
     }
 }
+
+#[test]
+fn a_fork_of_unknown_outcome_may_begin_in_a_source_that_was_created_later() {
+    for (ending, is_valid) in [(Ending::Unknown("no answer".into()), true), (created(2), false)] {
+        let mut run = ForkHistoryBuilder::new();
+        run.call("b", fork("a", 10, None), ending);
+        run.create("a", 1).reads("b", &[1, 10]);
+        assert_eq!(run.is_broken(), !is_valid);
+    }
+}
