@@ -143,13 +143,14 @@ impl Execution {
         }
     }
 
-    /// A node may end by itself, or refuse to start, only because its disk fails. The others would compensate for it, so that no client
-    /// shows it.
+    /// A node may end by itself, or refuse to start, only because its own disk has failed. The others would compensate for it, so that
+    /// no client shows it.
     pub(super) fn check_exits(&self) {
-        let cluster = &self.cluster;
-        let disk_failed = cluster.injected_faults().iter().any(|(_, fault)| fault.may_stop_node());
-        if !disk_failed && !cluster.exit_reasons().is_empty() {
-            self.fail("nobody-gives-up", "a node ended by itself, though no disk had failed");
+        if let Some(id) = self.cluster.gave_up() {
+            self.fail(
+                "nobody-gives-up",
+                format!("n{id} ended by itself, though its disk had not failed"),
+            );
         }
     }
 }

@@ -10,6 +10,7 @@ use std::io;
 use node::cluster::IDENTITY;
 
 use super::Cluster;
+use super::fault::Fault;
 use super::machine::{Machine, STOPPED};
 use crate::engine::{Down, HostId};
 
@@ -40,6 +41,23 @@ impl Cluster {
         let is_new = self.is_new_member(self.machine(id));
         let state = self.state();
         state.has_forgotten || state.damaged.contains(&id) && !is_new
+    }
+
+    /// Whether a node has had a reason to end by itself so far: its own disk has failed, or one may have forgotten what it acknowledged.
+    pub(super) fn may_end(&self, id: u32) -> bool {
+        let is_reason = |mut fault: Fault| {
+            let concerns_all =
+                matches!(fault, Fault::OlderDisk(_) | Fault::LyingSync(_)) || self.state().may_damage_all;
+            fault.may_stop_node()
+                && (concerns_all || fault.targets_mut().iter().any(|target| target.ids().contains(&id)))
+        };
+        self.injected_faults().into_iter().any(|(_, fault)| is_reason(fault))
+    }
+
+    /// The first node that ended by itself, or refused to start, without such a reason.
+    #[must_use]
+    pub fn gave_up(&self) -> Option<u32> {
+        self.state().gave_up
     }
 
     /// A machine loses power, and comes back with the last copy of its disk, if there is one.

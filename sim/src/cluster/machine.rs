@@ -236,6 +236,9 @@ impl Cluster {
             control.tell(machine.host, 0xe17, format_args!("stopped by itself: {ending}"));
             // A node that was removed ends.
             let is_rejoining = self.is_rejoining(id);
+            if matches!(ending, Ending::Failed(_)) && !is_rejoining && !self.may_end(id) {
+                self.state().gave_up.get_or_insert(id);
+            }
             {
                 let mut state = machine.state();
                 state.should_run = true;

@@ -220,6 +220,8 @@ struct State {
     refilling: BTreeSet<u32>,
     /// Machines with a new, empty disk, and what was applied of each group when they got it.
     renewed: BTreeMap<u32, BTreeMap<u32, u64>>,
+    /// The first node that ended by itself though its disk had not failed.
+    gave_up: Option<u32>,
     /// The tasks that overload nodes.
     overloads: Vec<net::rt::JoinHandle<()>>,
     directories: OneLogPerReplicaId,
