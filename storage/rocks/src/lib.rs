@@ -104,9 +104,56 @@ impl RocksIndex {
         Ok(RocksIndex { db, recent })
     }
 
-    fn iterate(&self, range: ReadOptions) -> io::Result<DBRawIterator<'_>> {
-        self.write_recent(&mut self.recent())?;
-        Ok(self.db.raw_iterator_opt(range))
+    /// Writes the recent changes to RocksDB before a scan. While the disk is full it takes none: then they are returned, to be laid over its rows.
+    fn unwritten(&self, recent: &mut Recent) -> io::Result<Recent> {
+        match self.write_recent(recent) {
+            Ok(()) => Ok(Recent::default()),
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(recent.clone()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// An iterator over a range, and the changes that it lacks.
+    fn iterate(&self, range: ReadOptions) -> io::Result<(DBRawIterator<'_>, Recent)> {
+        let mut recent = self.recent();
+        let unwritten = self.unwritten(&mut recent)?;
+        Ok((self.db.raw_iterator_opt(range), unwritten))
+    }
+
+    /// Writes a batch that removes a range, after the earlier changes.
+    fn write_with_ranges(&self, recent: &mut Recent, changes: &[Change]) -> io::Result<()> {
+        self.write_recent(recent)?;
+        let mut native = WriteBatch::default();
+        for change in changes {
+            match change {
+                Change::Put(key, value) => native.put(key, value),
+                Change::Delete(key) => native.delete(key),
+                Change::DeleteRange(from, to) if from < to => native.delete_range(from, to),
+                // RocksDB would refuse the whole batch because of an empty range.
+                Change::DeleteRange(..) => {}
+            }
+        }
+        self.write_now(native)
+    }
+
+    /// The recent changes with such a batch, each range as single rows; `None` if they are too many to wait in memory.
+    fn with_single_rows(&self, mut recent: Recent, changes: Vec<Change>) -> io::Result<Option<Recent>> {
+        for change in changes {
+            let Change::DeleteRange(from, to) = &change else {
+                recent.add(change);
+                continue;
+            };
+            recent.remove_within(from, to);
+            let Some(range) = within(from, to) else { continue };
+            let mut rows = self.db.raw_iterator_opt(range);
+            rows.seek_to_first();
+            while let Some(key) = rows.key().filter(|_| recent.has_room_on_full_disk()) {
+                recent.add(Change::Delete(Bytes::copy_from_slice(key)));
+                rows.next();
+            }
+            rows.status().map_err(io_error("scan the index"))?;
+        }
+        Ok(recent.has_room_on_full_disk().then_some(recent))
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
@@ -148,12 +195,16 @@ impl Drop for RocksIndex {
     }
 }
 
-/// A consistent snapshot of all rows.
-struct SnapshotView<'a>(Snapshot<'a>);
+/// A consistent snapshot of all rows: those of RocksDB, and the changes that it has not taken.
+struct SnapshotView<'a>(Snapshot<'a>, Recent);
 
 impl View for SnapshotView<'_> {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        page(within(from, to).map(|range| self.0.raw_iterator_opt(range)), limit)
+        let Some(range) = within(from, to) else {
+            return Ok(Vec::new());
+        };
+        self.1
+            .laid_over(from, to, limit, |limit| page(self.0.raw_iterator_opt(range), limit))
     }
 }
 
@@ -166,10 +217,10 @@ fn within(from: &[u8], to: &[u8]) -> Option<ReadOptions> {
 }
 
 /// The first `limit` pairs of an iterator.
-fn page(iterator: Option<DBRawIterator<'_>>, limit: usize) -> io::Result<Page> {
-    let Some(mut iterator) = iterator.filter(|_| limit > 0) else {
+fn page(mut iterator: DBRawIterator<'_>, limit: usize) -> io::Result<Page> {
+    if limit == 0 {
         return Ok(Vec::new());
-    };
+    }
     // One allocation for all pairs, with the end of each key and each value.
     let (mut page, mut ends) = (Vec::new(), Vec::new());
     iterator.seek_to_first();
@@ -206,19 +257,13 @@ impl Index for RocksIndex {
                 result => result,
             };
         };
-        // Earlier changes first.
-        self.write_recent(&mut recent)?;
-        let mut native = WriteBatch::default();
-        for change in &changes {
-            match change {
-                Change::Put(key, value) => native.put(key, value),
-                Change::Delete(key) => native.delete(key),
-                Change::DeleteRange(from, to) if from < to => native.delete_range(from, to),
-                // RocksDB would refuse the whole batch because of an empty range.
-                Change::DeleteRange(..) => {}
+        match self.write_with_ranges(&mut recent, &changes) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                *recent = self.with_single_rows(recent.clone(), changes)?.ok_or(error)?;
+                Ok(())
             }
+            result => result,
         }
-        self.write_now(native)
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
@@ -230,23 +275,29 @@ impl Index for RocksIndex {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        let iterator = within(from, to).map(|range| self.iterate(range));
-        page(iterator.transpose()?, limit)
+        let Some(range) = within(from, to) else {
+            return Ok(Vec::new());
+        };
+        let (iterator, unwritten) = self.iterate(range)?;
+        unwritten.laid_over(from, to, limit, |limit| page(iterator, limit))
     }
 
     fn view(&self) -> io::Result<Box<dyn View + '_>> {
         let mut recent = self.recent();
-        self.write_recent(&mut recent)?;
-        Ok(Box::new(SnapshotView(self.db.snapshot())))
+        let unwritten = self.unwritten(&mut recent)?;
+        Ok(Box::new(SnapshotView(self.db.snapshot(), unwritten)))
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
         let Some(range) = within(from, to) else { return Ok(None) };
-        let mut iterator = self.iterate(range)?;
+        let (mut iterator, unwritten) = self.iterate(range)?;
         iterator.seek_to_last();
+        while iterator.key().is_some_and(|key| unwritten.get(key).is_some()) {
+            iterator.prev();
+        }
         let row = iterator.item().map(owned);
         iterator.status().map_err(io_error("scan the index"))?;
-        Ok(row)
+        Ok(row.max(unwritten.last(from, to)))
     }
 
     fn flush(&self) -> io::Result<()> {

@@ -7,9 +7,11 @@
 //! keeps unflushed writes in memory, too.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::ops::Bound::{Excluded, Included};
 
 use bytes::Bytes;
-use storage::index::Change;
+use storage::index::{Change, Page};
 
 /// The most rows before they are written.
 const ROWS_MAX: usize = 1024;
@@ -21,7 +23,7 @@ const BYTES_MAX: usize = 256 << 10;
 const BYTES_MAX_ON_FULL_DISK: usize = 16 << 20;
 
 /// The last value of each key; `None` if the key was removed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Recent {
     rows: BTreeMap<Bytes, Option<Bytes>>,
     bytes: usize,
@@ -33,16 +35,62 @@ impl Recent {
         if changes.iter().any(|change| matches!(change, Change::DeleteRange(..))) {
             return Err(changes);
         }
-        for change in changes {
-            let (key, value) = match change {
-                Change::Put(key, value) => (key, Some(value)),
-                Change::Delete(key) => (key, None),
-                Change::DeleteRange(..) => continue,
-            };
-            self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-            self.rows.insert(key, value);
-        }
+        changes.into_iter().for_each(|change| self.add(change));
         Ok(())
+    }
+
+    /// Adds the change of a single row.
+    pub(crate) fn add(&mut self, change: Change) {
+        let (key, value) = match change {
+            Change::Put(key, value) => (key, Some(value)),
+            Change::Delete(key) => (key, None),
+            Change::DeleteRange(..) => return,
+        };
+        self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+        self.rows.insert(key, value);
+    }
+
+    /// Removes the rows of a range that are in this buffer.
+    pub(crate) fn remove_within(&mut self, from: &[u8], to: &[u8]) {
+        if from < to {
+            let rows = self.rows.range_mut::<[u8], _>((Included(from), Excluded(to)));
+            rows.for_each(|(_, value)| *value = None);
+        }
+    }
+
+    /// The changes within a range, which must not be empty.
+    fn within(&self, from: &[u8], to: &[u8]) -> impl DoubleEndedIterator<Item = (&Bytes, &Option<Bytes>)> {
+        self.rows.range::<[u8], _>((Included(from), Excluded(to)))
+    }
+
+    /// The first `limit` rows of a range with these changes. `stored` returns so many rows without them.
+    pub(crate) fn laid_over(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+        stored: impl FnOnce(usize) -> io::Result<Page>,
+    ) -> io::Result<Page> {
+        let changes = self.within(from, to).count();
+        // Each change may remove a row.
+        let stored = stored(limit.saturating_add(changes))?;
+        if changes == 0 {
+            return Ok(stored);
+        }
+        let mut rows: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
+        for (key, value) in self.within(from, to) {
+            match value {
+                Some(value) => rows.insert(key.clone(), value.clone()),
+                None => rows.remove(key),
+            };
+        }
+        Ok(rows.into_iter().take(limit).collect())
+    }
+
+    /// The last row of a range that is in this buffer.
+    pub(crate) fn last(&self, from: &[u8], to: &[u8]) -> Option<(Bytes, Bytes)> {
+        let mut rows = self.within(from, to).rev();
+        rows.find_map(|(key, value)| Some((key.clone(), value.clone()?)))
     }
 
     /// The last value of a key, if it is in this buffer.
