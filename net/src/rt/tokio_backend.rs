@@ -97,7 +97,10 @@ pub(super) fn offload<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinH
 }
 
 pub(super) async fn listen(addr: &str) -> io::Result<TcpListener> {
-    TcpListener::bind(addr).await
+    let listener = TcpListener::bind(addr).await?;
+    // tokio lets 128 connections wait, and further clients for seconds. The kernel reduces this to the most that it allows.
+    socket2::SockRef::from(&listener).listen(i32::MAX)?;
+    Ok(listener)
 }
 
 pub(super) async fn connect(addr: &str) -> io::Result<TcpStream> {
