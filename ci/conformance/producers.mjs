@@ -45,7 +45,7 @@ async function run(origin, one, place) {
   ).length
   const good = whole === producers && errors.length === 0
   console.log(`producers: ${origin}: ${name}: ${whole} of ${producers} have all messages stored once and in order${good ? "" : ": FAILED"}`)
-  if (errors.length > 0) console.log(`      ${errors.length} errors, the first: ${errors[0]}`)
+  if (errors.length > 0) console.log(`      ${errors.length} errors, the first:`, errors[0])
   return good
 }
 
