@@ -355,7 +355,7 @@ impl World {
         }
         // A snapshot goes with the bytes behind it.
         let newest = stream.snapshot.as_ref().map(|(at, _)| *at);
-        let shows_none = matches!(call.action, Action::Head) && reply.snapshot.is_none()
+        let shows_none = matches!(call.action, Action::Head) && reply.status < 400 && reply.snapshot.is_none()
             || ["snapshot_not_found", "no_snapshot"].contains(&&*reply.code) && reply.snapshot != newest;
         if let Some(newest) = newest.filter(|_| shows_none)
             && stream

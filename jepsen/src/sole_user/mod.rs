@@ -358,5 +358,6 @@ fn source(call: &OwnCall) -> Option<&Arc<str>> {
 /// Whether a write that may take effect late can change the answer to another call.
 fn concerns(written: &str, write: &OwnCall, name: &str, call: &OwnCall) -> bool {
     let is = |source: Option<&Arc<str>>, name: &str| source.is_some_and(|source| **source == *name);
-    written == name || is(source(write), name) || is(source(call), written)
+    let share_their_source = source(call).is_some() && source(call) == source(write);
+    written == name || is(source(write), name) || is(source(call), written) || share_their_source
 }

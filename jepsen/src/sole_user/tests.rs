@@ -1,7 +1,7 @@
 //! Answers of a server that is right, and of some that are wrong.
 
 use super::*;
-use crate::history::{Live, Policy, Producer, Write};
+use crate::history::{Live, Policy, Producer, Source, Write};
 
 const MS: u64 = 1_000_000;
 
@@ -29,9 +29,12 @@ impl Play {
     }
 
     fn end(&mut self, name: &str, action: Action, ending: Ending) -> Result<(), String> {
+        self.observe(name, &OwnCall::of(action), &ending)
+    }
+
+    fn observe(&mut self, name: &str, call: &OwnCall, ending: &Ending) -> Result<(), String> {
         self.event += 1;
         self.now_ms += 1000;
-        let call = OwnCall::of(action);
         let moment = Moment {
             event: self.event,
             span: Span {
@@ -40,7 +43,7 @@ impl Play {
             },
             clocks: &self.history,
         };
-        self.worlds.observe(&name.into(), &call, &ending, &moment)
+        self.worlds.observe(&name.into(), call, ending, &moment)
     }
 
     fn call(&mut self, name: &str, action: Action, reply: OwnReply) -> Result<(), String> {
@@ -284,4 +287,66 @@ fn a_producer_is_answered_by_its_numbers() {
         play.call("own-1-0", numbered(1), accepted(200, 3, 1)).is_err(),
         "it is stored already"
     );
+}
+
+#[test]
+fn a_lost_fork_may_exist_though_the_next_finds_their_source_expired() {
+    let mut play = Play::new();
+    let short_lived = NewStream {
+        ttl_s: Some(2),
+        ..NewStream::default()
+    };
+    play.call("own-1-0", create(short_lived), status(201, 0)).unwrap();
+    let fork = || {
+        create(NewStream {
+            expires_ms: Some(100_000),
+            source: Some(Source {
+                stream: "own-1-0".into(),
+                offset: None,
+                sub: 0,
+            }),
+            ..NewStream::default()
+        })
+    };
+    play.lost("own-1-1", fork());
+    play.now_ms += 5000;
+    play.call("own-1-2", fork(), refused(409, "fork_source_gone")).unwrap();
+    play.call("own-1-1", read(), shows(0, "")).unwrap();
+}
+
+#[test]
+fn a_refused_head_says_nothing_of_snapshots() {
+    let mut play = Play::new();
+    let keeps = Policy {
+        age_s: Some(1),
+        bytes: None,
+    };
+    let options = NewStream {
+        keeps,
+        ..NewStream::default()
+    };
+    let head = OwnReply {
+        etag: Some("\"1\"".into()),
+        content_type: Some("text/plain".into()),
+        keeps,
+        snapshot: Some(1),
+        ..status(200, 2)
+    };
+    play.call("own-1-0", create(options), status(201, 0)).unwrap();
+    play.call("own-1-0", append("a"), status(204, 1)).unwrap();
+    play.call("own-1-0", append("b"), status(204, 2)).unwrap();
+    let publish = Action::Publish { at: 1, blob: vec![1] };
+    play.call("own-1-0", publish, refused(204, "")).unwrap();
+    play.call("own-1-0", Action::Head, head.clone()).unwrap();
+    let conditional = OwnCall {
+        if_match: Some("\"0\"".into()),
+        ..OwnCall::of(Action::Head)
+    };
+    let failed = OwnReply {
+        next: Some(2),
+        ..refused(412, "precondition_failed")
+    };
+    play.observe("own-1-0", &conditional, &Ending::Done(Answer::Own(Box::new(failed))))
+        .unwrap();
+    play.call("own-1-0", Action::Head, head).unwrap();
 }
