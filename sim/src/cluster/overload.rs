@@ -35,8 +35,10 @@ const IDLE_AFTER: Duration = Duration::from_millis(300);
 impl Cluster {
     /// Clients that are in no history take all that a node offers, until [`Cluster::end_overload`].
     pub(crate) fn overload(&self, machine: &Machine) {
-        let load = load(machine.authority(), self.shape().config.clone());
-        let task = self.engine().spawn_on(self.clients()[0], "overload", load);
+        let (cluster, from, to) = (self.clone(), self.clients()[0], machine.host);
+        let is_narrow = move || cluster.links().link(from, to).bandwidth.is_some();
+        let load = load(machine.authority(), self.shape().config.clone(), is_narrow);
+        let task = self.engine().spawn_on(from, "overload", load);
         self.state().overloads.push(task);
     }
 
@@ -47,7 +49,7 @@ impl Cluster {
     }
 }
 
-async fn load(to: String, config: Config) {
+async fn load(to: String, config: Config, is_narrow: impl Fn() -> bool) {
     let (http, to) = (&config.http, &to);
     if let Ok(mut created) = send(to, "PUT", "", 0).await {
         // If it fails, readers and bodies are refused for another reason.
@@ -55,7 +57,8 @@ async fn load(to: String, config: Config) {
     }
     let count = |limit: u64| 0..limit.min(CONNECTIONS_MAX) + EXCESS;
     let readers = count(http.max_waiters).map(|_| hold(send(to, "GET", "?offset=now&live=sse", 0)));
-    let bodies = count(http.max_inflight.min(BODY_BYTES_MAX) / http.max_body).map(|_| upload(to, http.max_body));
+    let bodies = count(http.max_inflight.min(BODY_BYTES_MAX) / http.max_body);
+    let bodies = bodies.map(|_| upload(to, http.max_body, &is_narrow));
     let idle = async {
         rt::sleep(IDLE_AFTER).await;
         let left = http.max_connections.saturating_sub(http.max_waiters);
@@ -81,8 +84,12 @@ async fn hold(connecting: impl Future<Output = io::Result<TcpStream>>) {
 }
 
 /// Sends a body that never ends.
-async fn upload(to: &str, bytes: u64) -> io::Result<()> {
+async fn upload(to: &str, bytes: u64, is_narrow: impl Fn() -> bool) -> io::Result<()> {
     let mut connection = send(to, "POST", "", bytes).await?;
+    if is_narrow() {
+        // The bytes would still arrive, and take room, long after the overload has ended.
+        return pending().await;
+    }
     let at_once = bytes.saturating_sub(SLOW_BYTES);
     connection.write_all(&vec![0; at_once as usize]).await?;
     for _ in at_once + 1..bytes {
