@@ -180,7 +180,7 @@ impl Cluster {
             cluster.place_order(0, &order).await;
             let text = format!("({order})");
             let (mut looks, mut looks_without) = (0, 0);
-            while looks_without < LOOKS_WITHOUT_RESTART {
+            while looks_without < LOOKS_WITHOUT_RESTART || !cluster.has_no_operation().await {
                 cluster.0.control.sleep(PAUSE).await;
                 looks += 1;
                 let is_open = cluster.open_operation().is_some_and(|open| open.ends_with(&text));
@@ -340,6 +340,16 @@ impl Cluster {
             self.0.control.spawn_on(machine.host, "settled", asking).await,
             Ok(Ok(true))
         )
+    }
+
+    /// Whether a majority confirms that no operation is open. After a loss of power, nodes know of none until they have a leader.
+    async fn has_no_operation(&self) -> bool {
+        for machine in &self.0.machines {
+            if self.is_settled(machine.id).await {
+                return true;
+            }
+        }
+        false
     }
 
     fn note_rejoined(&self, id: u32) {
