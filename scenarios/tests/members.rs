@@ -1,6 +1,8 @@
 //! Directed tests of changes of members.
 #![cfg(feature = "sim")]
 
+use std::time::Duration;
+
 use scenarios::directed::DirectedTest;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
@@ -22,5 +24,42 @@ fn two_disks_that_are_lost_before_an_upgrade_are_replaced() {
         for node in 0..t.nodes() {
             assert_eq!(t.read(node, &log).await.expect("the cluster is healthy"), acked);
         }
+    });
+}
+
+/// A list of nodes that lacks this node is also what a restored cluster finds, whose former nodes must stay away.
+#[test]
+fn a_new_member_that_catches_up_sends_no_other_node_away() {
+    let shape = |shape: &mut Shape| {
+        shape.config.raft.keep_entries = 200;
+        shape.config.raft.batch_entries = 1;
+        shape.config.raft.appends_in_flight = 1;
+    };
+    DirectedTest::seed(0x0ca7c4).set(shape).run(|t| async move {
+        // The log begins with lists of nodes from before the new member, and is long.
+        t.inject(Fault::DrainAndActivate(Target::node(2)));
+        t.heal().await;
+        let log = t.create("log").await;
+        for _ in 0..60 {
+            t.stores(t.leader(), &log).await;
+        }
+        t.inject(Fault::SlowLink {
+            whom: Target::node(3),
+            to: None,
+            delay: Duration::from_millis(50),
+            jitter: Duration::ZERO,
+        });
+        t.inject(Fault::ReplaceDisk(Target::node(3)));
+        // After a restart it reads its own copy, however far that has come.
+        t.pass_ms(5000).await;
+        t.inject(Fault::Crash(Target::node(3)));
+        t.inject(Fault::Restart(Target::node(3)));
+        for _ in 0..4 {
+            t.pass_ms(1000).await;
+            t.inject(Fault::ResetConnections(Target::node(3)));
+        }
+        let ended = t.exit_reasons();
+        assert!(ended.iter().all(|why| why.starts_with("n3")), "{ended:?}");
+        t.heal().await;
     });
 }

@@ -101,7 +101,9 @@ impl Operations {
         if now.is_none() || now == *seen {
             return Ok(());
         }
-        let newest = self.store.read(true, self.deadline()).await?;
+        let Some(newest) = self.store.stored(true, self.deadline()).await? else {
+            return Ok(());
+        };
         let followed = self
             .service
             .membership

@@ -68,6 +68,21 @@ impl RosterStore {
 
     /// The newest roster, or the newest that this node has. A cluster that never had one has that of its bootstrap.
     pub(super) async fn read(&self, local: bool, deadline: Instant) -> Result<Roster, Unavailable> {
+        self.stored(local, deadline).await?.map_or_else(|| self.first(), Ok)
+    }
+
+    /// The same, but none if none is stored, or only one from before this node was added.
+    pub(super) async fn stored(&self, local: bool, deadline: Instant) -> Result<Option<Roster>, Unavailable> {
+        let (first, membership) = (self.first()?, &self.service.membership);
+        let Some(line) = self.last_line(local, deadline).await? else {
+            return Ok(None);
+        };
+        let stored: Roster = serde_json::from_slice(&line).map_err(unreadable)?;
+        Ok(stored.for_member(membership.member_id(), membership.status().data, first))
+    }
+
+    /// The roster of the members that this node knows without a stored one.
+    fn first(&self) -> Result<Roster, Unavailable> {
         let membership = &self.service.membership;
         let record = membership
             .bootstrap_record()
@@ -80,23 +95,7 @@ impl RosterStore {
                 node.address = address;
             }
         }
-        Ok(match self.last_line(local, deadline).await? {
-            None => first,
-            Some(line) => {
-                let stored: Roster = serde_json::from_slice(&line).map_err(unreadable)?;
-                if stored.knows(membership.status().data) {
-                    stored
-                } else {
-                    // The cluster was lost and restored: its former nodes stay away, and no id is used again.
-                    let former = stored.nodes.iter().map(|(number, node)| (node.data, *number));
-                    Roster {
-                        version: stored.version,
-                        former: stored.former.clone().into_iter().chain(former).collect(),
-                        ..first
-                    }
-                }
-            }
-        })
+        Ok(first)
     }
 
     async fn last_line(&self, local: bool, deadline: Instant) -> Result<Option<Vec<u8>>, Unavailable> {

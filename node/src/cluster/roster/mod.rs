@@ -29,6 +29,11 @@ const VOTERS: usize = 3;
 /// How many operations are remembered.
 const OPERATIONS_MAX: usize = 100;
 
+/// The version of the roster that added a member; 0 for those of the bootstrap.
+fn epoch(member: u64) -> u64 {
+    member >> 32
+}
+
 /// The nodes and operations of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Roster {
@@ -120,8 +125,26 @@ impl Roster {
         }
     }
 
-    /// Whether it has anything to say about this data directory. It doesn't after all nodes were lost, and the cluster was restored.
-    pub(crate) fn knows(&self, data: UniqueId) -> bool {
+    /// What a stored roster means to the member with this directory. `first` has the members that it knows without one.
+    /// `None`: the roster is from before that member was added, which has yet to catch up.
+    pub(crate) fn for_member(self, member: u64, data: UniqueId, first: Self) -> Option<Self> {
+        if self.knows(data) {
+            return Some(self);
+        }
+        if self.version < epoch(member) {
+            return None;
+        }
+        // The cluster was lost and restored: its former nodes stay away, and no id is used again.
+        let lost = self.nodes.iter().map(|(number, node)| (node.data, *number));
+        Some(Self {
+            version: self.version,
+            former: lost.chain(self.former.clone()).collect(),
+            ..first
+        })
+    }
+
+    /// Whether it has anything to say about this data directory.
+    fn knows(&self, data: UniqueId) -> bool {
         self.former.contains_key(&data) || self.nodes.values().any(|node| node.data == data)
     }
 
@@ -344,6 +367,21 @@ pub(super) mod tests {
         roster.version += 1;
         roster.order(replace(), applicant(100), 3).unwrap();
         assert_eq!(roster.nodes[&3].member, 2 << 32 | 3);
+    }
+
+    #[test]
+    fn only_a_restored_cluster_takes_the_nodes_of_a_roster_that_lacks_it_for_lost() {
+        let stored = Roster {
+            version: 4,
+            ..roster(3)
+        };
+        let former = |member| {
+            let seen = stored.clone().for_member(member, UniqueId(99), roster(1));
+            seen.map(|seen| seen.former.len())
+        };
+        assert_eq!(former(1), Some(3), "a member of the restored cluster's bootstrap");
+        assert_eq!(former(5 << 32 | 3), None, "the member that the next version adds");
+        assert_eq!(stored.clone().for_member(3, UniqueId(33), roster(1)), Some(stored));
     }
 
     #[test]
