@@ -1,7 +1,9 @@
 //! Grants: which rights the holder of a token has, and on which streams.
 
-use super::limits::Account;
-use crate::stream::StreamName;
+use super::{
+    limits::Account,
+    scope::{Scope, Target},
+};
 
 /// What a request may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,73 +68,6 @@ impl Right {
     }
 }
 
-/// Streams that a right is limited to: those of a bucket whose names begin with a text, which may be empty.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Scope {
-    pub(crate) bucket: String,
-    pub(crate) prefix: String,
-}
-
-impl Scope {
-    /// Parses `chat` (a bucket) or `chat/room-` (its streams whose names begin with `room-`).
-    ///
-    /// # Errors
-    /// If it is no name of a bucket, or of streams in it.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
-        let is_name = StreamName::flat(&format!("{bucket}/x")).is_ok() && !prefix.chars().any(char::is_control);
-        if !is_name {
-            return Err(format!(
-                "{text:?} names no streams: write a bucket, as in \"chat\", or the beginning of names in it, as in \"chat/room-\""
-            ));
-        }
-        Ok(Self {
-            bucket: bucket.to_owned(),
-            prefix: prefix.to_owned(),
-        })
-    }
-
-    /// The same streams, none of them in two scopes.
-    pub(super) fn disjoint(mut scopes: Vec<Self>) -> Vec<Self> {
-        // A scope sorts directly before those that it contains.
-        scopes.sort();
-        scopes.dedup_by(|next, kept| next.bucket == kept.bucket && next.prefix.starts_with(&kept.prefix));
-        scopes
-    }
-
-    fn covers(&self, target: Target<'_>) -> bool {
-        match target {
-            Target::Any => false,
-            Target::Streams { bucket, prefix } => bucket == self.bucket && prefix.starts_with(&self.prefix),
-        }
-    }
-}
-
-/// What a request concerns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Target<'a> {
-    /// No stream in particular.
-    Any,
-    /// The streams of a bucket whose names begin with a text.
-    Streams {
-        /// The bucket.
-        bucket: &'a str,
-        /// The text; empty for all.
-        prefix: &'a str,
-    },
-}
-
-impl<'a> Target<'a> {
-    /// One stream.
-    #[must_use]
-    pub fn stream(stream: &'a StreamName) -> Self {
-        Self::Streams {
-            bucket: stream.bucket(),
-            prefix: stream.name(),
-        }
-    }
-}
-
 /// What the holder of a token may do.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Grant {
@@ -156,6 +91,16 @@ impl Grant {
                     Some(scope) => scope.covers(target),
                 }
         })
+    }
+
+    /// The streams that it may create or append to; `None` for all.
+    pub(super) fn writable(&self) -> Option<Vec<Scope>> {
+        let writes = self
+            .rights
+            .iter()
+            .filter(|(right, _)| matches!(right, Right::Create | Right::Append));
+        let scopes: Option<Vec<Scope>> = writes.map(|(_, scope)| scope.clone()).collect();
+        scopes.map(Scope::disjoint)
     }
 
     /// The buckets in which it includes a right on some streams; `None` for all buckets.
@@ -210,22 +155,5 @@ mod tests {
         assert!(operator.allows(Right::Metrics, Target::Any));
         assert!(!operator.allows(Right::Read, Target::Any));
         assert!(!grant(&[(Right::Metrics, "")]).allows(Right::Operate, Target::Any));
-    }
-
-    #[test]
-    fn scopes_within_others_are_left_out() {
-        let scopes = |texts: &[&str]| texts.iter().map(|text| Scope::parse(text).unwrap()).collect::<Vec<_>>();
-        let given = scopes(&["logs/a", "chat/ab", "logs", "chat/b", "chat/a", "chat/ac", "chat2/a"]);
-        assert_eq!(Scope::disjoint(given), scopes(&["chat/a", "chat/b", "chat2/a", "logs"]));
-    }
-
-    #[test]
-    fn a_scope_is_a_bucket_or_the_beginning_of_names() {
-        for text in ["chat", "chat/", "chat/a/b", "_default/hello"] {
-            assert!(Scope::parse(text).is_ok(), "{text}");
-        }
-        for text in ["", "/chat", "..", "a\nb", "chat/a\0", "__ds"] {
-            assert!(Scope::parse(text).is_err(), "{text}");
-        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `grant` | rights, and the streams that they are limited to |
+//! | `grant`, `scope` | rights; the streams that they are limited to |
 //! | `rules` | the file with tokens and limits |
 //! | `token`, `jwt` | tokens that are made here; those of other issuers |
 //! | `limits` | how much is used, over all nodes |
@@ -13,6 +13,7 @@ mod grant;
 mod jwt;
 mod limits;
 mod rules;
+mod scope;
 mod token;
 
 use std::sync::{Arc, PoisonError};
@@ -20,10 +21,11 @@ use std::sync::{Arc, PoisonError};
 use net::rt::Mutex;
 use tokio::sync::Notify;
 
-pub use grant::{Grant, Right, Scope, Target};
+pub use grant::{Grant, Right};
 pub use jwt::{JwtError, JwtOptions};
 pub use limits::{Account, Accounts, LimitReached, Limits, Usage};
 pub use rules::{NewToken, Rules};
+pub use scope::{Scope, Target};
 pub use token::{Digest, SECRET_BYTES, token_of};
 
 /// Why a request has no rights.
@@ -143,10 +145,17 @@ impl Access {
     pub(crate) fn limits_of(&self, account: &Account) -> Option<Limits> {
         let rules = self.rules();
         let limits = match account {
-            Account::Subject(_) => Some(rules.subjects),
+            Account::Subject(_) => Some(rules.subjects.on_use()),
+            Account::Scopes(_) => Some(rules.subjects.on_streams()),
             _ => rules.limits.get(account).map(|(limits, _)| *limits),
         };
         limits.filter(|limits| !limits.is_unlimited())
+    }
+
+    /// The account of the streams that a JSON Web Token may write, if it names them and they are limited.
+    pub(crate) fn scopes_of(&self, grant: &Grant) -> Option<Account> {
+        let is_limited = matches!(grant.account, Account::Subject(_)) && self.rules().subjects.is_measured();
+        is_limited.then(|| grant.writable()).flatten().map(Account::Scopes)
     }
 
     /// The accounts whose streams or stored bytes are limited, and which streams count for each.

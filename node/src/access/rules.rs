@@ -20,8 +20,9 @@ use serde::Deserialize;
 use toml::Value;
 
 use super::{
-    grant::{Grant, Right, Scope},
+    grant::{Grant, Right},
     limits::{Account, Limits},
+    scope::Scope,
     token::Digest,
 };
 use crate::{config::parse_size, timestamp};
@@ -115,9 +116,6 @@ impl Rules {
         }
         if let Some(jwt) = &file.jwt {
             rules.subjects = jwt.limits().map_err(|wrong| format!("[jwt]: {wrong}"))?;
-            if rules.subjects.is_measured() {
-                return Err("[jwt]: streams and stored can't be limited here: limit them for buckets".to_owned());
-            }
         }
         Ok(rules)
     }
@@ -247,7 +245,7 @@ fn size(text: Option<&str>, key: &str) -> Result<Option<u64>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::grant::Target;
+    use crate::access::Target;
 
     const TOKEN: &str =
         "[[token]]\nname = \"a\"\nsha256 = \"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08\"\n";
@@ -339,7 +337,6 @@ mod tests {
             (token("streams = 1"), "the streams that `on` names"),
             (token("requests_per_second = 0"), "at least 1"),
             (token(&token("")), "twice"),
-            ("[jwt]\nstreams = 5".to_owned(), "limit them for buckets"),
             ("[[bucket]]\nname = \"chat/a\"".to_owned(), "no slash"),
             ("[[bucket]]\nname = \"chat\"\nstored = 5".to_owned(), "line 3"),
             ("[[token]]\nname = \"a".to_owned(), "line 2"),

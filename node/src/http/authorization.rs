@@ -110,7 +110,7 @@ impl Http {
     /// Who pays for a request.
     async fn consumer(&self, grant: &Grant, has_token: bool, request: &ApiRequest) -> Result<Consumer, ApiError> {
         let mut consumer = Consumer::new(self.node.access.clone(), grant, has_token, request).map_err(limit_reached)?;
-        let Err(reached) = consumer.reserve_room(request) else {
+        let Err(reached) = consumer.reserve_room(request, &self.node.groups).await else {
             return Ok(consumer);
         };
         // A PUT of a stream that exists creates none.

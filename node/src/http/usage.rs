@@ -22,7 +22,8 @@ use super::{
 };
 use crate::{
     access::{Access, Account, Grant, LimitReached, Limits},
-    service::Broken,
+    replication::Groups,
+    service::{Broken, limited_streams},
 };
 
 /// The token and the bucket that pay for a request, until its response has ended.
@@ -50,7 +51,8 @@ impl Consumer {
         request: &ApiRequest,
     ) -> Result<Self, LimitReached> {
         let bucket = request.bucket().map(|bucket| Account::Bucket(bucket.to_owned()));
-        let accounts = [Some(grant.account.clone()), bucket].into_iter().flatten();
+        let scopes = stores(request).then(|| access.scopes_of(grant)).flatten();
+        let accounts = [Some(grant.account.clone()), bucket, scopes].into_iter().flatten();
         let limited = accounts.filter_map(|account| access.limits_of(&account).map(|limits| (account, limits)));
         let mut consumer = Self {
             accounts: limited.collect(),
@@ -77,12 +79,13 @@ impl Consumer {
     ///
     /// # Errors
     /// If there is none.
-    pub(super) fn reserve_room(&mut self, request: &ApiRequest) -> Result<(), LimitReached> {
-        let creates = matches!(request, ApiRequest::Create(..) | ApiRequest::Fork(..));
-        if !creates && !matches!(request, ApiRequest::Append(..)) {
+    pub(super) async fn reserve_room(&mut self, request: &ApiRequest, groups: &Groups) -> Result<(), LimitReached> {
+        if !stores(request) {
             return Ok(());
         }
+        let creates = !matches!(request, ApiRequest::Append(..));
         for (account, limits) in &self.accounts {
+            limited_streams::count_scopes(&self.access, groups, account, *limits).await;
             let (accounts, now) = (&self.access.accounts, Instant::now());
             accounts.check_room(account, limits, now)?;
             if creates {
@@ -149,6 +152,13 @@ impl Consumer {
             pause: None,
         }))
     }
+}
+
+fn stores(request: &ApiRequest) -> bool {
+    matches!(
+        request,
+        ApiRequest::Create(..) | ApiRequest::Fork(..) | ApiRequest::Append(..)
+    )
 }
 
 impl Drop for Consumer {

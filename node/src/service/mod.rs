@@ -10,6 +10,7 @@
 //! | `buckets`, `listing` | requests on whole buckets |
 //! | `forks`, `snapshots` | forks and snapshots of streams |
 //! | `leftovers` | what crashed requests left behind, and since when |
+//! | `limited_streams` | counts the streams and bytes that limits concern |
 //! | `reservations` | what requests hold |
 //! | `subscriptions` | readers that wait for a stream to change |
 //!
@@ -23,6 +24,7 @@ pub(crate) mod forks;
 mod keep_alive;
 pub(crate) mod leaders;
 mod leftovers;
+pub(crate) mod limited_streams;
 pub(crate) mod listing;
 pub(crate) mod reachability;
 pub mod read;

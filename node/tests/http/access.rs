@@ -2,13 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use net::rt;
 use node::{
     Node,
-    access::{Access, NewToken, Right, Rules},
+    access::{Access, JwtOptions, NewToken, Right, Rules},
     config::{Cluster, Config},
     server::Environment,
 };
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::json;
 
 use crate::server::{Server, TEXT, code, environment, header, with_server, within};
 
@@ -36,7 +39,9 @@ fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
         token("reader", READER, &[Right::Read], &chat),
         more.to_owned(),
     ];
-    let access = Access::closed(None);
+    let access = Access::closed(Some(JwtOptions::default()));
+    let key = json!({ "kty": "OKP", "crv": "Ed25519", "x": BASE64.encode(issuer().public_key()) });
+    access.set_keys(&json!({ "keys": [key] }).to_string()).expect("a key");
     access.set_rules(Rules::parse(&rules.concat()).expect("valid rules"));
     let environment = Environment {
         access: Arc::new(access),
@@ -50,6 +55,26 @@ fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
         test(&server).await;
         server.node.shutdown(Duration::ZERO).await;
     });
+}
+
+fn issuer() -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[1; 32]).expect("a key")
+}
+
+/// A JSON Web Token that expires in the year 2100.
+fn jwt(subject: &str, scope: &str) -> String {
+    let claims = json!({ "sub": subject, "scope": scope, "exp": 4_102_444_800_u64 });
+    let text = [json!({ "alg": "EdDSA" }), claims].map(|part| BASE64.encode(part.to_string()));
+    let text = text.join(".");
+    format!("{text}.{}", BASE64.encode(issuer().sign(text.as_bytes())))
+}
+
+/// Sends requests to streams of the bucket `chat`: token, method, name, body, and the status that is expected.
+async fn steps(server: &Server, table: &[(&str, &str, &str, &[u8], u16)]) {
+    for (token, method, name, body, expected) in table {
+        let (status, _) = ask(server, token, method, &format!("/v1/stream/chat/{name}"), body).await;
+        assert_eq!(status, *expected, "{token:?} {method} {name}");
+    }
 }
 
 /// The status of a request with a token, and the code of an error.
@@ -293,6 +318,37 @@ fn limits_answer_429_until_there_is_room_again() {
 }
 
 #[test]
+fn a_json_web_token_has_limits_for_the_streams_that_it_may_write() {
+    let of = |name| {
+        jwt(
+            name,
+            &format!("read create:chat/{name}- append:chat/{name}- delete:chat"),
+        )
+    };
+    let (ann, bob, service) = (of("ann"), of("bob"), jwt("service", "create append"));
+    with_rules("[jwt]\nstreams = 2\nstored = \"10B\"\n", async |server: &Server| {
+        let table: &[(&str, _, _, &[u8], _)] = &[
+            // What was there before its first request counts.
+            (WRITER, "PUT", "ann-1", b"01234", 201),
+            (&ann, "PUT", "ann-2", b"", 201),
+            (&ann, "PUT", "ann-3", b"", 429),
+            (&ann, "PUT", "ann-2", b"", 200),
+            (&ann, "POST", "ann-2", b"56789", 204),
+            (&ann, "POST", "ann-2", b"x", 429),
+            (&ann, "GET", "ann-2", b"", 200),
+            (&bob, "PUT", "bob-1", b"x", 201),
+            (&service, "POST", "ann-2", b"x", 204),
+            (&ann, "DELETE", "ann-2", b"", 204),
+        ];
+        steps(server, table).await;
+        // Until they are counted again.
+        while ask(server, &ann, "PUT", "/v1/stream/chat/ann-3", b"x").await.0 != 201 {
+            rt::sleep(Duration::from_millis(50)).await;
+        }
+    });
+}
+
+#[test]
 fn a_token_has_limits_for_the_streams_that_it_names() {
     let tenant = NewToken {
         name: "tenant",
@@ -304,29 +360,29 @@ fn a_token_has_limits_for_the_streams_that_it_names() {
     with_rules(
         &(tenant.to_toml() + "streams = 2\nstored = \"10B\"\n"),
         async |server: &Server| {
-            let steps = async |table: &[(&str, &str, &str, &[u8], u16)]| {
-                for (token, method, name, body, expected) in table {
-                    let (status, _) = ask(server, token, method, &format!("/v1/stream/chat/{name}"), body).await;
-                    assert_eq!(status, *expected, "{token:?} {method} {name}");
-                }
-            };
-            steps(&[
-                (WRITER, "PUT", "b-1", b"belongs to another", 201),
-                (tenant.token, "PUT", "a-1", b"", 201),
-                // Asking again creates nothing.
-                (tenant.token, "PUT", "a-1", b"", 200),
-                (tenant.token, "PUT", "a-2", b"", 201),
-                (tenant.token, "PUT", "a-3", b"", 429),
-            ])
+            steps(
+                server,
+                &[
+                    (WRITER, "PUT", "b-1", b"belongs to another", 201),
+                    (tenant.token, "PUT", "a-1", b"", 201),
+                    // Asking again creates nothing.
+                    (tenant.token, "PUT", "a-1", b"", 200),
+                    (tenant.token, "PUT", "a-2", b"", 201),
+                    (tenant.token, "PUT", "a-3", b"", 429),
+                ],
+            )
             .await;
             // They have been counted now.
             rt::sleep(Duration::from_millis(2500)).await;
-            steps(&[
-                (tenant.token, "PUT", "a-3", b"", 429),
-                (tenant.token, "POST", "a-1", b"0123456789", 204),
-                (tenant.token, "POST", "a-2", b"x", 429),
-                (WRITER, "POST", "a-2", b"x", 204),
-            ])
+            steps(
+                server,
+                &[
+                    (tenant.token, "PUT", "a-3", b"", 429),
+                    (tenant.token, "POST", "a-1", b"0123456789", 204),
+                    (tenant.token, "POST", "a-2", b"x", 429),
+                    (WRITER, "POST", "a-2", b"x", 204),
+                ],
+            )
             .await;
         },
     );

@@ -15,8 +15,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    grant::{Grant, Right, Scope},
+    grant::{Grant, Right},
     limits::Account,
+    scope::Scope,
     token::Digest,
 };
 

@@ -9,6 +9,8 @@ use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
 use net::rt::{Instant, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
+use super::scope::Scope;
+
 /// How many seconds' worth an account holds when nothing was used for a while.
 const BURST_SECONDS: f64 = 0.5;
 
@@ -37,6 +39,26 @@ impl Limits {
         *self == Self::default()
     }
 
+    /// Those on requests, their bytes, and readers.
+    pub(super) fn on_use(self) -> Self {
+        let (streams, stored) = (None, None);
+        Self {
+            streams,
+            stored,
+            ..self
+        }
+    }
+
+    /// The others.
+    pub(super) fn on_streams(self) -> Self {
+        let Self { streams, stored, .. } = self;
+        Self {
+            streams,
+            stored,
+            ..Self::default()
+        }
+    }
+
     /// Whether streams have to be counted for them.
     pub(super) fn is_measured(&self) -> bool {
         self.streams.or(self.stored).is_some()
@@ -55,6 +77,10 @@ pub enum Account {
     /// All requests without a token.
     #[default]
     Anonymous,
+    /// The streams that a JSON Web Token may write. There may be any number of these accounts, so nodes tell each other nothing of them:
+    /// each counts its own copies of the streams when a request needs it.
+    #[serde(skip)]
+    Scopes(Vec<Scope>),
 }
 
 /// A limit that is reached.
@@ -141,6 +167,8 @@ struct Used {
     told: Usage,
     /// What other nodes hold, and when they told.
     others: BTreeMap<u64, (Usage, Instant)>,
+    /// Until when the count of [`Account::Scopes`] holds.
+    counted_until: Option<Instant>,
 }
 
 impl Used {
@@ -148,6 +176,10 @@ impl Used {
         let others = self.others.values();
         let others = others.filter(|(_, told)| now.saturating_duration_since(*told) < HOLDS);
         of(&self.own) + others.map(|(usage, _)| of(usage)).sum::<u64>()
+    }
+
+    fn is_counted(&self, now: Instant) -> bool {
+        self.counted_until.is_some_and(|until| now < until)
     }
 
     /// Whether a new account would be the same.
@@ -278,11 +310,30 @@ impl Accounts {
         self.with(account, |used| (used.own.streams, used.own.stored) = (streams, stored));
     }
 
+    /// Whether the streams of [`Account::Scopes`] were counted recently.
+    pub fn is_counted(&self, account: &Account, now: Instant) -> bool {
+        self.all().get(account).is_some_and(|used| used.is_counted(now))
+    }
+
+    /// Notes how many streams and bytes [`Account::Scopes`] has in all groups, and for how long that holds. Of requests that counted at the
+    /// same time the first one does, or it would lose what it has added since.
+    pub fn count_all(&self, account: &Account, (streams, stored): (u64, u64), now: Instant, holds: Duration) {
+        self.with(account, |used| {
+            if !used.is_counted(now) {
+                (used.own.streams, used.own.stored, used.counted_until) = (streams, stored, Some(now + holds));
+            }
+        });
+    }
+
     /// What the other nodes have to know: the use since the last call, and what is held. Forgets idle accounts, of which JSON Web Tokens
     /// can make any number.
     pub fn report(&self, now: Instant) -> Vec<(Account, Usage)> {
         let mut reports = Vec::new();
         self.all().retain(|account, used| {
+            if matches!(account, Account::Scopes(_)) {
+                // Kept a little longer, for requests that have just found it counted.
+                return used.counted_until.is_some_and(|until| now < until + HOLDS);
+            }
             // What is no longer held has to be told, too.
             if used.own != Usage::default() || used.told != Usage::default() {
                 reports.push((account.clone(), used.own));

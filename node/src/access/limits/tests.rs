@@ -127,3 +127,23 @@ fn accounts_are_forgotten_when_they_owe_and_hold_nothing() {
     }
     assert_eq!(node.all().keys().collect::<Vec<_>>(), [&owing, &reading]);
 }
+
+#[test]
+fn scopes_are_counted_on_each_node_and_forgotten() {
+    let (node, start, second) = (Accounts::default(), Instant::now(), Duration::from_secs(1));
+    let account = Account::Scopes(vec![Scope::parse("chat/ann-").unwrap()]);
+    let limits = Limits {
+        streams: Some(2),
+        ..Limits::default()
+    };
+    assert!(!node.is_counted(&account, start));
+    node.count_all(&account, (1, 0), start, second);
+    assert!(node.add_stream(&account, &limits, start).is_ok());
+    // Another request counted at the same time.
+    node.count_all(&account, (1, 0), start, second);
+    assert!(node.add_stream(&account, &limits, start).is_err());
+    assert!(node.report(start).is_empty() && node.is_counted(&account, start));
+    assert!(!node.is_counted(&account, start + second));
+    node.report(start + second + HOLDS);
+    assert!(node.all().is_empty());
+}
