@@ -36,7 +36,9 @@ fn hundreds_of_connections_wait_until_they_are_accepted() {
         let mut waiting = Vec::new();
         for number in 0..400 {
             let connecting = rt::timeout(std::time::Duration::from_secs(10), rt::TcpStream::connect(&address));
-            let connected = connecting.await.unwrap_or_else(|_| panic!("no room for connection {number}"));
+            let connected = connecting
+                .await
+                .unwrap_or_else(|_| panic!("no room for connection {number}"));
             waiting.push(connected.expect("a connection"));
         }
     })
