@@ -14,9 +14,9 @@ use std::{
 };
 
 /// Each crate with the crates that it may depend on.
-const DEPENDENCY_RULES: [(&str, &[&str]); 10] = [
+const DEPENDENCY_RULES: [(&str, &[&str]); 11] = [
     ("storage", &[]),
-    ("storage/rocks", &["storage"]),
+    ("storage/rocks", &["storage", "ci/compilers"]),
     ("storage/s3", &["storage"]),
     ("net", &[]),
     ("node", &["net", "storage"]),
@@ -25,6 +25,7 @@ const DEPENDENCY_RULES: [(&str, &[&str]); 10] = [
     ("jepsen", &[]),
     ("scenarios", &["jepsen", "net", "node", "sim"]),
     ("ci", &[]),
+    ("ci/compilers", &[]),
 ];
 
 /// The crates that run in production.

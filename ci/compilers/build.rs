@@ -1,4 +1,4 @@
-//! Checks first what RocksDB needs to compile. Its own build would fail only after minutes, and say less.
+//! Checks what RocksDB needs to compile. Its own build would name one missing thing at a time, and not how to get it.
 
 #![expect(clippy::disallowed_methods, reason = "a build script belongs to no node")]
 
