@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound::{Excluded, Included};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::index::{Change, Page};
@@ -25,7 +26,8 @@ const BYTES_MAX_ON_FULL_DISK: usize = 16 << 20;
 /// The last value of each key; `None` if the key was removed.
 #[derive(Clone, Default)]
 pub(crate) struct Recent {
-    rows: BTreeMap<Bytes, Option<Bytes>>,
+    /// Shared with scans while the disk is full, each of which would else copy them under the lock.
+    rows: Arc<BTreeMap<Bytes, Option<Bytes>>>,
     bytes: usize,
 }
 
@@ -47,13 +49,13 @@ impl Recent {
             Change::DeleteRange(..) => return,
         };
         self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-        self.rows.insert(key, value);
+        Arc::make_mut(&mut self.rows).insert(key, value);
     }
 
     /// Removes the rows of a range that are in this buffer.
     pub(crate) fn remove_within(&mut self, from: &[u8], to: &[u8]) {
         if from < to {
-            let rows = self.rows.range_mut::<[u8], _>((Included(from), Excluded(to)));
+            let rows = Arc::make_mut(&mut self.rows).range_mut::<[u8], _>((Included(from), Excluded(to)));
             rows.for_each(|(_, value)| *value = None);
         }
     }
@@ -117,7 +119,6 @@ impl Recent {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.rows.clear();
-        self.bytes = 0;
+        *self = Self::default();
     }
 }
