@@ -143,6 +143,7 @@ scenarios! {
         "lost-in-the-storm with the AWS SDK and a simulated S3";
     "options-meet" = options::options_meet,
         "streams with any options, each with a user who knows every answer";
+    "years-pass" = |_| options::years_pass(), "all clocks go ahead by minutes, days and years, and long lifetimes end";
     "steady-minute" = |_| steady_minute::steady_minute(),
         "an ordinary minute of five hundred calls: what `bench` measures";
     "swarm" = swarm::swarm, "nodes, groups, clients, faults and settings, all sampled from the seed";

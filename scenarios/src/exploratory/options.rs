@@ -3,8 +3,9 @@
 use jepsen::workload::{appenders, readers, sole_users};
 use net::rng::RngSource;
 use rand::RngExt;
+use sim::fault::{Fault, Target};
 
-use crate::nemesis::{faults, inject_and_heal, millis};
+use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
 pub(super) fn options_meet(source: &RngSource) -> Scenario {
@@ -26,4 +27,20 @@ pub(super) fn options_meet(source: &RngSource) -> Scenario {
         scenario.shape = scenario.shape.with_cold();
     }
     scenario
+}
+
+/// All clocks go ahead together, by minutes, days and years: streams with long lifetimes must end, too, and not before their time.
+pub(super) fn years_pass() -> Scenario {
+    const DAY_MS: i64 = 86_400_000;
+    let steps = [40_000, 300_000, DAY_MS / 2, 4 * DAY_MS, 300 * DAY_MS, 1500 * DAY_MS];
+    let jumps = (1..).zip(steps).map(|(step, by_ms)| {
+        let whom = Target::Everyone;
+        (millis(step * 1500), Fault::ClockJump { whom, by_ms })
+    });
+    Scenario {
+        clients: vec![sole_users(8).thinking(millis(20)..millis(140)), appenders(1)],
+        nemeses: vec![Box::new(Schedule::new(jumps))],
+        fault_phase: millis(10_500),
+        ..Scenario::new("years-pass")
+    }
 }
