@@ -1,7 +1,7 @@
 //! Members come and go: disks are lost and replaced, nodes leave and join again, while leaders change and machines fail.
 
 use jepsen::workload::{Workload, WorkloadKind, appenders, local_readers, producers, readers, recreators};
-
+use node::config::WriteRouting;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
 
@@ -31,7 +31,10 @@ pub(super) fn operators_at_work() -> Scenario {
         "cancel-operation",
         "cancel-operation",
     ]);
-    changed_while_machines_fail("operators-at-work", changes)
+    let mut scenario = changed_while_machines_fail("operators-at-work", changes);
+    // Every node must take orders, also where it sends clients to the leader.
+    scenario.shape.config.http.write_routing = WriteRouting::Redirect;
+    scenario
 }
 
 fn changed_while_machines_fail<const N: usize>(name: &'static str, changes: [Fault; N]) -> Scenario {
