@@ -1,6 +1,9 @@
 //! Fatal-error latch: the first error after which the node must end, for everything that waits for it.
 
-use std::sync::PoisonError;
+use std::sync::{
+    PoisonError,
+    atomic::{AtomicBool, Ordering},
+};
 
 use net::rt::Mutex;
 use tokio::sync::Notify;
@@ -10,17 +13,26 @@ use tokio::sync::Notify;
 pub(super) struct FatalLatch {
     reason: Mutex<Option<String>>,
     failed: Notify,
+    is_disarmed: AtomicBool,
 }
 
 impl FatalLatch {
     /// Notes that the node has failed. Only the first reason counts.
     pub(super) fn fail(&self, reason: String) {
+        if self.is_disarmed.load(Ordering::Acquire) {
+            return tracing::debug!(reason, "work was given up at shutdown");
+        }
         let mut first = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
         if first.is_none() {
             tracing::error!(reason, "fatal error, the node ends");
             *first = Some(reason);
             self.failed.notify_waiters();
         }
+    }
+
+    /// Ignores failures from now on.
+    pub(super) fn disarm(&self) {
+        self.is_disarmed.store(true, Ordering::Release);
     }
 
     /// Why the node has failed, if it has.

@@ -191,16 +191,21 @@ impl Groups {
             // Aborted or finished.
             let _ended = task.await;
         }
+        // openraft doesn't wait for a state machine at work, which then finds the journal closed. The journal reports its own failures.
+        let close_journal = || {
+            shared.fatal.disarm();
+            shared.journal.close();
+        };
         let mut ended = pin!(join_all(self.all().iter().map(|group| group.raft.shutdown())));
         // A write that waits for room on the disk might never end. It isn't acknowledged, so it may be given up.
         if let Either::Left(()) = rt::race(shared.journal.wait_until_full(), &mut ended).await {
-            shared.journal.close();
+            close_journal();
             ended.await;
         }
         for group in self.all() {
             group.machine.log.note_committed();
         }
-        shared.journal.close();
+        close_journal();
         let commit_loop = shared.commit_loop.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(commit_loop) = commit_loop {
             let _ended = commit_loop.await;

@@ -1,8 +1,13 @@
 //! Groups on one node: storage, restarts, purges.
 
+use openraft::storage::RaftStateMachine;
 use storage::journal::JournalError;
 
 use super::*;
+use crate::replication::{
+    snapshot::incoming::IncomingSnapshot,
+    state_machine::applier::{Applier, GroupSnapshot},
+};
 
 pub(super) async fn single_node() -> (Node, Groups) {
     single_node_with(|_| {}).await
@@ -424,5 +429,26 @@ fn a_flipped_bit_is_never_served() {
             "{damaged:?}"
         );
         groups.shutdown().await;
+    });
+}
+
+/// openraft may hand a snapshot to the state machine in the moment in which it ends.
+#[test]
+fn a_snapshot_that_finds_the_journal_closed_after_a_shutdown_is_no_failure() {
+    run(async {
+        let (_node, groups) = single_node().await;
+        let group = groups.group(0);
+        let position = group.machine.state().position.clone();
+        let incoming = Box::new(IncomingSnapshot::begin(&group.machine, 0, position));
+        let mut applier = Applier {
+            machine: group.machine.clone(),
+            fatal: group.fatal.clone(),
+        };
+        groups.shutdown().await;
+        let installed = applier
+            .install_snapshot(&openraft::SnapshotMeta::default(), GroupSnapshot::Received(incoming))
+            .await;
+        assert_eq!(installed.unwrap_err().to_string(), "the journal is closed");
+        assert_eq!(group.fatal.reason(), None);
     });
 }
