@@ -189,11 +189,12 @@ impl Net {
         });
     }
 
-    /// Reopens every link, and resets its quality.
+    /// Reopens every link, and resets its quality. Packets in flight arrive within two seconds.
     pub fn heal_all(&self) {
         self.0.reopen(|state| {
             state.accept_delays.clear();
             state.links.reopen();
+            self.0.retransmit_all(state);
         });
     }
 

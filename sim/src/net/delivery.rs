@@ -137,6 +137,19 @@ impl Inner {
         });
     }
 
+    /// After links have become fast again, TCP retransmits what is still in flight.
+    pub(super) fn retransmit_all(&self, state: &mut State) {
+        let at_ns = self.control.now_ns() + RETRY_NS_MAX;
+        for (key, tcp) in state.connections.iter_mut() {
+            for (side, flow) in tcp.flows.iter_mut().enumerate() {
+                if flow.hasten(at_ns) {
+                    flow.called = false;
+                    self.call_next(flow, key, side);
+                }
+            }
+        }
+    }
+
     /// Changes links, and lets what waited for them go on.
     pub(super) fn reopen(&self, change: impl FnOnce(&mut State)) {
         let now_ns = self.control.now_ns();

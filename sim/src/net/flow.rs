@@ -137,6 +137,16 @@ impl Flow {
         self.arrived_bytes = 0;
     }
 
+    /// Lets packets in flight arrive by this time. Returns whether the first one does so sooner than it would have.
+    pub(super) fn hasten(&mut self, at_ns: u64) -> bool {
+        let is_sooner = self.flying.front().is_some_and(|first| first.at_ns > at_ns);
+        for packet in &mut self.flying {
+            (packet.leaves_ns, packet.at_ns) = (packet.leaves_ns.min(at_ns), packet.at_ns.min(at_ns));
+        }
+        self.last_ns = self.last_ns.min(at_ns);
+        is_sooner
+    }
+
     /// Delays packets in flight to this time at least, in order.
     pub(super) fn delay(&mut self, at_ns: u64) {
         let mut at = at_ns;

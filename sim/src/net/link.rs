@@ -123,6 +123,7 @@ impl LinkTable {
     pub(super) fn reopen(&mut self) {
         for direction in self.rows.iter_mut().flatten() {
             (direction.link, direction.cut, direction.clogged) = (self.usual, false, false);
+            direction.busy_until = 0;
         }
     }
 

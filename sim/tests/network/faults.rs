@@ -25,6 +25,33 @@ fn a_cut_holds_bytes_back_and_a_heal_lets_them_through() {
 }
 
 #[test]
+fn a_heal_ends_the_delay_of_bytes_in_flight() {
+    let slow = Link {
+        latency: secs(60),
+        ..Link::default()
+    };
+    let narrow = Link {
+        bandwidth: Some(1),
+        ..Link::default()
+    };
+    for link in [slow, narrow] {
+        let mut two_hosts = two_hosts(5);
+        echo(&two_hosts.engine, two_hosts.b);
+        let (_, net, a, b) = two_hosts.handles();
+        let to = address(two_hosts.b);
+        two_hosts.on_a(async move {
+            let mut stream = TcpStream::connect(&to).await.expect("a connection");
+            net.set_link(a, b, link);
+            assert!(rt::timeout(secs(1), round_trip(&mut stream, &[7; 60])).await.is_err());
+            net.heal_all();
+            let mut answer = [0; 60];
+            let read = rt::timeout(secs(3), stream.read_exact(&mut answer)).await;
+            assert!(matches!(read, Ok(Ok(_))) && answer == [7; 60], "{link:?}: {read:?}");
+        });
+    }
+}
+
+#[test]
 fn a_long_cut_kills_connections_and_hangs_attempts() {
     let mut two_hosts = two_hosts(6);
     echo(&two_hosts.engine, two_hosts.b);
