@@ -237,6 +237,7 @@ impl Cluster {
     async fn rejoin(&self, id: u32, mut is_ordered: bool) {
         let replace = Order::Replace { node: id.into() };
         self.boot(id);
+        let mut cancel_at = ATTEMPTS_BEFORE_CANCEL;
         for attempt in 1_u32.. {
             if std::mem::take(&mut self.machine(id).state().is_rejected) {
                 // Its operation was cancelled: the cluster never takes this disk again.
@@ -249,8 +250,10 @@ impl Cluster {
                 // A restart waits for every node, and an operation on this one perhaps for a disk that it had before.
                 let in_the_way = [restart_of_all(), replace.clone()].map(|order| format!("({order})"));
                 let is_stuck = |open: String| in_the_way.iter().any(|order| open.ends_with(order));
-                if attempt.is_multiple_of(ATTEMPTS_BEFORE_CANCEL) && self.open_operation().is_some_and(is_stuck) {
+                if attempt >= cancel_at && self.open_operation().is_some_and(is_stuck) {
                     self.cancel_operation();
+                    // Longer each time: the next one may be this very order, whose node is slow to start.
+                    cancel_at = 2 * attempt + ATTEMPTS_BEFORE_CANCEL;
                 }
             }
             self.0.control.sleep(PAUSE).await;
