@@ -5,13 +5,14 @@
 //! | `grant`, `scope` | rights; the streams that they are limited to |
 //! | `rules` | the file with tokens and limits |
 //! | `token`, `jwt` | tokens that are made here; those of other issuers |
-//! | `limits` | how much is used, over all nodes |
+//! | `limits`, `quota` | how much is used, over all nodes; how much may be stored |
 //!
 //! Nothing here reads files or knows HTTP. Without any rules everything is allowed.
 
 mod grant;
 mod jwt;
 mod limits;
+mod quota;
 mod rules;
 mod scope;
 mod token;
@@ -24,6 +25,7 @@ use tokio::sync::Notify;
 pub use grant::{Grant, Right};
 pub use jwt::{JwtError, JwtOptions};
 pub use limits::{Account, Accounts, LimitReached, Limits, Usage};
+pub(crate) use quota::Quota;
 pub use rules::{NewToken, Rules};
 pub use scope::{Scope, Target};
 pub use token::{Digest, SECRET_BYTES, token_of};
@@ -141,30 +143,31 @@ impl Access {
         }
     }
 
-    /// The limits of an account, if it has any.
+    /// The limits on the use by an account, if it has any.
     pub(crate) fn limits_of(&self, account: &Account) -> Option<Limits> {
         let rules = self.rules();
         let limits = match account {
-            Account::Subject(_) => Some(rules.subjects.on_use()),
-            Account::Scopes(_) => Some(rules.subjects.on_streams()),
+            Account::Subject(_) => Some(rules.subjects),
             _ => rules.limits.get(account).map(|(limits, _)| *limits),
         };
-        limits.filter(|limits| !limits.is_unlimited())
+        limits.filter(Limits::limits_use)
     }
 
-    /// The account of the streams that a JSON Web Token may write, if it names them and they are limited.
-    pub(crate) fn scopes_of(&self, grant: &Grant) -> Option<Account> {
-        let is_limited = matches!(grant.account, Account::Subject(_)) && self.rules().subjects.is_measured();
-        is_limited.then(|| grant.writable()).flatten().map(Account::Scopes)
-    }
-
-    /// The accounts whose streams or stored bytes are limited, and which streams count for each.
-    pub(crate) fn measured(&self) -> Vec<(Account, Limits, Vec<Scope>)> {
+    /// The quotas of a token and of a bucket: sorted, and each once.
+    pub(crate) fn quotas(&self, grant: &Grant, bucket: &str) -> Vec<Quota> {
         let rules = self.rules();
-        let measured = rules.limits.iter().filter(|(_, (limits, _))| limits.is_measured());
-        measured
-            .map(|(account, (limits, scopes))| (account.clone(), *limits, scopes.clone()))
-            .collect()
+        let quota_of = |account: &Account| match account {
+            Account::Subject(_) => Quota::of(&rules.subjects, || grant.writable()),
+            _ => {
+                let (limits, scopes) = rules.limits.get(account)?;
+                Quota::of(limits, || Some(scopes.clone()))
+            }
+        };
+        let accounts = [&grant.account, &Account::Bucket(bucket.to_owned())];
+        let mut quotas: Vec<_> = accounts.into_iter().filter_map(quota_of).collect();
+        quotas.sort();
+        quotas.dedup();
+        quotas
     }
 
     fn rules(&self) -> Arc<Rules> {

@@ -144,7 +144,7 @@ impl Rules {
     /// Adds an account, and returns its grant.
     fn add(&mut self, account: Account, limits: Limits, on: &Value, rights: &[String]) -> Result<Grant, String> {
         let scopes = scopes(on)?;
-        if limits.is_measured() && scopes.is_none() {
+        if limits.has_quota() && scopes.is_none() {
             return Err("streams and stored count the streams that `on` names: name some".to_owned());
         }
         let rights = rights_on(rights, scopes.as_deref())?;

@@ -17,7 +17,8 @@ use super::{
     usage::{Consumer, limit_reached},
 };
 use crate::{
-    access::{Denied, Grant, Right, Target},
+    access::{Denied, Quota, Right, Target},
+    service::quotas::{Amount, Room},
     stream::StreamName,
 };
 
@@ -79,11 +80,11 @@ fn needs<'a>(method: &Method, request: &'a ApiRequest) -> [Option<Need<'a>>; 2] 
 }
 
 impl Http {
-    /// Checks that a request may be executed, and takes it from the limits of its token and its bucket.
+    /// Checks that a request may be executed, takes it from the limits of its token and its bucket, and adds their quotas to its head.
     ///
     /// # Errors
     /// 401 without a valid token, 403 without the right, 429 at a limit.
-    pub(super) async fn authorize(&self, head: &Parts, request: &mut ApiRequest) -> Result<Option<Consumer>, ApiError> {
+    pub(super) fn authorize(&self, head: &mut Parts, request: &mut ApiRequest) -> Result<Option<Consumer>, ApiError> {
         let access = &self.node.access;
         if access.is_open() {
             return Ok(None);
@@ -104,25 +105,46 @@ impl Http {
                 .buckets(right)
                 .map(|buckets| buckets.into_iter().map(str::to_owned).collect());
         }
-        self.consumer(&grant, token.is_some(), request).await.map(Some)
+        let consumer = Consumer::new(access.clone(), &grant, token.is_some(), request).map_err(limit_reached)?;
+        if let ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) | ApiRequest::Append(stream, _) = request {
+            let quotas = access.quotas(&grant, stream.bucket());
+            if !quotas.is_empty() {
+                head.extensions.insert(quotas);
+            }
+        }
+        Ok(Some(consumer))
     }
 
-    /// Who pays for a request.
-    async fn consumer(&self, grant: &Grant, has_token: bool, request: &ApiRequest) -> Result<Consumer, ApiError> {
-        let mut consumer = Consumer::new(self.node.access.clone(), grant, has_token, request).map_err(limit_reached)?;
-        let Err(reached) = consumer.reserve_room(request, &self.node.groups).await else {
-            return Ok(consumer);
+    /// Reserves room for a write in the quotas that [`Http::authorize`] has found. Only once its body is here: then its size is known,
+    /// and a slow client holds up no other.
+    ///
+    /// # Errors
+    /// 429 if there is none.
+    pub(super) async fn reserve_room(
+        &self,
+        head: &Parts,
+        stream: &StreamName,
+        body: &[u8],
+    ) -> Result<Option<Room>, ApiError> {
+        let creates = head.method == Method::PUT;
+        let quotas = head.extensions.get::<Vec<Quota>>();
+        let Some(quotas) = quotas.filter(|_| creates || !body.is_empty()) else {
+            return Ok(None);
         };
-        // A PUT of a stream that exists creates none.
-        let exists = match request {
-            ApiRequest::Create(stream, _) => self.node.reader.look(stream, true, self.deadline()).await.is_ok(),
-            _ => false,
+        let write = Amount {
+            streams: creates.into(),
+            stored: body.len() as u64,
         };
-        if exists {
-            Ok(consumer)
-        } else {
-            Err(limit_reached(reached))
-        }
+        // Boxed: most writes have no quota.
+        let reserving = Box::pin(async {
+            match self.node.quotas.reserve(quotas, write, self.deadline()).await {
+                Ok(room) => Ok(Some(room)),
+                // A PUT of a stream that exists stores nothing.
+                Err(_) if creates && self.node.reader.look(stream, false, self.deadline()).await.is_ok() => Ok(None),
+                Err(reached) => Err(limit_reached(reached)),
+            }
+        });
+        reserving.await
     }
 }
 

@@ -74,6 +74,7 @@ impl Http {
                 Err(ReadError::Gone) => return Err(refusal::name_taken()),
                 Err(error) => return Err(refusal::read_failed(error)),
             }
+            let _room = self.reserve_room(head, &stream, &body).await?;
             let forks = &self.node.forks;
             let origin = forks.origin(&request, json::END, deadline).await;
             let origin = origin.map_err(no_origin)?;

@@ -214,7 +214,7 @@ impl Http {
         request: Request<impl Body<Data = Bytes> + Unpin>,
         consumer: &mut Option<Consumer>,
     ) -> HttpResult {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         framing::check(&head)?;
         self.origins.check(&head)?;
         let mut request = request::parse(&head)?;
@@ -222,15 +222,15 @@ impl Http {
             request.read_locally_by_default(&head.uri);
         }
         let local = request.is_local();
-        *consumer = self.authorize(&head, &mut request).await?;
+        *consumer = self.authorize(&mut head, &mut request)?;
         let received = AtomicU64::new(0);
         let counted = CountedRequest {
             body,
             received: &received,
         };
         let result = self.handle(&head, request, counted).await;
-        if let Some(consumer) = consumer {
-            consumer.answered(received.into_inner(), result.as_ref().ok().map(Response::status));
+        if let (Some(consumer), received @ 1..) = (consumer, received.into_inner()) {
+            consumer.take_bytes(received);
         }
         self.or_no_bucket(result, request::bucket_of(&head), local).await
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, header};
 use http_body::{Body, Frame, SizeHint};
 use net::rt::{self, Instant, Sleep};
 
@@ -22,8 +22,7 @@ use super::{
 };
 use crate::{
     access::{Access, Account, Grant, LimitReached, Limits},
-    replication::Groups,
-    service::{Broken, limited_streams},
+    service::Broken,
 };
 
 /// The token and the bucket that pay for a request, until its response has ended.
@@ -33,8 +32,6 @@ pub(super) struct Consumer {
     accounts: Vec<(Account, Limits)>,
     /// How many of them count this as a live reader.
     reads_live: usize,
-    /// How many of them count a stream that may not be created.
-    creates: usize,
     /// Whether the response is for this token only.
     has_token: bool,
 }
@@ -51,14 +48,12 @@ impl Consumer {
         request: &ApiRequest,
     ) -> Result<Self, LimitReached> {
         let bucket = request.bucket().map(|bucket| Account::Bucket(bucket.to_owned()));
-        let scopes = stores(request).then(|| access.scopes_of(grant)).flatten();
-        let accounts = [Some(grant.account.clone()), bucket, scopes].into_iter().flatten();
+        let accounts = [Some(grant.account.clone()), bucket].into_iter().flatten();
         let limited = accounts.filter_map(|account| access.limits_of(&account).map(|limits| (account, limits)));
         let mut consumer = Self {
             accounts: limited.collect(),
             access,
             reads_live: 0,
-            creates: 0,
             has_token,
         };
         let (accounts, now) = (&consumer.access.accounts, Instant::now());
@@ -75,50 +70,8 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Checks that there is room for what the request stores, and reserves that of a new stream.
-    ///
-    /// # Errors
-    /// If there is none.
-    pub(super) async fn reserve_room(&mut self, request: &ApiRequest, groups: &Groups) -> Result<(), LimitReached> {
-        if !stores(request) {
-            return Ok(());
-        }
-        let creates = !matches!(request, ApiRequest::Append(..));
-        for (account, limits) in &self.accounts {
-            limited_streams::count_scopes(&self.access, groups, account, *limits).await;
-            let (accounts, now) = (&self.access.accounts, Instant::now());
-            accounts.check_room(account, limits, now)?;
-            if creates {
-                accounts.add_stream(account, limits, now)?;
-                self.creates += 1;
-            }
-        }
-        Ok(())
-    }
-
-    /// Takes the bytes of a request's body. `status` is that of its response, unless it failed.
-    pub(super) fn answered(&mut self, received: u64, status: Option<StatusCode>) {
-        match status {
-            Some(StatusCode::CREATED) => self.creates = 0,
-            _ => self.release_streams(),
-        }
-        if received == 0 {
-            return;
-        }
-        self.take_bytes(received);
-        for (account, limits) in self.accounts.iter().filter(|_| status.is_some()) {
-            self.access.accounts.store(account, limits, received);
-        }
-    }
-
-    fn release_streams(&mut self) {
-        for (account, _) in self.accounts.iter().take(std::mem::take(&mut self.creates)) {
-            self.access.accounts.remove_stream(account);
-        }
-    }
-
-    /// Returns how long it takes until all accounts have bytes again, if one has none.
-    fn take_bytes(&self, bytes: u64) -> Option<Duration> {
+    /// Takes bytes of a body. Returns how long it takes until all accounts have bytes again, if one has none.
+    pub(super) fn take_bytes(&self, bytes: u64) -> Option<Duration> {
         let accounts = &self.access.accounts;
         let waits = self
             .accounts
@@ -154,19 +107,11 @@ impl Consumer {
     }
 }
 
-fn stores(request: &ApiRequest) -> bool {
-    matches!(
-        request,
-        ApiRequest::Create(..) | ApiRequest::Fork(..) | ApiRequest::Append(..)
-    )
-}
-
 impl Drop for Consumer {
     fn drop(&mut self) {
         for (account, _) in self.accounts.iter().take(self.reads_live) {
             self.access.accounts.remove_reader(account);
         }
-        self.release_streams();
     }
 }
 

@@ -130,6 +130,7 @@ impl Http {
             self.check_if_none_match(head, &stream, &op).await?;
         }
         let missing = request::bucket_of(head).map_or(Missing::Made, |_| Missing::Refused);
+        let _room = self.reserve_room(head, &stream, &body).await?;
         let command = Command::new(stream, op, body);
         let began = Instant::now();
         let written = self.node.write(command, missing, self.deadline()).await;

@@ -150,6 +150,11 @@ impl Peers {
         links.map(|(id, link)| (*id, link.address())).collect()
     }
 
+    /// How many of them there are.
+    pub(crate) fn count(&self) -> usize {
+        self.connections().links.len()
+    }
+
     /// When an attempt to connect to a node was last refused by its operating system, so that its process must have
     /// ended.
     pub fn refused_at(&self, id: u64) -> Option<Instant> {

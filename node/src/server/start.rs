@@ -24,7 +24,7 @@ use crate::{
     operations::Operations,
     peer::{self, Peers},
     replication::{self, DiskStallDetector, DiskState, Groups},
-    service::{Resources, Service, buckets, forks, limited_streams, reachability, subscriptions::Subscriptions},
+    service::{Resources, Service, buckets, forks, reachability, subscriptions::Subscriptions},
     tiering,
 };
 
@@ -175,8 +175,7 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
     spawn_until_shutdown(&service, "join", join_cluster(service.clone(), lifecycle.clone()));
     if !service.access.is_open() {
         spawn_until_shutdown(&service, "usage", usage_exchange::tell(service.clone()));
-        let counting = limited_streams::count_led(service.access.clone(), service.groups.clone());
-        spawn_until_shutdown(&service, "buckets' size", counting);
+        spawn_until_shutdown(&service, "quotas", service.quotas.clone().forget_idle());
     }
     spawn_until_shutdown(&service, "operations", operations.clone().run());
     spawn_until_shutdown(&service, "buckets", buckets::finish_deletions(service.buckets.clone()));

@@ -1,4 +1,4 @@
-//! Exchange of usage: nodes tell each other what was taken from limits, and what limited streams hold.
+//! Exchange of usage: nodes tell each other what was taken from limits.
 //!
 //! ```text
 //! request   u8 version | postcard(Vec<(Account, Usage)>)

@@ -10,7 +10,7 @@
 //! | `buckets`, `listing` | requests on whole buckets |
 //! | `forks`, `snapshots` | forks and snapshots of streams |
 //! | `leftovers` | what crashed requests left behind, and since when |
-//! | `limited_streams` | counts the streams and bytes that limits concern |
+//! | `quotas` | room for new streams and bytes where those are limited |
 //! | `reservations` | what requests hold |
 //! | `subscriptions` | readers that wait for a stream to change |
 //!
@@ -24,8 +24,8 @@ pub(crate) mod forks;
 mod keep_alive;
 pub(crate) mod leaders;
 mod leftovers;
-pub(crate) mod limited_streams;
 pub(crate) mod listing;
+pub(crate) mod quotas;
 pub(crate) mod reachability;
 pub mod read;
 pub(crate) mod reader;
@@ -54,6 +54,7 @@ use crate::{
 use buckets::{Buckets, Missing};
 use forks::Forks;
 use leaders::Leaders;
+use quotas::Quotas;
 use reader::Reader;
 use subscriptions::Subscriptions;
 use upload_ahead::Uploads;
@@ -79,6 +80,7 @@ pub(crate) struct Service {
     pub(crate) buckets: Arc<Buckets>,
     pub(crate) reader: Arc<Reader>,
     pub(crate) forks: Arc<Forks>,
+    pub(crate) quotas: Arc<Quotas>,
 }
 
 /// What a [`Service`] is built on.
@@ -116,6 +118,7 @@ impl Service {
         let buckets = Arc::new(Buckets::new(leaders.clone(), writer.clone()));
         let reader = Arc::new(Reader::new(leaders.clone(), writer.clone()));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
+        let quotas = Arc::new(Quotas::new(leaders.clone()));
         Self {
             config,
             access: base.access,
@@ -132,6 +135,7 @@ impl Service {
             buckets,
             reader,
             forks,
+            quotas,
         }
     }
 

@@ -10,6 +10,7 @@ impl Service {
             ("streams with waiting readers", self.tails.topics() as u64),
             ("bytes of events for several readers", self.tails.shared_bytes() as u64),
             ("appends that wait for their predecessor", self.writer.early_appends()),
+            ("room in quotas", self.quotas.reserved()),
         ];
         all.extend(self.reader.reservations());
         all.extend(self.groups.reservations());

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
+use futures_util::future::join_all;
 use net::rt;
 use node::{
     Node,
@@ -13,14 +14,27 @@ use node::{
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
+use crate::cluster::{end, three_in};
 use crate::server::{Server, TEXT, code, environment, header, with_server, within};
 
 const OPERATOR: &str = "of the operator";
 const WRITER: &str = "of the writer";
 const READER: &str = "of the reader";
 
-/// Runs a test against a node where the writer may do everything with streams, the reader may read the bucket `chat`, and `more` holds.
+/// Runs a test against a node with these rules, besides those of [`ruled`].
 fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
+    let mut config = Config::default();
+    config.server.listen = "127.0.0.1:0".to_owned();
+    config.access.rules = Some("access.toml".to_owned());
+    within(async {
+        let server = Server::new(Node::start(config, ruled(more)).await.expect("the node starts"));
+        test(&server).await;
+        server.node.shutdown(Duration::ZERO).await;
+    });
+}
+
+/// An environment where the writer may do everything with streams, the reader may read the bucket `chat`, and `more` holds.
+fn ruled(more: &str) -> Environment {
     let everything = [Right::Read, Right::Append, Right::Create, Right::Delete];
     let chat = ["chat".to_owned()];
     let token = |name, token, rights, on| {
@@ -43,18 +57,10 @@ fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
     let key = json!({ "kty": "OKP", "crv": "Ed25519", "x": BASE64.encode(issuer().public_key()) });
     access.set_keys(&json!({ "keys": [key] }).to_string()).expect("a key");
     access.set_rules(Rules::parse(&rules.concat()).expect("valid rules"));
-    let environment = Environment {
+    Environment {
         access: Arc::new(access),
         ..environment()
-    };
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
-    config.access.rules = Some("access.toml".to_owned());
-    within(async {
-        let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
-        test(&server).await;
-        server.node.shutdown(Duration::ZERO).await;
-    });
+    }
 }
 
 fn issuer() -> Ed25519KeyPair {
@@ -288,7 +294,7 @@ fn limits_answer_429_until_there_is_room_again() {
         // Streams, except for those that exist.
         assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/few/c", b"").await.0, 429);
         assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/few/b", b"").await.0, 200);
-        // Stored bytes, which are counted every two seconds and estimated in between.
+        // Stored bytes. A deletion shows within two seconds.
         assert_eq!(
             ask(server, WRITER, "POST", "/v1/stream/few/a", b"0123456789").await.0,
             204
@@ -386,6 +392,50 @@ fn a_token_has_limits_for_the_streams_that_it_names() {
             .await;
         },
     );
+}
+
+/// Ten clients at each node write as fast as they can, until each is refused. Returns how many of their requests were not.
+async fn flood(servers: &[Server], token: &str, method: &str, path: impl Fn(usize, u32) -> String, body: &[u8]) -> u32 {
+    let write = async |(client, server): (usize, &Server)| {
+        for request in 0.. {
+            match ask(server, token, method, &path(client, request), body).await {
+                (201 | 204, _) => assert!(request < 1000, "there is no limit"),
+                (429, _) => return request,
+                other => panic!("{method}: {other:?}"),
+            }
+        }
+        unreachable!()
+    };
+    let clients = servers.iter().cycle().take(10 * servers.len()).enumerate();
+    join_all(clients.map(write)).await.into_iter().sum()
+}
+
+#[test]
+fn all_nodes_together_keep_to_streams_and_stored_bytes_within_a_tenth() {
+    let tenant = NewToken {
+        name: "tenant",
+        token: "of the tenant",
+        rights: &[Right::Create, Right::Append],
+        on: &["chat/tenant-".to_owned()],
+        expires_ms: None,
+    };
+    let tables = [&tenant.to_toml(), "[jwt]\n", "[[bucket]]\nname = \"few\"\n"];
+    let rules = tables.map(|table| format!("{table}streams = 60\nstored = \"10000B\"\n"));
+    let ann = jwt("ann", "create:chat/ann- append:chat/ann-");
+    within(async {
+        let with_file = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
+        let servers = three_in(|| ruled(&rules.concat()), with_file).await;
+        for (token, prefix) in [(tenant.token, "chat/tenant-"), (&ann, "chat/ann-"), (WRITER, "few/")] {
+            let log = format!("/v1/stream/{prefix}log");
+            assert_eq!(ask(&servers[0], token, "PUT", &log, b"").await.0, 201);
+            let new = |client, request| format!("/v1/stream/{prefix}{client}-{request}");
+            let streams = 1 + flood(&servers, token, "PUT", new, b"").await;
+            assert!((60..=66).contains(&streams), "{prefix}: {streams} streams");
+            let bytes = 100 * flood(&servers, token, "POST", |_, _| log.clone(), &[b'x'; 100]).await;
+            assert!((10_000..=11_000).contains(&bytes), "{prefix}: {bytes} bytes");
+        }
+        end(servers).await;
+    });
 }
 
 #[test]

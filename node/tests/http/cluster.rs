@@ -9,6 +9,7 @@ use net::rt;
 use node::{
     Node,
     config::{Cluster, Config, WriteRouting},
+    server::Environment,
 };
 
 use crate::ports::free_authorities;
@@ -40,6 +41,11 @@ fn configs(change: impl Fn(&mut Config)) -> Vec<Config> {
 
 /// Starts a cluster of three nodes.
 pub(crate) async fn three(change: impl Fn(&mut Config)) -> Vec<Server> {
+    three_in(environment, change).await
+}
+
+/// The same, each in such an environment.
+pub(crate) async fn three_in(environment: impl Fn() -> Environment, change: impl Fn(&mut Config)) -> Vec<Server> {
     let mut servers = Vec::new();
     for config in configs(change) {
         servers.push(Server::new(

@@ -9,13 +9,14 @@ use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
 use net::rt::{Instant, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use super::scope::Scope;
-
 /// How many seconds' worth an account holds when nothing was used for a while.
 const BURST_SECONDS: f64 = 0.5;
 
 /// How long what another node told counts.
 const HOLDS: Duration = Duration::from_secs(10);
+
+/// When a live reader that was refused should try again.
+const READER_RETRY: Duration = Duration::from_secs(5);
 
 /// How much may be used. `None`: any amount.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,34 +34,13 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Whether there are none.
-    #[must_use]
-    pub fn is_unlimited(&self) -> bool {
-        *self == Self::default()
+    /// Whether there are any on requests, their bytes, or readers.
+    pub(super) fn limits_use(&self) -> bool {
+        self.requests.or(self.bytes).or(self.readers).is_some()
     }
 
-    /// Those on requests, their bytes, and readers.
-    pub(super) fn on_use(self) -> Self {
-        let (streams, stored) = (None, None);
-        Self {
-            streams,
-            stored,
-            ..self
-        }
-    }
-
-    /// The others.
-    pub(super) fn on_streams(self) -> Self {
-        let Self { streams, stored, .. } = self;
-        Self {
-            streams,
-            stored,
-            ..Self::default()
-        }
-    }
-
-    /// Whether streams have to be counted for them.
-    pub(super) fn is_measured(&self) -> bool {
+    /// Whether there are any on what is stored.
+    pub(super) fn has_quota(&self) -> bool {
         self.streams.or(self.stored).is_some()
     }
 }
@@ -77,10 +57,6 @@ pub enum Account {
     /// All requests without a token.
     #[default]
     Anonymous,
-    /// The streams that a JSON Web Token may write. There may be any number of these accounts, so nodes tell each other nothing of them:
-    /// each counts its own copies of the streams when a request needs it.
-    #[serde(skip)]
-    Scopes(Vec<Scope>),
 }
 
 /// A limit that is reached.
@@ -103,10 +79,6 @@ pub struct Usage {
     pub bytes: u64,
     /// Live readers now.
     pub readers: u64,
-    /// Streams in groups that the node leads.
-    pub streams: u64,
-    /// Bytes stored in them.
-    pub stored: u64,
 }
 
 /// Something that is used at a rate.
@@ -167,19 +139,14 @@ struct Used {
     told: Usage,
     /// What other nodes hold, and when they told.
     others: BTreeMap<u64, (Usage, Instant)>,
-    /// Until when the count of [`Account::Scopes`] holds.
-    counted_until: Option<Instant>,
 }
 
 impl Used {
-    fn held(&self, now: Instant, of: fn(&Usage) -> u64) -> u64 {
+    /// Live readers on all nodes.
+    fn readers(&self, now: Instant) -> u64 {
         let others = self.others.values();
         let others = others.filter(|(_, told)| now.saturating_duration_since(*told) < HOLDS);
-        of(&self.own) + others.map(|(usage, _)| of(usage)).sum::<u64>()
-    }
-
-    fn is_counted(&self, now: Instant) -> bool {
-        self.counted_until.is_some_and(|until| now < until)
+        self.own.readers + others.map(|(usage, _)| usage.readers).sum::<u64>()
     }
 
     /// Whether a new account would be the same.
@@ -191,7 +158,7 @@ impl Used {
         is_full(&mut self.requests)
             && is_full(&mut self.bytes)
             && self.told == Usage::default()
-            && self.held(now, |usage| usage.readers + usage.streams + usage.stored) == 0
+            && self.readers(now) == 0
     }
 }
 
@@ -261,7 +228,13 @@ impl Accounts {
     /// If there are as many as there may be.
     pub fn add_reader(&self, account: &Account, limits: &Limits, now: Instant) -> Result<(), LimitReached> {
         self.with(account, |used| {
-            check_held("live readers", used.held(now, |usage| usage.readers), limits.readers)?;
+            if let Some(limit) = limits.readers.filter(|limit| used.readers(now) >= *limit) {
+                return Err(LimitReached {
+                    what: "live readers",
+                    limit,
+                    retry_after: READER_RETRY,
+                });
+            }
             used.own.readers += 1;
             Ok(())
         })
@@ -272,68 +245,11 @@ impl Accounts {
         self.with(account, |used| used.own.readers = used.own.readers.saturating_sub(1));
     }
 
-    /// Checks that the streams of an account may store more.
-    ///
-    /// # Errors
-    /// If they are full.
-    pub fn check_room(&self, account: &Account, limits: &Limits, now: Instant) -> Result<(), LimitReached> {
-        let stored = self.with(account, |used| used.held(now, |usage| usage.stored));
-        check_held("stored bytes", stored, limits.stored)
-    }
-
-    /// Adds a stream to an account, until its streams are counted again.
-    ///
-    /// # Errors
-    /// If there are as many as there may be.
-    pub fn add_stream(&self, account: &Account, limits: &Limits, now: Instant) -> Result<(), LimitReached> {
-        self.with(account, |used| {
-            check_held("streams", used.held(now, |usage| usage.streams), limits.streams)?;
-            used.own.streams += u64::from(limits.streams.is_some());
-            Ok(())
-        })
-    }
-
-    /// Removes a stream that was added, and then not created.
-    pub fn remove_stream(&self, account: &Account) {
-        self.with(account, |used| used.own.streams = used.own.streams.saturating_sub(1));
-    }
-
-    /// Adds stored bytes to an account, until they are counted again.
-    pub fn store(&self, account: &Account, limits: &Limits, bytes: u64) {
-        if limits.stored.is_some() {
-            self.with(account, |used| used.own.stored += bytes);
-        }
-    }
-
-    /// Notes how many streams and bytes an account has in the groups that this node leads.
-    pub fn count(&self, account: &Account, streams: u64, stored: u64) {
-        self.with(account, |used| (used.own.streams, used.own.stored) = (streams, stored));
-    }
-
-    /// Whether the streams of [`Account::Scopes`] were counted recently.
-    pub fn is_counted(&self, account: &Account, now: Instant) -> bool {
-        self.all().get(account).is_some_and(|used| used.is_counted(now))
-    }
-
-    /// Notes how many streams and bytes [`Account::Scopes`] has in all groups, and for how long that holds. Of requests that counted at the
-    /// same time the first one does, or it would lose what it has added since.
-    pub fn count_all(&self, account: &Account, (streams, stored): (u64, u64), now: Instant, holds: Duration) {
-        self.with(account, |used| {
-            if !used.is_counted(now) {
-                (used.own.streams, used.own.stored, used.counted_until) = (streams, stored, Some(now + holds));
-            }
-        });
-    }
-
     /// What the other nodes have to know: the use since the last call, and what is held. Forgets idle accounts, of which JSON Web Tokens
     /// can make any number.
     pub fn report(&self, now: Instant) -> Vec<(Account, Usage)> {
         let mut reports = Vec::new();
         self.all().retain(|account, used| {
-            if matches!(account, Account::Scopes(_)) {
-                // Kept a little longer, for requests that have just found it counted.
-                return used.counted_until.is_some_and(|until| now < until + HOLDS);
-            }
             // What is no longer held has to be told, too.
             if used.own != Usage::default() || used.told != Usage::default() {
                 reports.push((account.clone(), used.own));
@@ -354,17 +270,6 @@ impl Accounts {
             Rate::take(&mut used.bytes, usage.bytes, now);
             used.others.insert(from, (usage, now));
         });
-    }
-}
-
-fn check_held(what: &'static str, held: u64, limit: Option<u64>) -> Result<(), LimitReached> {
-    match limit {
-        Some(limit) if held >= limit => Err(LimitReached {
-            what,
-            limit,
-            retry_after: Duration::from_secs(5),
-        }),
-        _ => Ok(()),
     }
 }
 

@@ -49,34 +49,27 @@ fn all_nodes_together_admit_the_limit_within_a_tenth() {
 }
 
 #[test]
-fn readers_and_room_are_counted_over_all_nodes() {
+fn readers_are_counted_over_all_nodes() {
     let (one, two, now) = (Accounts::default(), Accounts::default(), Instant::now());
     let limits = Limits {
         readers: Some(2),
-        streams: Some(3),
-        stored: Some(100),
         ..Limits::default()
     };
     let tell = |from: &Accounts, to: &Accounts, now| tell(1, &from.report(now), to, &limits, now);
     for _ in 0..2 {
         assert!(one.add_reader(&CHAT(), &limits, now).is_ok());
     }
-    one.count(&CHAT(), 3, 60);
     assert!(one.add_reader(&CHAT(), &limits, now).is_err());
     assert!(two.add_reader(&CHAT(), &limits, now).is_ok(), "nothing was told yet");
     two.remove_reader(&CHAT());
     tell(&one, &two, now);
     assert_eq!(two.add_reader(&CHAT(), &limits, now).unwrap_err().what, "live readers");
-    assert_eq!(two.add_stream(&CHAT(), &limits, now).unwrap_err().what, "streams");
-    assert!(two.check_room(&CHAT(), &limits, now).is_ok());
-    two.store(&CHAT(), &limits, 40);
-    assert_eq!(two.check_room(&CHAT(), &limits, now).unwrap_err().what, "stored bytes");
     // A reader has left.
     one.remove_reader(&CHAT());
     tell(&one, &two, now);
     assert!(two.add_reader(&CHAT(), &limits, now).is_ok());
     // A node that is silent holds nothing.
-    assert!(two.add_stream(&CHAT(), &limits, now + HOLDS).is_ok());
+    assert!(two.add_reader(&CHAT(), &limits, now + HOLDS).is_ok());
 }
 
 #[test]
@@ -126,24 +119,4 @@ fn accounts_are_forgotten_when_they_owe_and_hold_nothing() {
         node.report(start + Duration::from_secs(seconds));
     }
     assert_eq!(node.all().keys().collect::<Vec<_>>(), [&owing, &reading]);
-}
-
-#[test]
-fn scopes_are_counted_on_each_node_and_forgotten() {
-    let (node, start, second) = (Accounts::default(), Instant::now(), Duration::from_secs(1));
-    let account = Account::Scopes(vec![Scope::parse("chat/ann-").unwrap()]);
-    let limits = Limits {
-        streams: Some(2),
-        ..Limits::default()
-    };
-    assert!(!node.is_counted(&account, start));
-    node.count_all(&account, (1, 0), start, second);
-    assert!(node.add_stream(&account, &limits, start).is_ok());
-    // Another request counted at the same time.
-    node.count_all(&account, (1, 0), start, second);
-    assert!(node.add_stream(&account, &limits, start).is_err());
-    assert!(node.report(start).is_empty() && node.is_counted(&account, start));
-    assert!(!node.is_counted(&account, start + second));
-    node.report(start + second + HOLDS);
-    assert!(node.all().is_empty());
 }

@@ -1,0 +1,25 @@
+//! Quotas: limits on what is stored, as opposed to those on use.
+
+use super::{limits::Limits, scope::Scope};
+
+/// How many streams some scopes may have, and how many bytes these may store. `None`: any amount.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Quota {
+    /// No stream is in two of them.
+    pub(crate) scopes: Vec<Scope>,
+    pub(crate) streams: Option<u64>,
+    pub(crate) stored: Option<u64>,
+}
+
+impl Quota {
+    /// The quota that is part of some limits, if there is one.
+    pub(super) fn of(limits: &Limits, scopes: impl FnOnce() -> Option<Vec<Scope>>) -> Option<Self> {
+        let Limits { streams, stored, .. } = *limits;
+        let scopes = limits.has_quota().then(scopes).flatten()?;
+        Some(Self {
+            scopes,
+            streams,
+            stored,
+        })
+    }
+}

@@ -1,0 +1,194 @@
+//! Quotas: room for new streams and bytes, over all nodes.
+//!
+//! Each node counts the streams in its own copies. Between two counts it adds no more than its share of a tenth of the limit, so all
+//! nodes together exceed the limit by no more than that tenth, without messages or log entries of their own.
+
+mod count;
+mod tally;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    pin::pin,
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use net::rt::{self, Instant, Mutex, MutexGuard};
+use tokio::sync::Notify;
+
+pub(crate) use tally::Amount;
+
+use super::leaders::Leaders;
+use crate::access::{LimitReached, Quota};
+use tally::{Step, Tally};
+
+/// The pause between counts that only look for deletions, and for writes with other tokens.
+const COUNT_EVERY: Duration = Duration::from_secs(2);
+
+/// That pause is at least so many times as long as a count.
+const PAUSE_FACTOR: u32 = 50;
+
+/// How long a count waits for a group to catch up. One that is out of reach must not hold up writes to the others for long.
+const CATCH_UP: Duration = Duration::from_millis(500);
+
+/// How long a quota is remembered without writes: JSON Web Tokens can make any number of them.
+const REMEMBERED: Duration = Duration::from_secs(60);
+
+/// The quotas that are in use on this node.
+pub(crate) struct Quotas {
+    leaders: Arc<Leaders>,
+    used: Mutex<BTreeMap<Quota, Arc<UsedQuota>>>,
+}
+
+#[derive(Default)]
+struct UsedQuota {
+    tally: Mutex<Tally>,
+    /// Writes are admitted in the order of their arrival.
+    turn: tokio::sync::Mutex<()>,
+    /// Held during a count, so that none replaces a later one.
+    counting: tokio::sync::Mutex<()>,
+    write_ended: Notify,
+}
+
+impl UsedQuota {
+    fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The room of a write under way. Drop it when the write has ended.
+pub(crate) struct Room {
+    write: Amount,
+    taken_from: Vec<Arc<UsedQuota>>,
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        for used in &self.taken_from {
+            used.tally().finish(self.write);
+            used.write_ended.notify_waiters();
+        }
+    }
+}
+
+/// What a count must include.
+#[derive(PartialEq)]
+enum Including {
+    Applied,
+    Committed,
+}
+
+impl Quotas {
+    pub(super) fn new(leaders: Arc<Leaders>) -> Self {
+        let used = Mutex::default();
+        Self { leaders, used }
+    }
+
+    fn used(&self) -> MutexGuard<'_, BTreeMap<Quota, Arc<UsedQuota>>> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reserves room in all of these quotas. They are sorted and differ, so that no two writes wait for each other.
+    ///
+    /// # Errors
+    /// If one is full, or other writes keep its room until the deadline.
+    pub(crate) async fn reserve(
+        &self,
+        quotas: &[Quota],
+        write: Amount,
+        deadline: Instant,
+    ) -> Result<Room, LimitReached> {
+        let taken_from = Vec::with_capacity(quotas.len());
+        let mut room = Room { write, taken_from };
+        for quota in quotas {
+            let known = self.used().get(quota).cloned();
+            let used = known.unwrap_or_else(|| self.used().entry(quota.clone()).or_default().clone());
+            self.count_if_due(quota, &used).await;
+            self.admit(quota, &used, write, deadline).await?;
+            room.taken_from.push(used);
+        }
+        Ok(room)
+    }
+
+    /// One write counts. The others go on with the former count, if there is one.
+    async fn count_if_due(&self, quota: &Quota, used: &UsedQuota) {
+        let due = used.tally().due;
+        let counting = match due {
+            Some(due) if Instant::now() < due => None,
+            Some(_) => used.counting.try_lock().ok(),
+            None => Some(used.counting.lock().await),
+        };
+        if counting.is_some() && used.tally().due == due {
+            self.count(quota, used, Including::Applied).await;
+        }
+    }
+
+    async fn admit(
+        &self,
+        quota: &Quota,
+        used: &UsedQuota,
+        write: Amount,
+        deadline: Instant,
+    ) -> Result<(), LimitReached> {
+        let _turn = used.turn.lock().await;
+        let nodes = self.leaders.peers.count() as u64 + 1;
+        loop {
+            let mut write_ended = pin!(used.write_ended.notified());
+            write_ended.as_mut().enable();
+            let step = used.tally().next(quota, nodes, write, Instant::now());
+            match step {
+                Step::Begin => return Ok(()),
+                Step::Refuse(reached) => return Err(reached),
+                Step::Wait(reached) => rt::timeout_at(deadline, write_ended).await.map_err(|_| reached)?,
+                Step::Count => {
+                    let _counting = used.counting.lock().await;
+                    self.count(quota, used, Including::Committed).await;
+                }
+            }
+        }
+    }
+
+    async fn count(&self, quota: &Quota, used: &UsedQuota, including: Including) {
+        let groups = &self.leaders.groups;
+        let mut includes = Amount::default();
+        if including == Including::Committed {
+            includes = used.tally().finished;
+            let deadline = Instant::now() + CATCH_UP;
+            // Of a group that fails, the copy counts as it is.
+            join_all((0..groups.count()).map(|group| self.leaders.barrier(group, deadline))).await;
+        }
+        let views: Vec<_> = (0..groups.count()).map(|group| groups.view(group)).collect();
+        let quota = quota.clone();
+        let counting = rt::blocking(move || {
+            let began = Instant::now();
+            count::count(&views, &quota).map(|counted| (counted, began.elapsed()))
+        });
+        // The node ends if its index fails. Until then, writes get that error and not a wrong 429.
+        let counted = counting.await.map_err(io::Error::other).flatten();
+        let (counted, took) = counted
+            .inspect_err(|error| tracing::warn!(%error, "limited streams cannot be counted"))
+            .unwrap_or_default();
+        let due = Instant::now() + COUNT_EVERY.max(took * PAUSE_FACTOR);
+        used.tally().note_count(counted, includes, due);
+    }
+
+    /// Forgets quotas without writes, again and again.
+    pub(crate) async fn forget_idle(self: Arc<Self>) {
+        loop {
+            rt::sleep(REMEMBERED).await;
+            let now = Instant::now();
+            self.used().retain(|_, used| {
+                Arc::strong_count(used) > 1 || used.tally().due.is_some_and(|due| now < due + REMEMBERED)
+            });
+        }
+    }
+
+    /// The streams and bytes that writes under way have reserved.
+    pub(super) fn reserved(&self) -> u64 {
+        let used: Vec<_> = self.used().values().cloned().collect();
+        let under_way = used.iter().map(|used| used.tally().under_way);
+        under_way.map(|write| write.streams + write.stored).sum()
+    }
+}
