@@ -76,6 +76,9 @@ pub struct SimulationSettings {
     /// How likely a task is suspended where it takes a lock.
     #[serde(default, skip_serializing_if = "is_default")]
     pub suspend: f64,
+    /// The longest stall of a task that takes a lock again, in microseconds.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stall_max_us: u64,
 }
 
 fn is_default<T: PartialEq + Default>(value: &T) -> bool {
@@ -96,6 +99,7 @@ impl SimulationSettings {
             defer_max_us: us(engine.defer_max),
             tick_us: us(engine.tick),
             suspend: engine.suspend,
+            stall_max_us: us(engine.stall_max),
         }
     }
 }
@@ -171,6 +175,7 @@ impl Parameters {
                 defer_max: Duration::from_micros(simulation.defer_max_us),
                 tick: Duration::from_micros(simulation.tick_us),
                 suspend: simulation.suspend,
+                stall_max: Duration::from_micros(simulation.stall_max_us),
                 ..scenario.engine
             },
             ..scenario
@@ -267,6 +272,12 @@ impl fmt::Display for SimulationSettings {
         write!(f, "latency {latency_us} us and up to {jitter_us} more, ")?;
         write!(f, "{partial:.1} % of socket reads and writes are partial, ")?;
         write!(f, "{deferred:.1} % of tasks are deferred by up to {defer_max_us} us")?;
+        if self.suspend > 0.0 {
+            write!(f, ", {:.1} % of locks suspend their task", self.suspend * 100.0)?;
+            if self.stall_max_us > 0 {
+                write!(f, " and some stall it for up to {} us", self.stall_max_us)?;
+            }
+        }
         match self.tick_us {
             0 => Ok(()),
             tick_us => write!(f, ", timers tick every {tick_us} us"),

@@ -100,6 +100,7 @@ impl Replay {
             defer_max_us,
             tick_us: 0,
             suspend: 0.0,
+            stall_max_us: 0,
         });
         self
     }
@@ -115,6 +116,13 @@ impl Replay {
     #[must_use]
     pub fn suspending(mut self, chance: f64) -> Self {
         self.parameters.simulation.get_or_insert_default().suspend = chance;
+        self
+    }
+
+    /// The longest stall of a task that takes a lock again, in microseconds.
+    #[must_use]
+    pub fn stalling(mut self, max_us: u64) -> Self {
+        self.parameters.simulation.get_or_insert_default().stall_max_us = max_us;
         self
     }
 
@@ -224,6 +232,7 @@ pub fn source(failure: &Failure) -> Option<String> {
             defer_max_us,
             tick_us,
             suspend,
+            stall_max_us,
         } = simulation;
         call(format_args!(
             "simulation([{latency_us}, {jitter_us}], {partial:?}, {defer:?}, {defer_max_us})"
@@ -233,6 +242,9 @@ pub fn source(failure: &Failure) -> Option<String> {
         }
         if *suspend > 0.0 {
             call(format_args!("suspending({suspend:?})"));
+        }
+        if *stall_max_us > 0 {
+            call(format_args!("stalling({stall_max_us})"));
         }
     }
     for group in &parameters.clients {

@@ -399,3 +399,36 @@ fn three_hundred_simulations_are_freed() {
     }
     assert_eq!(left.iter().filter(|alive| alive.strong_count() > 0).count(), 0);
 }
+
+/// Whether a task overwrites, under a second lock, what another one stores 20 ms after the first.
+fn loses_an_update(seed: u64, stall_max: Duration) -> bool {
+    let options = Options {
+        suspend: 0.5,
+        stall_max,
+        ..Options::default()
+    };
+    let mut engine = Engine::new(seed, options);
+    let host = engine.host("n1");
+    let number = Arc::new(rt::Mutex::new(0));
+    let add_after = |ms| {
+        let number = number.clone();
+        let add = async move {
+            rt::sleep(millis(ms)).await;
+            let before = *number.lock().expect("no panic");
+            *number.lock().expect("no panic") = before + 1;
+        };
+        // Only tasks that a host starts itself are suspended.
+        engine.spawn_on(host, "starter", async move { rt::spawn("adder", add).await })
+    };
+    let both = futures_util::future::join(add_after(0), add_after(20));
+    let (first, second) = engine.run_until(both).expect("a run without trouble");
+    assert!(matches!((first, second), (Ok(Ok(())), Ok(Ok(())))));
+    *number.lock().expect("no panic") != 2
+}
+
+#[test]
+fn a_stall_between_two_locks_shows_a_race_that_short_suspensions_miss() {
+    let found = |stall_max| (0..200).filter(|seed| loses_an_update(*seed, stall_max)).count();
+    assert_eq!(found(Duration::ZERO), 0);
+    assert!(found(millis(100)) >= 5, "in {} seeds", found(millis(100)));
+}

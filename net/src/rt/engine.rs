@@ -45,9 +45,9 @@ pub trait Engine: Send + Sync {
         false
     }
 
-    /// The running task is about to take a [`Mutex`](super::Mutex). The engine may suspend it here, as an operating system may suspend a
-    /// thread.
-    fn before_lock(&self) {}
+    /// The running task is about to take a [`Mutex`](super::Mutex) around a value of this type. The engine may suspend it here, as an
+    /// operating system may suspend a thread.
+    fn before_lock(&self, _type_name: &'static str) {}
 
     /// The running task has taken a [`Mutex`](super::Mutex).
     fn after_lock(&self) {}

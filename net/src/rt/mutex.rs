@@ -33,7 +33,7 @@ impl<T: ?Sized> Mutex<T> {
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
         let told = Told::of_this_thread();
         if let Some(engine) = &told.0 {
-            engine.before_lock();
+            engine.before_lock(std::any::type_name::<T>());
             engine.after_lock();
         }
         match self.0.lock() {

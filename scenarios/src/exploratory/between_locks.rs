@@ -11,8 +11,9 @@ use crate::scenario::Scenario;
 
 pub(super) fn between_locks(source: &RngSource) -> Scenario {
     let outages = faults(["isolate leader-of-0", "stop leader-of-1", "power-loss anyone"]);
+    let rng = &mut source.stream("between locks");
     // Where appends are rare, a reader that missed one is not woken by the next.
-    let is_quiet = source.stream("between locks").random_bool(0.5);
+    let is_quiet = rng.random_bool(0.5);
     let clients = if is_quiet {
         vec![
             appenders(1).thinking(millis(2000)..millis(6000)),
@@ -39,8 +40,12 @@ pub(super) fn between_locks(source: &RngSource) -> Scenario {
         fault_phase: millis(10_000),
         ..Scenario::new("between-locks")
     };
-    scenario.engine.suspend = 0.2;
-    scenario.engine.defer_max = millis(10);
+    // Many short suspensions, or few and long ones.
+    if rng.random_bool(0.5) {
+        (scenario.engine.suspend, scenario.engine.defer_max) = (0.2, millis(10));
+    } else {
+        (scenario.engine.suspend, scenario.engine.stall_max) = (0.02, millis(100));
+    }
     // More streams than are cached, so that they are read from the index again and again.
     scenario.shape.config.cache.tail = 8 << 10;
     scenario.shape.config.cache.streams = 16;

@@ -65,7 +65,7 @@ pub(super) fn snapshot_catch_up(source: &RngSource) -> Scenario {
         scenario.shape.config.http.request_deadline = millis(3000);
     }
     if rng.random_bool(0.3) {
-        scenario.engine.suspend = 0.1;
+        (scenario.engine.suspend, scenario.engine.stall_max) = (0.1, millis(100));
     }
     let raft = &mut scenario.shape.config.raft;
     (raft.snapshot_entries, raft.keep_entries) = (30, 5);

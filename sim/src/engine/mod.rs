@@ -21,6 +21,7 @@ mod hosts;
 mod ready;
 mod runtime;
 pub(crate) mod slots;
+mod stalls;
 pub(crate) mod step;
 mod suspension;
 mod timer_queue;
@@ -48,6 +49,7 @@ use hosts::Host;
 pub(crate) use hosts::HostClock;
 use ready::{Entry, Ready, TaskRef};
 use slots::{Key, Slots};
+use stalls::TakenLocks;
 use step::Pick;
 use suspension::{Stack, Stacks};
 use timer_queue::TimerQueue;
@@ -72,6 +74,8 @@ pub struct Options {
     pub defer_max: Duration,
     /// How likely a task is suspended where it takes a [`rt::Mutex`] (0 to 1). Others run meanwhile, for up to `defer_max`.
     pub suspend: f64,
+    /// If tasks are suspended: the longest stall of one that takes a lock again within a poll. Zero: there are none.
+    pub stall_max: Duration,
     /// Due times are rounded up to multiples of this, unless it is zero: more events then coincide.
     pub tick: Duration,
     /// The most steps of a run.
@@ -88,6 +92,7 @@ impl Default for Options {
             defer: 0.01,
             defer_max: Duration::from_millis(2),
             suspend: 0.0,
+            stall_max: Duration::ZERO,
             tick: Duration::ZERO,
             steps_max: 50_000_000,
         }
@@ -172,6 +177,7 @@ struct Task {
     sleeping: Option<(BoxFuture<'static, ()>, Waker)>,
     /// Code of a node started it. Tasks of the simulation borrow what others need, and are never suspended within a poll.
     may_suspend: bool,
+    taken_locks: TakenLocks,
     /// Where it was suspended within a poll.
     suspended: Option<Stack>,
     shared: Arc<TaskRef>,

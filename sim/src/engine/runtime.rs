@@ -14,6 +14,7 @@ use rand::Rng;
 
 use super::ready::{Entry, Handle, TaskRef};
 use super::slots::Key;
+use super::stalls::TakenLocks;
 use super::{Control, HostId, Shared, Task};
 
 /// The network that sockets use.
@@ -48,6 +49,7 @@ impl Engine for Shared {
                 host,
                 sleeping: Some((future, Waker::from(Arc::clone(&shared)))),
                 may_suspend,
+                taken_locks: TakenLocks::default(),
                 suspended: None,
                 shared,
                 steps: 0,
@@ -101,8 +103,8 @@ impl Engine for Shared {
         self.options.suspend > 0.0
     }
 
-    fn before_lock(&self) {
-        self.may_suspend();
+    fn before_lock(&self, type_name: &'static str) {
+        self.may_suspend(type_name);
     }
 
     fn after_lock(&self) {

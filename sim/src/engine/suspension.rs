@@ -19,6 +19,7 @@ use net::rt;
 use rand::Rng;
 
 use super::slots::Key;
+use super::stalls::Stalls;
 use super::step::message;
 use super::timer_queue::Due;
 use super::{Shared, nanos, scaled};
@@ -34,6 +35,8 @@ type Job = (BoxFuture<'static, ()>, Waker);
 enum Outcome {
     Polled(Job, thread::Result<Poll<()>>),
     Suspended,
+    /// It is suspended until this time.
+    Stalled(u64),
 }
 
 /// A stack on which futures are polled, one after the other.
@@ -59,6 +62,7 @@ pub(super) struct Stacks {
     idle: Vec<Stack>,
     /// How many locks the running task holds.
     locks: u32,
+    stalls: Stalls,
 }
 
 impl Shared {
@@ -66,7 +70,12 @@ impl Shared {
     pub(super) fn poll_on_stack(&self, key: Key, name: &'static str, job: Option<Job>) {
         let mut stack = {
             let mut state = self.state();
-            let suspended = state.tasks.get_mut(key).and_then(|task| task.suspended.take());
+            let suspended = state.tasks.get_mut(key).and_then(|task| {
+                if job.is_some() {
+                    task.taken_locks.clear();
+                }
+                task.suspended.take()
+            });
             match suspended {
                 Some(stack) => stack,
                 None => state.stacks.idle.pop().unwrap_or_else(Stack::new),
@@ -79,7 +88,7 @@ impl Shared {
         let mut state = self.state();
         let (future, waker, polled) = match outcome {
             Some(Outcome::Polled((future, waker), polled)) => (future, waker, polled),
-            Some(Outcome::Suspended) | None => {
+            Some(Outcome::Suspended | Outcome::Stalled(_)) | None => {
                 state.running = None;
                 let host = state.host;
                 let Some(task) = state.tasks.get_mut(key) else {
@@ -90,7 +99,9 @@ impl Shared {
                 task.suspended = Some(stack);
                 task.shared.suspend();
                 let sample = state.suspensions.next_u64();
-                if sample & 1 == 0 {
+                if let Some(Outcome::Stalled(until)) = outcome {
+                    state.timer_queue.at(until, Due::Deferred(key));
+                } else if sample & 1 == 0 {
                     self.ready.borrow_mut().push(Entry::Task(key));
                 } else {
                     let at = self.now_ns() + 1 + scaled(sample, nanos(self.options.defer_max));
@@ -118,24 +129,31 @@ impl Shared {
         }
     }
 
-    /// Suspends the running task by chance, unless it holds a lock.
-    pub(super) fn may_suspend(&self) {
-        if !generator::is_generator() || thread::panicking() {
-            return;
+    /// Suspends the running task by chance before it takes a lock around this type, unless it holds one.
+    pub(super) fn may_suspend(&self, lock: &'static str) {
+        if generator::is_generator()
+            && !thread::panicking()
+            && let Some(suspension) = self.draw_suspension(lock)
+        {
+            yield_with(suspension);
         }
-        let suspends = {
-            let mut state = self.state();
-            let running = state.running;
-            let may_suspend = running
-                .and_then(|key| state.tasks.get_mut(key))
-                .is_some_and(|task| task.may_suspend);
-            may_suspend
-                && state.stacks.locks == 0
-                && (state.suspensions.next_u64() >> 11) as f64 / (1u64 << 53) as f64 <= self.options.suspend
-        };
-        if suspends {
-            yield_with(Outcome::Suspended);
+    }
+
+    fn draw_suspension(&self, lock: &'static str) -> Option<Outcome> {
+        let state = &mut *self.state();
+        let task = state.tasks.get_mut(state.running?)?;
+        if !task.may_suspend || state.stacks.locks > 0 {
+            return None;
         }
+        let (longest, rng) = (self.options.stall_max, &mut state.suspensions);
+        if !longest.is_zero()
+            && let Some(place) = task.taken_locks.add(task.name, lock)
+            && let Some(until) = state.stacks.stalls.until(place, self.now_ns(), longest, rng)
+        {
+            return Some(Outcome::Stalled(until));
+        }
+        let chance = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64;
+        (chance <= self.options.suspend).then_some(Outcome::Suspended)
     }
 
     pub(super) fn count_lock(&self, taken: bool) {
