@@ -17,8 +17,7 @@ use super::{
     usage::{Consumer, limit_reached},
 };
 use crate::{
-    access::{Denied, Quota, Right, Target},
-    service::quotas::{Amount, Room},
+    access::{Denied, Right, Target},
     stream::StreamName,
 };
 
@@ -113,38 +112,6 @@ impl Http {
             }
         }
         Ok(Some(consumer))
-    }
-
-    /// Reserves room for a write in the quotas that [`Http::authorize`] has found. Only once its body is here: then its size is known,
-    /// and a slow client holds up no other.
-    ///
-    /// # Errors
-    /// 429 if there is none.
-    pub(super) async fn reserve_room(
-        &self,
-        head: &Parts,
-        stream: &StreamName,
-        body: &[u8],
-    ) -> Result<Option<Room>, ApiError> {
-        let creates = head.method == Method::PUT;
-        let quotas = head.extensions.get::<Vec<Quota>>();
-        let Some(quotas) = quotas.filter(|_| creates || !body.is_empty()) else {
-            return Ok(None);
-        };
-        let write = Amount {
-            streams: creates.into(),
-            stored: body.len() as u64,
-        };
-        // Boxed: most writes have no quota.
-        let reserving = Box::pin(async {
-            match self.node.quotas.reserve(quotas, write, self.deadline()).await {
-                Ok(room) => Ok(Some(room)),
-                // A PUT of a stream that exists stores nothing.
-                Err(_) if creates && self.node.reader.look(stream, false, self.deadline()).await.is_ok() => Ok(None),
-                Err(reached) => Err(limit_reached(reached)),
-            }
-        });
-        reserving.await
     }
 }
 

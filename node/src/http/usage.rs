@@ -11,18 +11,23 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 use http_body::{Body, Frame, SizeHint};
 use net::rt::{self, Instant, Sleep};
 
 use super::{
+    Http,
     errors::{ApiError, ErrorCode},
     request::ApiRequest,
     response_body::ResponseBody,
 };
 use crate::{
-    access::{Access, Account, Grant, LimitReached, Limits},
-    service::Broken,
+    access::{Access, Account, Grant, LimitReached, Limits, Quota},
+    service::{
+        Broken,
+        quotas::{Amount, NoRoom, Room},
+    },
+    stream::StreamName,
 };
 
 /// The token and the bucket that pay for a request, until its response has ended.
@@ -112,6 +117,49 @@ impl Drop for Consumer {
         for (account, _) in self.accounts.iter().take(self.reads_live) {
             self.access.accounts.remove_reader(account);
         }
+    }
+}
+
+impl Http {
+    /// Reserves room for a write in the quotas that [`Http::authorize`] has found. Only once its body is here: then its size is known,
+    /// and a slow client holds up no other.
+    ///
+    /// # Errors
+    /// 429 if there is none, 503 if the write's deadline passes, 500 if the streams can't be counted.
+    pub(super) async fn reserve_room(
+        &self,
+        head: &Parts,
+        stream: &StreamName,
+        body: &[u8],
+    ) -> Result<Option<Room>, ApiError> {
+        let creates = head.method == Method::PUT;
+        let quotas = head.extensions.get::<Vec<Quota>>();
+        let Some(quotas) = quotas.filter(|_| creates || !body.is_empty()) else {
+            return Ok(None);
+        };
+        let write = Amount {
+            streams: creates.into(),
+            stored: body.len() as u64,
+        };
+        // Boxed: most writes have no quota.
+        let reserving = Box::pin(async {
+            let deadline = self.deadline();
+            match self.node.quotas.reserve(quotas, write, deadline).await {
+                Ok(room) => Ok(Some(room)),
+                // A PUT of a stream that exists stores nothing.
+                Err(NoRoom::Full(_)) if creates && self.node.reader.look(stream, false, deadline).await.is_ok() => {
+                    Ok(None)
+                }
+                Err(NoRoom::Full(reached)) => Err(limit_reached(reached)),
+                Err(NoRoom::Busy) => Err(ErrorCode::Backpressure.with_message(
+                    "nothing was stored, too many writes wait for room under the same limit: send it again soon",
+                )),
+                Err(NoRoom::Uncounted(error)) => Err(ErrorCode::ReadFailed.with_message(format!(
+                    "nothing was stored, this node cannot count the streams of a limit ({error}): ask another node"
+                ))),
+            }
+        });
+        reserving.await
     }
 }
 

@@ -104,6 +104,12 @@ impl Leaders {
         OUTAGE_MIN.max(self.config.raft.election_max * OUTAGE_ELECTIONS)
     }
 
+    /// Whether a group has been unreachable for longer than elections take.
+    pub(super) fn is_out_of_reach(&self, group: u32) -> bool {
+        let outage = self.outages.of(group);
+        outage.is_some_and(|outage| outage.since.elapsed() >= self.outage_min())
+    }
+
     /// Until when a request that came at `began` may wait for a group, at most until its deadline.
     pub(crate) fn may_wait(&self, group: u32, began: Instant, deadline: Instant) -> Instant {
         match self.outages.of(group) {

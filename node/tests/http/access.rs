@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use futures_util::future::join_all;
 use net::rt;
 use node::{
     Node,
@@ -14,27 +13,31 @@ use node::{
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
-use crate::cluster::{end, three_in};
 use crate::server::{Server, TEXT, code, environment, header, with_server, within};
 
 const OPERATOR: &str = "of the operator";
-const WRITER: &str = "of the writer";
+pub(crate) const WRITER: &str = "of the writer";
 const READER: &str = "of the reader";
 
 /// Runs a test against a node with these rules, besides those of [`ruled`].
-fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
+pub(crate) fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
+    with_rules_in(ruled(more), test);
+}
+
+/// The same in an environment that has rules.
+pub(crate) fn with_rules_in(environment: Environment, test: impl AsyncFnOnce(&Server)) {
     let mut config = Config::default();
     config.server.listen = "127.0.0.1:0".to_owned();
     config.access.rules = Some("access.toml".to_owned());
     within(async {
-        let server = Server::new(Node::start(config, ruled(more)).await.expect("the node starts"));
+        let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
         test(&server).await;
         server.node.shutdown(Duration::ZERO).await;
     });
 }
 
 /// An environment where the writer may do everything with streams, the reader may read the bucket `chat`, and `more` holds.
-fn ruled(more: &str) -> Environment {
+pub(crate) fn ruled(more: &str) -> Environment {
     let everything = [Right::Read, Right::Append, Right::Create, Right::Delete];
     let chat = ["chat".to_owned()];
     let token = |name, token, rights, on| {
@@ -68,23 +71,15 @@ fn issuer() -> Ed25519KeyPair {
 }
 
 /// A JSON Web Token that expires in the year 2100.
-fn jwt(subject: &str, scope: &str) -> String {
+pub(crate) fn jwt(subject: &str, scope: &str) -> String {
     let claims = json!({ "sub": subject, "scope": scope, "exp": 4_102_444_800_u64 });
     let text = [json!({ "alg": "EdDSA" }), claims].map(|part| BASE64.encode(part.to_string()));
     let text = text.join(".");
     format!("{text}.{}", BASE64.encode(issuer().sign(text.as_bytes())))
 }
 
-/// Sends requests to streams of the bucket `chat`: token, method, name, body, and the status that is expected.
-async fn steps(server: &Server, table: &[(&str, &str, &str, &[u8], u16)]) {
-    for (token, method, name, body, expected) in table {
-        let (status, _) = ask(server, token, method, &format!("/v1/stream/chat/{name}"), body).await;
-        assert_eq!(status, *expected, "{token:?} {method} {name}");
-    }
-}
-
 /// The status of a request with a token, and the code of an error.
-async fn ask(server: &Server, token: &str, method: &str, path: &str, body: &[u8]) -> (u16, String) {
+pub(crate) async fn ask(server: &Server, token: &str, method: &str, path: &str, body: &[u8]) -> (u16, String) {
     let authorization = format!("Bearer {token}");
     let headers = [TEXT[0], ("authorization", authorization.as_str())];
     let headers = if token.is_empty() { &headers[..1] } else { &headers };
@@ -320,121 +315,6 @@ fn limits_answer_429_until_there_is_room_again() {
             rt::sleep(Duration::from_millis(20)).await;
         }
         panic!("the place of the reader that left is not free");
-    });
-}
-
-#[test]
-fn a_json_web_token_has_limits_for_the_streams_that_it_may_write() {
-    let of = |name| {
-        jwt(
-            name,
-            &format!("read create:chat/{name}- append:chat/{name}- delete:chat"),
-        )
-    };
-    let (ann, bob, service) = (of("ann"), of("bob"), jwt("service", "create append"));
-    with_rules("[jwt]\nstreams = 2\nstored = \"10B\"\n", async |server: &Server| {
-        let table: &[(&str, _, _, &[u8], _)] = &[
-            // What was there before its first request counts.
-            (WRITER, "PUT", "ann-1", b"01234", 201),
-            (&ann, "PUT", "ann-2", b"", 201),
-            (&ann, "PUT", "ann-3", b"", 429),
-            (&ann, "PUT", "ann-2", b"", 200),
-            (&ann, "POST", "ann-2", b"56789", 204),
-            (&ann, "POST", "ann-2", b"x", 429),
-            (&ann, "GET", "ann-2", b"", 200),
-            (&bob, "PUT", "bob-1", b"x", 201),
-            (&service, "POST", "ann-2", b"x", 204),
-            (&ann, "DELETE", "ann-2", b"", 204),
-        ];
-        steps(server, table).await;
-        // Until they are counted again.
-        while ask(server, &ann, "PUT", "/v1/stream/chat/ann-3", b"x").await.0 != 201 {
-            rt::sleep(Duration::from_millis(50)).await;
-        }
-    });
-}
-
-#[test]
-fn a_token_has_limits_for_the_streams_that_it_names() {
-    let tenant = NewToken {
-        name: "tenant",
-        token: "of the tenant",
-        rights: &[Right::Create, Right::Append],
-        on: &["chat/a-".to_owned()],
-        expires_ms: None,
-    };
-    with_rules(
-        &(tenant.to_toml() + "streams = 2\nstored = \"10B\"\n"),
-        async |server: &Server| {
-            steps(
-                server,
-                &[
-                    (WRITER, "PUT", "b-1", b"belongs to another", 201),
-                    (tenant.token, "PUT", "a-1", b"", 201),
-                    // Asking again creates nothing.
-                    (tenant.token, "PUT", "a-1", b"", 200),
-                    (tenant.token, "PUT", "a-2", b"", 201),
-                    (tenant.token, "PUT", "a-3", b"", 429),
-                ],
-            )
-            .await;
-            // They have been counted now.
-            rt::sleep(Duration::from_millis(2500)).await;
-            steps(
-                server,
-                &[
-                    (tenant.token, "PUT", "a-3", b"", 429),
-                    (tenant.token, "POST", "a-1", b"0123456789", 204),
-                    (tenant.token, "POST", "a-2", b"x", 429),
-                    (WRITER, "POST", "a-2", b"x", 204),
-                ],
-            )
-            .await;
-        },
-    );
-}
-
-/// Ten clients at each node write as fast as they can, until each is refused. Returns how many of their requests were not.
-async fn flood(servers: &[Server], token: &str, method: &str, path: impl Fn(usize, u32) -> String, body: &[u8]) -> u32 {
-    let write = async |(client, server): (usize, &Server)| {
-        for request in 0.. {
-            match ask(server, token, method, &path(client, request), body).await {
-                (201 | 204, _) => assert!(request < 1000, "there is no limit"),
-                (429, _) => return request,
-                other => panic!("{method}: {other:?}"),
-            }
-        }
-        unreachable!()
-    };
-    let clients = servers.iter().cycle().take(10 * servers.len()).enumerate();
-    join_all(clients.map(write)).await.into_iter().sum()
-}
-
-#[test]
-fn all_nodes_together_keep_to_streams_and_stored_bytes_within_a_tenth() {
-    let tenant = NewToken {
-        name: "tenant",
-        token: "of the tenant",
-        rights: &[Right::Create, Right::Append],
-        on: &["chat/tenant-".to_owned()],
-        expires_ms: None,
-    };
-    let tables = [&tenant.to_toml(), "[jwt]\n", "[[bucket]]\nname = \"few\"\n"];
-    let rules = tables.map(|table| format!("{table}streams = 60\nstored = \"10000B\"\n"));
-    let ann = jwt("ann", "create:chat/ann- append:chat/ann-");
-    within(async {
-        let with_file = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
-        let servers = three_in(|| ruled(&rules.concat()), with_file).await;
-        for (token, prefix) in [(tenant.token, "chat/tenant-"), (&ann, "chat/ann-"), (WRITER, "few/")] {
-            let log = format!("/v1/stream/{prefix}log");
-            assert_eq!(ask(&servers[0], token, "PUT", &log, b"").await.0, 201);
-            let new = |client, request| format!("/v1/stream/{prefix}{client}-{request}");
-            let streams = 1 + flood(&servers, token, "PUT", new, b"").await;
-            assert!((60..=66).contains(&streams), "{prefix}: {streams} streams");
-            let bytes = 100 * flood(&servers, token, "POST", |_, _| log.clone(), &[b'x'; 100]).await;
-            assert!((10_000..=11_000).contains(&bytes), "{prefix}: {bytes} bytes");
-        }
-        end(servers).await;
     });
 }
 

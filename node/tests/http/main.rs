@@ -12,6 +12,7 @@
 //! | `buckets`, `forks`, `snapshots` | these resources |
 //! | `expiry` | expiry and retention |
 //! | `cold_data` | data in an object store |
+//! | `access`, `quotas` | rights and limits |
 //! | `cluster` | three nodes that answer alike |
 //! | `admin` | health, metrics, shutdown |
 //! | `ports` | listeners on addresses that other nodes must know beforehand |
@@ -33,6 +34,7 @@ mod live;
 mod methods;
 #[path = "../../../storage/tests/ports/mod.rs"]
 mod ports;
+mod quotas;
 mod server;
 mod snapshots;
 mod stalled_readers;

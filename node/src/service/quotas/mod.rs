@@ -73,6 +73,16 @@ impl Drop for Room {
     }
 }
 
+/// Why a write gets no room.
+#[derive(Debug)]
+pub(crate) enum NoRoom {
+    Full(LimitReached),
+    /// Other writes were ahead of it until its deadline.
+    Busy,
+    /// The streams can't be counted, because the index can't be read.
+    Uncounted(io::Error),
+}
+
 /// What a count must include.
 #[derive(PartialEq)]
 enum Including {
@@ -93,27 +103,25 @@ impl Quotas {
     /// Reserves room in all of these quotas. They are sorted and differ, so that no two writes wait for each other.
     ///
     /// # Errors
-    /// If one is full, or other writes keep its room until the deadline.
-    pub(crate) async fn reserve(
-        &self,
-        quotas: &[Quota],
-        write: Amount,
-        deadline: Instant,
-    ) -> Result<Room, LimitReached> {
-        let taken_from = Vec::with_capacity(quotas.len());
-        let mut room = Room { write, taken_from };
-        for quota in quotas {
-            let known = self.used().get(quota).cloned();
-            let used = known.unwrap_or_else(|| self.used().entry(quota.clone()).or_default().clone());
-            self.count_if_due(quota, &used).await;
-            self.admit(quota, &used, write, deadline).await?;
-            room.taken_from.push(used);
-        }
-        Ok(room)
+    /// See [`NoRoom`].
+    pub(crate) async fn reserve(&self, quotas: &[Quota], write: Amount, deadline: Instant) -> Result<Room, NoRoom> {
+        let reserving = async {
+            let taken_from = Vec::with_capacity(quotas.len());
+            let mut room = Room { write, taken_from };
+            for quota in quotas {
+                let known = self.used().get(quota).cloned();
+                let used = known.unwrap_or_else(|| self.used().entry(quota.clone()).or_default().clone());
+                self.count_if_due(quota, &used).await?;
+                self.admit(quota, &used, write).await?;
+                room.taken_from.push(used);
+            }
+            Ok(room)
+        };
+        rt::timeout_at(deadline, reserving).await.unwrap_or(Err(NoRoom::Busy))
     }
 
     /// One write counts. The others go on with the former count, if there is one.
-    async fn count_if_due(&self, quota: &Quota, used: &UsedQuota) {
+    async fn count_if_due(&self, quota: &Quota, used: &UsedQuota) -> Result<(), NoRoom> {
         let due = used.tally().due;
         let counting = match due {
             Some(due) if Instant::now() < due => None,
@@ -121,17 +129,12 @@ impl Quotas {
             None => Some(used.counting.lock().await),
         };
         if counting.is_some() && used.tally().due == due {
-            self.count(quota, used, Including::Applied).await;
+            self.count(quota, used, Including::Applied).await?;
         }
+        Ok(())
     }
 
-    async fn admit(
-        &self,
-        quota: &Quota,
-        used: &UsedQuota,
-        write: Amount,
-        deadline: Instant,
-    ) -> Result<(), LimitReached> {
+    async fn admit(&self, quota: &Quota, used: &UsedQuota, write: Amount) -> Result<(), NoRoom> {
         let _turn = used.turn.lock().await;
         let nodes = self.leaders.peers.count() as u64 + 1;
         loop {
@@ -140,24 +143,26 @@ impl Quotas {
             let step = used.tally().next(quota, nodes, write, Instant::now());
             match step {
                 Step::Begin => return Ok(()),
-                Step::Refuse(reached) => return Err(reached),
-                Step::Wait(reached) => rt::timeout_at(deadline, write_ended).await.map_err(|_| reached)?,
+                Step::Refuse(reached) => return Err(NoRoom::Full(reached)),
+                Step::Wait => write_ended.await,
                 Step::Count => {
                     let _counting = used.counting.lock().await;
-                    self.count(quota, used, Including::Committed).await;
+                    self.count(quota, used, Including::Committed).await?;
                 }
             }
         }
     }
 
-    async fn count(&self, quota: &Quota, used: &UsedQuota, including: Including) {
-        let groups = &self.leaders.groups;
+    /// A count that fails or is dropped leaves the tally as it is.
+    async fn count(&self, quota: &Quota, used: &UsedQuota, including: Including) -> Result<(), NoRoom> {
+        let (leaders, groups) = (&self.leaders, &self.leaders.groups);
         let mut includes = Amount::default();
         if including == Including::Committed {
             includes = used.tally().finished;
             let deadline = Instant::now() + CATCH_UP;
-            // Of a group that fails, the copy counts as it is.
-            join_all((0..groups.count()).map(|group| self.leaders.barrier(group, deadline))).await;
+            // Of a group that fails or is out of reach, the copy counts as it is.
+            let within_reach = (0..groups.count()).filter(|group| !leaders.is_out_of_reach(*group));
+            join_all(within_reach.map(|group| leaders.barrier(group, deadline))).await;
         }
         let views: Vec<_> = (0..groups.count()).map(|group| groups.view(group)).collect();
         let quota = quota.clone();
@@ -165,13 +170,11 @@ impl Quotas {
             let began = Instant::now();
             count::count(&views, &quota).map(|counted| (counted, began.elapsed()))
         });
-        // The node ends if its index fails. Until then, writes get that error and not a wrong 429.
         let counted = counting.await.map_err(io::Error::other).flatten();
-        let (counted, took) = counted
-            .inspect_err(|error| tracing::warn!(%error, "limited streams cannot be counted"))
-            .unwrap_or_default();
+        let (counted, took) = counted.map_err(NoRoom::Uncounted)?;
         let due = Instant::now() + COUNT_EVERY.max(took * PAUSE_FACTOR);
         used.tally().note_count(counted, includes, due);
+        Ok(())
     }
 
     /// Forgets quotas without writes, again and again.

@@ -48,8 +48,8 @@ pub(super) enum Step {
     Begin,
     /// The streams must be counted, with all that is committed.
     Count,
-    /// Another write must end first. The limit is the answer if none does in time.
-    Wait(LimitReached),
+    /// Another write must end first.
+    Wait,
     Refuse(LimitReached),
 }
 
@@ -85,21 +85,20 @@ impl Tally {
             if counted + uncounted < limit && (uncounted == 0 || uncounted + wanted <= share) {
                 continue;
             }
+            if self.finished != Amount::default() {
+                return Step::Count;
+            }
+            if counted < limit {
+                return Step::Wait;
+            }
             let retry_after = self
                 .due
                 .map_or(Duration::ZERO, |due| due.saturating_duration_since(now));
-            let reached = LimitReached {
+            return Step::Refuse(LimitReached {
                 what,
                 limit,
                 retry_after,
-            };
-            return if self.finished != Amount::default() {
-                Step::Count
-            } else if counted >= limit {
-                Step::Refuse(reached)
-            } else {
-                Step::Wait(reached)
-            };
+            });
         }
         self.under_way = self.under_way + write;
         Step::Begin
@@ -140,7 +139,7 @@ mod tests {
                 continue;
             }
             match tally.next(quota, nodes, write, now) {
-                Step::Begin | Step::Wait(_) => {}
+                Step::Begin | Step::Wait => {}
                 Step::Count => tally.note_count(stored, tally.finished, now),
                 Step::Refuse(_) => stored = stored + open.remove(node).under_way,
             }

@@ -1,0 +1,231 @@
+//! Quotas: limits on streams and stored bytes, on one node and over all.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use net::rt;
+use node::{
+    access::{NewToken, Right},
+    config::Config,
+    server::Environment,
+};
+use storage::{
+    index::{Batch, Index, Page, View},
+    memory::MemoryIndex,
+};
+
+use crate::access::{WRITER, ask, jwt, ruled, with_rules, with_rules_in};
+use crate::cluster::{end, three_in};
+use crate::server::{Server, within};
+
+/// A limit so small that each write waits for the one before, and counts.
+const TEN_BYTES: &str = "[[bucket]]\nname = \"chat\"\nstored = \"10B\"\n";
+
+/// Sends requests to streams of the bucket `chat`: token, method, name, body, and the status that is expected.
+async fn steps(server: &Server, table: &[(&str, &str, &str, &[u8], u16)]) {
+    for (token, method, name, body, expected) in table {
+        let (status, _) = ask(server, token, method, &format!("/v1/stream/chat/{name}"), body).await;
+        assert_eq!(status, *expected, "{token:?} {method} {name}");
+    }
+}
+
+#[test]
+fn a_json_web_token_has_limits_for_the_streams_that_it_may_write() {
+    let of = |name| {
+        jwt(
+            name,
+            &format!("read create:chat/{name}- append:chat/{name}- delete:chat"),
+        )
+    };
+    let (ann, bob, service) = (of("ann"), of("bob"), jwt("service", "create append"));
+    with_rules("[jwt]\nstreams = 2\nstored = \"10B\"\n", async |server: &Server| {
+        let table: &[(&str, _, _, &[u8], _)] = &[
+            // What was there before its first request counts.
+            (WRITER, "PUT", "ann-1", b"01234", 201),
+            (&ann, "PUT", "ann-2", b"", 201),
+            (&ann, "PUT", "ann-3", b"", 429),
+            (&ann, "PUT", "ann-2", b"", 200),
+            (&ann, "POST", "ann-2", b"56789", 204),
+            (&ann, "POST", "ann-2", b"x", 429),
+            (&ann, "GET", "ann-2", b"", 200),
+            (&bob, "PUT", "bob-1", b"x", 201),
+            (&service, "POST", "ann-2", b"x", 204),
+            (&ann, "DELETE", "ann-2", b"", 204),
+        ];
+        steps(server, table).await;
+        // Until they are counted again.
+        while ask(server, &ann, "PUT", "/v1/stream/chat/ann-3", b"x").await.0 != 201 {
+            rt::sleep(Duration::from_millis(50)).await;
+        }
+    });
+}
+
+#[test]
+fn a_token_has_limits_for_the_streams_that_it_names() {
+    let tenant = NewToken {
+        name: "tenant",
+        token: "of the tenant",
+        rights: &[Right::Create, Right::Append],
+        on: &["chat/a-".to_owned()],
+        expires_ms: None,
+    };
+    with_rules(
+        &(tenant.to_toml() + "streams = 2\nstored = \"10B\"\n"),
+        async |server: &Server| {
+            steps(
+                server,
+                &[
+                    (WRITER, "PUT", "b-1", b"belongs to another", 201),
+                    (tenant.token, "PUT", "a-1", b"", 201),
+                    // Asking again creates nothing.
+                    (tenant.token, "PUT", "a-1", b"", 200),
+                    (tenant.token, "PUT", "a-2", b"", 201),
+                    (tenant.token, "PUT", "a-3", b"", 429),
+                ],
+            )
+            .await;
+            // They have been counted now.
+            rt::sleep(Duration::from_millis(2500)).await;
+            steps(
+                server,
+                &[
+                    (tenant.token, "PUT", "a-3", b"", 429),
+                    (tenant.token, "POST", "a-1", b"0123456789", 204),
+                    (tenant.token, "POST", "a-2", b"x", 429),
+                    (WRITER, "POST", "a-2", b"x", 204),
+                ],
+            )
+            .await;
+        },
+    );
+}
+
+/// Ten clients at each node write as fast as they can, until each is refused. Returns how many of their requests were not.
+async fn flood(servers: &[Server], token: &str, method: &str, path: impl Fn(usize, u32) -> String, body: &[u8]) -> u32 {
+    let write = async |(client, server): (usize, &Server)| {
+        for request in 0.. {
+            match ask(server, token, method, &path(client, request), body).await {
+                (201 | 204, _) => assert!(request < 1000, "there is no limit"),
+                (429, _) => return request,
+                other => panic!("{method}: {other:?}"),
+            }
+        }
+        unreachable!()
+    };
+    let clients = servers.iter().cycle().take(10 * servers.len()).enumerate();
+    join_all(clients.map(write)).await.into_iter().sum()
+}
+
+#[test]
+fn all_nodes_together_keep_to_streams_and_stored_bytes_within_a_tenth() {
+    let tenant = NewToken {
+        name: "tenant",
+        token: "of the tenant",
+        rights: &[Right::Create, Right::Append],
+        on: &["chat/tenant-".to_owned()],
+        expires_ms: None,
+    };
+    let tables = [&tenant.to_toml(), "[jwt]\n", "[[bucket]]\nname = \"few\"\n"];
+    let rules = tables.map(|table| format!("{table}streams = 60\nstored = \"10000B\"\n"));
+    let ann = jwt("ann", "create:chat/ann- append:chat/ann-");
+    within(async {
+        let with_file = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
+        let servers = three_in(|| ruled(&rules.concat()), with_file).await;
+        for (token, prefix) in [(tenant.token, "chat/tenant-"), (&ann, "chat/ann-"), (WRITER, "few/")] {
+            let log = format!("/v1/stream/{prefix}log");
+            assert_eq!(ask(&servers[0], token, "PUT", &log, b"").await.0, 201);
+            let new = |client, request| format!("/v1/stream/{prefix}{client}-{request}");
+            let streams = 1 + flood(&servers, token, "PUT", new, b"").await;
+            assert!((60..=66).contains(&streams), "{prefix}: {streams} streams");
+            let bytes = 100 * flood(&servers, token, "POST", |_, _| log.clone(), &[b'x'; 100]).await;
+            assert!((10_000..=11_000).contains(&bytes), "{prefix}: {bytes} bytes");
+        }
+        end(servers).await;
+    });
+}
+
+#[test]
+fn writes_that_wait_for_room_end_at_their_deadline() {
+    within(async {
+        let change = |config: &mut Config| {
+            config.access.rules = Some("access.toml".to_owned());
+            config.http.request_deadline = Duration::from_secs(1);
+        };
+        let mut servers = three_in(|| ruled(TEN_BYTES), change).await;
+        steps(&servers[0], &[(WRITER, "PUT", "a", b"", 201)]).await;
+        end(servers.split_off(1)).await;
+        // If each had its turn, they would take longer than the client waits.
+        let writes = (0..100).map(|_| ask(&servers[0], WRITER, "POST", "/v1/stream/chat/a", b"x"));
+        let answers = join_all(writes).await;
+        assert!(
+            answers.iter().all(|(status, _)| matches!(status, 503 | 504)),
+            "{answers:?}"
+        );
+        assert!(answers.iter().any(|(_, code)| code == "backpressure"), "{answers:?}");
+        end(servers).await;
+    });
+}
+
+/// An index in which the streams of the bucket `chat` can't be listed while it is broken.
+#[derive(Default)]
+struct BreakableIndex {
+    rows: MemoryIndex,
+    is_broken: AtomicBool,
+}
+
+impl Index for BreakableIndex {
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        if self.is_broken.load(Ordering::Relaxed) && from.windows(4).any(|part| part == b"chat") {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        self.rows.scan(from, to, limit)
+    }
+
+    fn write(&self, batch: Batch) -> io::Result<()> {
+        self.rows.write(batch)
+    }
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        self.rows.get(key)
+    }
+
+    fn view(&self) -> io::Result<Box<dyn View + '_>> {
+        self.rows.view()
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
+        self.rows.last(from, to)
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.rows.flush()
+    }
+
+    fn approximate_bytes(&self) -> u64 {
+        self.rows.approximate_bytes()
+    }
+}
+
+#[test]
+fn a_count_that_fails_makes_no_room() {
+    let index = Arc::new(BreakableIndex::default());
+    let environment = Environment {
+        index: index.clone(),
+        ..ruled(TEN_BYTES)
+    };
+    with_rules_in(environment, async |server: &Server| {
+        steps(server, &[(WRITER, "PUT", "a", b"0123456789", 201)]).await;
+        index.is_broken.store(true, Ordering::Relaxed);
+        steps(server, &[(WRITER, "POST", "a", b"x", 500)]).await;
+        index.is_broken.store(false, Ordering::Relaxed);
+        steps(server, &[(WRITER, "POST", "a", b"x", 429)]).await;
+    });
+}
