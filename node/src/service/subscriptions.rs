@@ -187,12 +187,12 @@ impl Waiter {
         }
     }
 
-    /// Ready if anything changed since [`Waiter::news`].
+    /// Ready if anything changed since [`Waiter::last_change`].
     pub(crate) fn poll_change(&mut self, cx: &mut std::task::Context<'_>) -> std::task::Poll<()> {
         self.topic.poll_change(self.slot, self.seen, cx.waker())
     }
 
-    /// Waits until something changes after the last [`Waiter::news`].
+    /// Waits until something changes after the last [`Waiter::last_change`].
     pub(crate) async fn change(&mut self) {
         std::future::poll_fn(|cx| self.poll_change(cx)).await;
     }
