@@ -25,7 +25,7 @@ pub(crate) fn is_exercised(property: &str, history: &History) -> bool {
         "listings-are-true" => |op| matches!(op, Op::Bucket(BucketOp::List { .. })),
         "forks-part-ways" => |op| matches!(op, Op::Fork(_)),
         "answers-as-documented" => |op| matches!(op, Op::Bucket(BucketOp::OfSoleUser(_))),
-        "waiting-readers-are-told" => |op| matches!(op, Op::Read(read) if read.live.is_some()),
+        "waiting-readers-are-told" | "readers-keep-up" => |op| matches!(op, Op::Read(read) if read.live.is_some()),
         // All calls concern the others.
         _ => return true,
     };

@@ -16,7 +16,7 @@ type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
 const OF_EACH_RUN: [Requirement; 4] = [
-    ("snapshot-catch-up", |met| met.snapshots, "no node installed a snapshot"),
+    ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),
     (
         "old-bytes-move",
         |met| met.moved,
@@ -35,7 +35,8 @@ const OF_EACH_RUN: [Requirement; 4] = [
 ];
 
 /// Required of several runs together.
-const OF_SEVERAL_RUNS: [Requirement; 14] = [
+const OF_SEVERAL_RUNS: [Requirement; 15] = [
+    ("news-in-a-snapshot", |met| met.snapshots, NO_SNAPSHOT),
     ("older-copy", |met| met.stayed_down, "no node found two histories"),
     ("failing-disk", |met| met.failed_syncs, "no sync failed"),
     ("failing-disk", |met| met.flipped, "no bit flipped on a read"),
@@ -56,6 +57,7 @@ const OF_SEVERAL_RUNS: [Requirement; 14] = [
     ),
 ];
 
+const NO_SNAPSHOT: &str = "no node installed a snapshot";
 const NO_NEW_LEADER: &str = "no group got another leader";
 
 /// What several runs of a scenario should have met, and none of them has.

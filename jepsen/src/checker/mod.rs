@@ -21,6 +21,7 @@
 //! | [`forks_begin_as_they_were`] | the part of it that holds even if a source lost data; checked only then |
 //! | [`answers_as_documented`] | a stream's only user gets the documented answer to every request, whatever options meet |
 //! | [`waiting_readers_are_told`] | live reads return new records, and the end of the stream, in time |
+//! | [`readers_keep_up`] | live reads return what their node has, also during faults between nodes; checked only then |
 //! | [`every_client_answered`] | in the recovery phase every call is answered |
 //! | [`something_happened`] | the run had writes, reads and faults |
 //!
@@ -49,6 +50,7 @@ pub mod log_in_order;
 pub mod nothing_read_that_nobody_wrote;
 pub mod offsets_grow;
 pub mod producer_stores_once;
+pub mod readers_keep_up;
 pub mod sessions;
 pub mod snapshots_stand_for_what_came_before;
 pub mod something_happened;

@@ -4,7 +4,7 @@
 //! because it could have ended right after it began. This property requires that in the recovery phase a live read which ended some time
 //! after an append was acknowledged has returned it, and so with the end of the stream.
 
-use crate::history::{Event, History, node_name};
+use crate::history::{Event, History, Read, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -26,11 +26,9 @@ fn check(history: &History) -> Verdict {
         let stream = part.stream;
         let appends: Vec<Acknowledged<'_>> = part.calls().filter_map(acknowledged).collect();
         for (event, read, seen) in part.reads() {
-            // A read that returned records and ended before the tail was catching up, and didn't wait.
-            let waited = read.live.is_some() && (seen.up_to_date || seen.tags.is_empty());
             let Some(returned) = event
                 .returned
-                .filter(|_| waited && event.invoked.order >= first.invoked.order)
+                .filter(|_| has_waited(read, seen) && event.invoked.order >= first.invoked.order)
             else {
                 continue;
             };
@@ -54,6 +52,11 @@ fn check(history: &History) -> Verdict {
     Verdict::Holds
 }
 
+/// Whether a read was live and at the tail. One that returned records and ended before the tail was catching up.
+pub(super) fn has_waited(read: &Read, seen: &Seen) -> bool {
+    read.live.is_some() && (seen.up_to_date || seen.tags.is_empty())
+}
+
 /// An acknowledged append, the tail behind it, and whether it closes the stream.
 type Acknowledged<'a> = (&'a Event, &'a str, bool);
 
@@ -66,7 +69,7 @@ fn acknowledged(event: &Event) -> Option<Acknowledged<'_>> {
 mod tests {
     use super::*;
     use crate::checker::history_builder::{HistoryBuilder, append, closing, offset, stored_at, tag};
-    use crate::history::{Answer, Ending, Live, Op, Read, Seen};
+    use crate::history::{Answer, Ending, Live, Op};
 
     fn waiting(from: u64) -> Op {
         Op::Read(Read {

@@ -120,6 +120,8 @@ scenarios! {
         "streams are closed while clients append and wait at the tail";
     "tailing-readers" = |_| tailing::tailing_readers(), "live readers, while leaders change and nodes fail";
     "seldom-news" = |_| tailing::seldom_news(), "live readers of quiet streams receive the rare appends";
+    "news-in-a-snapshot" = |_| tailing::news_in_a_snapshot(),
+        "live readers at a follower receive the appends that reach it only within a snapshot";
     "recreate-under-tail" = |_| tailing::recreate_under_tail(),
         "streams are deleted and recreated while readers wait at their tails";
     "old-bytes-move" = tiering::old_bytes_move,

@@ -3,7 +3,9 @@
 //! A reader checks for new data and then waits; what arrives in between must still wake it. And a name is not a stream: a reader of a
 //! deleted stream must see nothing of the one recreated under its name.
 
-use jepsen::workload::{appenders, closers, recreators, tailers};
+use jepsen::checker::readers_keep_up;
+use jepsen::workload::{appenders, closers, local_readers, recreators, tailers};
+use sim::cluster::Shape;
 
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
@@ -40,6 +42,33 @@ pub(super) fn seldom_news() -> Scenario {
     };
     // Longer than a change may take to arrive: a reader that missed one is still waiting then.
     scenario.shape.config.http.long_poll_timeout = millis(4000);
+    scenario
+}
+
+/// Readers wait at an isolated follower, which gets the rare appends to their streams only within a snapshot.
+pub(super) fn news_in_a_snapshot() -> Scenario {
+    let mut scenario = Scenario {
+        shape: Shape::of(3, 1),
+        clients: vec![
+            appenders(2).thinking(millis(1500)..millis(4000)),
+            tailers(24).thinking(millis(1)..millis(100)),
+            // They show what a node has.
+            local_readers(2).thinking(millis(20)..millis(150)),
+            // They fill the log with other streams. Many, because one that calls the isolated node waits.
+            recreators(6).thinking(millis(50)..millis(200)),
+        ],
+        nemeses: vec![inject_and_heal(
+            faults(["isolate follower-of-0"]),
+            1500..3000,
+            600..1500,
+        )],
+        ..Scenario::new("news-in-a-snapshot")
+    };
+    scenario.properties.push(readers_keep_up::PROPERTY);
+    let config = &mut scenario.shape.config;
+    (config.raft.snapshot_entries, config.raft.keep_entries) = (10, 5);
+    // Nothing else wakes a reader.
+    (config.http.long_poll_timeout, config.http.sse_heartbeat) = (millis(5000), millis(6000));
     scenario
 }
 

@@ -1,0 +1,82 @@
+//! A live read keeps up with its node: it returns what other reads got from that node some time before it ended.
+//!
+//! Unlike [`waiting_readers_are_told`](super::waiting_readers_are_told) this holds during faults, but only if they are all between
+//! nodes: a slow link to a client or a frozen node delays answers. So it is not among [`PROPERTIES`](super::PROPERTIES).
+
+use super::waiting_readers_are_told::has_waited;
+use crate::history::{Event, History, node_name};
+use crate::verdict::{Property, Verdict};
+
+/// See the [module](self).
+pub const PROPERTY: Property = Property::new("readers-keep-up", check);
+
+/// How long a record that a node has may take to reach a live reader, in nanoseconds.
+const DELIVERY_NS: u64 = 250_000_000;
+
+fn check(history: &History) -> Verdict {
+    let ended_ns = |event: &Event| event.returned.map_or(0, |returned| returned.ns);
+    for part in history.by_stream().iter().filter(|part| part.lives_once) {
+        for (live, _, seen) in part.reads().filter(|(_, read, seen)| has_waited(read, seen)) {
+            let ahead = part.reads().find(|(other, _, known)| {
+                let is_old = ended_ns(other) + DELIVERY_NS < ended_ns(live);
+                // Offsets are compared as text.
+                other.node == live.node && is_old && (known.next > seen.next || (known.closed && !seen.closed))
+            });
+            if let Some((other, _, known)) = ahead {
+                let (stream, node, next) = (part.stream, node_name(live.node), &seen.next);
+                let what = if known.closed {
+                    "the end of the stream"
+                } else {
+                    "the bytes"
+                };
+                let because = format!(
+                    "{stream}: call {live} waited at {node} until {next}, but that node had shown {what} up to {} long before, \
+                     to call {other}",
+                    known.next
+                );
+                return PROPERTY.broken(because, [other.id, live.id]);
+            }
+        }
+    }
+    Verdict::Holds
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checker::history_builder::{HistoryBuilder, seen};
+    use crate::history::{Answer, Ending, Live, Op, Read, Seen};
+
+    /// A live read ends with the first record, so long after another read has got this.
+    fn live_read(other: Seen, after_ms: u64) -> History {
+        let mut run = HistoryBuilder::new();
+        let live = run.create().stored(1).begin(Op::Read(Read {
+            live: Some(Live::LongPoll),
+            ..Read::default()
+        }));
+        let local = run.begin_local_read();
+        run.end(local, Ending::Done(Answer::Read(other))).pass(after_ms);
+        run.end(live, Ending::Done(Answer::Read(seen(&[1])))).history()
+    }
+
+    #[test]
+    fn a_missed_record_or_end_is_found() {
+        let closed = Seen {
+            closed: true,
+            ..seen(&[1])
+        };
+        for other in [seen(&[1, 2]), closed] {
+            let verdict = check(&live_read(other, 2000));
+            assert!(matches!(verdict, Verdict::Broken { operations, .. } if operations == [3, 2]));
+        }
+    }
+
+    #[test]
+    fn a_live_read_may_be_a_little_late_and_other_nodes_far_ahead() {
+        assert_eq!(check(&live_read(seen(&[1]), 2000)), Verdict::Holds);
+        assert_eq!(check(&live_read(seen(&[1, 2]), 100)), Verdict::Holds);
+        let mut history = live_read(seen(&[1, 2]), 2000);
+        history.events[3].node = 1;
+        assert_eq!(check(&history), Verdict::Holds);
+    }
+}
