@@ -5,6 +5,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use net::rt;
@@ -19,6 +20,9 @@ use crate::replication::{
     snapshot::incoming::IncomingSnapshot,
     state_machine::{StateMachine, position::AppliedPosition},
 };
+
+/// The pause before a snapshot is flushed again that found no space.
+const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Applies what openraft has committed.
 #[derive(Clone)]
@@ -155,10 +159,26 @@ impl Applier {
         };
         // The log may have been truncated just before, without a sync. The index may become durable at any time from here on, and the log
         // would contradict it after a crash.
-        let synced = self.machine.journal.append_durable(Vec::new()).await;
-        synced.map_err(io::Error::other)?;
+        self.sync_journal().await?;
         self.machine.install(*incoming, meta)?;
         self.machine.note_digest();
+        loop {
+            match self.flush_index().await {
+                // The index refuses writes until some seconds after the disk has space again.
+                Err(error) if error.kind() == io::ErrorKind::StorageFull => rt::sleep(FULL_DISK_PAUSE).await,
+                flushed => return flushed,
+            }
+            // It waits while the disk is full, and fails once the node has shut down.
+            self.sync_journal().await?;
+        }
+    }
+
+    async fn sync_journal(&self) -> io::Result<()> {
+        let synced = self.machine.journal.append_durable(Vec::new()).await;
+        synced.map(drop).map_err(io::Error::other)
+    }
+
+    async fn flush_index(&self) -> io::Result<()> {
         let flushing = self.machine.clone();
         let flushed = rt::offload(async move {
             let position = flushing.flush_point();

@@ -41,6 +41,8 @@ use crate::stream::{
 pub(super) struct LossyIndex {
     inner: Mutex<(MemoryIndex, MemoryIndex, Vec<Batch>)>,
     pub(super) flushes: Mutex<u64>,
+    /// While it is set, flushes find no space.
+    pub(super) is_full: Mutex<bool>,
 }
 
 impl LossyIndex {
@@ -49,6 +51,7 @@ impl LossyIndex {
         Arc::new(Self {
             inner,
             flushes: Mutex::new(0),
+            is_full: Mutex::new(false),
         })
     }
 
@@ -92,6 +95,9 @@ impl Index for LossyIndex {
         self.inner.lock().unwrap().0.last(from, to)
     }
     fn flush(&self) -> io::Result<()> {
+        if *self.is_full.lock().unwrap() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let mut inner = self.inner.lock().unwrap();
         for batch in std::mem::take(&mut inner.2) {
             inner.1.write(batch)?;

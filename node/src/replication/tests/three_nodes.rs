@@ -376,6 +376,39 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
 }
 
 #[test]
+fn a_snapshot_waits_until_the_index_has_space() {
+    run(async {
+        let three = Three::start().await;
+        three.store(create("a", b"")).await;
+        three.same_everywhere().await;
+        let leader = three.leader(0).await;
+        let behind = (leader + 1) % 3;
+        three.network.cut.lock().unwrap().push(three.nodes[behind].id);
+        for _ in 0..60 {
+            three.store(append("a", b"x")).await;
+        }
+        for place in (0..3).filter(|place| *place != behind) {
+            let is_purged = || three.groups[place].status()[0].purged.is_some_and(|id| id.index > 40);
+            maintain_until(&three.groups[place], "the log is purged", is_purged).await;
+        }
+        *three.nodes[behind].index.is_full.lock().unwrap() = true;
+        three.network.cut.lock().unwrap().clear();
+        let status = || three.groups[behind].status().remove(0);
+        until("the state is replaced", || {
+            status().applied.is_some_and(|id| id.index > 40)
+        })
+        .await;
+        rt::sleep(Duration::from_millis(200)).await;
+        assert!(status().flushed.is_none_or(|id| id.index < 40), "it is not durable");
+        *three.nodes[behind].index.is_full.lock().unwrap() = false;
+        until("the snapshot is counted", || status().snapshots == 1).await;
+        three.store(append("a", b"x")).await;
+        three.same_everywhere().await;
+        three.shutdown().await;
+    });
+}
+
+#[test]
 fn leadership_is_balanced_and_transferred() {
     run(async {
         let three = Three::start().await;
