@@ -6,11 +6,13 @@
 //! | `node` | a running node, as the program and the simulator use it |
 //! | `start` | start and shutdown |
 //! | `lifecycle`, `notices` | the shutdown of a node, and how it notifies the others |
+//! | `leadership` | spreads leaders over the nodes |
 //! | `listener` | accepts connections and hands them to HTTP or to `peer` |
 //! | `peer_requests` | hands the requests of other nodes to the part they are for |
 //! | `usage_exchange` | what requests took from limits, over all nodes |
 
 mod environment;
+mod leadership;
 mod lifecycle;
 mod listener;
 mod node;
