@@ -235,6 +235,9 @@ settings! {
         snapshot_entries: u64 = 50_000, Number(10..=10_000_000);
         /// Log entries kept behind a snapshot, so that a follower that lags a little needs none. At most `raft.snapshot_entries`.
         keep_entries: u64 = 10_000, Number(0..=10_000_000);
+        /// Most journal bytes, of all groups together, that `raft.keep_entries` may retain. Fewer are retained while the disk is short of
+        /// free space.
+        keep_bytes: u64 = 16 * MIB, Size(0..=TIB);
         /// Most journal bytes, of all groups together, kept beyond `raft.keep_entries` for slow followers and for the backup. A
         /// follower that falls behind further gets a snapshot. The default is what a disk can spare for some minutes.
         hold_bytes: u64 = GIB, Size(0..=TIB);
@@ -256,6 +259,9 @@ settings! {
         /// Free disk space below which appends are answered 507; reads, deletes and trims go on. At most an eighth of the disk
         /// counts. 0B never refuses. The default leaves room for some segments and the index.
         reserve: u64 = 256 * MIB, Size(0..=TIB);
+        /// Bytes per second that the background scrubber reads to verify the journal. 0B disables it; `holdfast cluster scrub` still
+        /// works.
+        scrub_rate: u64 = 4 * MIB, Size(0..=TIB);
     }
 
     /// The index of streams and their bytes.
