@@ -2,10 +2,14 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use net::rt;
-use node::config::{S3, S3Addressing, S3Encryption};
-use storage::{cold::ColdStore, error::ColdError};
-use storage_s3::{Encryption, S3ColdStore, S3Options};
+use node::{
+    cluster::IDENTITY,
+    config::{S3, S3Addressing, S3Encryption},
+};
+use storage::{cold::ColdStore, disk::Disk};
+use storage_s3::{Encryption, FailureCause, S3ColdStore, S3Options};
 
 use crate::{
     Failure,
@@ -15,28 +19,123 @@ use crate::{
 /// How long a probe of the store may take when the node can start without it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Opens the bucket after a probe that conditional puts don't overwrite objects.
+/// The file in the data directory that names the last S3 bucket that the node started with after a successful probe.
+const LAST_BUCKET: &str = "s3-bucket";
+
+/// What a data directory tells about the configured S3 bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PriorUse {
+    /// The directory is new.
+    Never,
+    /// The directory was used, but [`LAST_BUCKET`] is missing or names another bucket: the configuration has changed, or an
+    /// earlier version wrote the directory.
+    Unknown,
+    /// The node has run with this bucket.
+    Confirmed,
+}
+
+/// Whether a node starts although the probe has failed.
 ///
-/// A node that has used the bucket before starts even if the store is unavailable: an outage of the store must not keep down nodes
-/// that restart meanwhile.
+/// A problem of the store must not keep down the nodes that restart meanwhile. A mistake in a new configuration must stop the
+/// first node, before a rolling restart spreads it.
+fn starts_despite(cause: FailureCause, prior_use: PriorUse) -> bool {
+    match cause {
+        FailureCause::Outage => prior_use != PriorUse::Never,
+        FailureCause::Rejected => prior_use == PriorUse::Confirmed,
+        FailureCause::Unsafe => false,
+    }
+}
+
+/// The S3 bucket of a starting node.
+pub(crate) struct NodeBucket {
+    pub(crate) store: Arc<dyn ColdStore>,
+    /// The new content of [`LAST_BUCKET`], if the probe has succeeded and the file differs.
+    unrecorded: Option<String>,
+}
+
+impl NodeBucket {
+    /// Opens and probes the bucket of the node with this data directory, which is only read.
+    pub(crate) async fn open(s3: &S3, disk: &dyn Disk) -> Result<Self, Failure> {
+        let description = describe(&options(s3)?);
+        let files = disk.list("").await.map_err(Failure::refused)?;
+        let prior_use = if !files.iter().any(|name| name == IDENTITY) {
+            PriorUse::Never
+        } else if is_recorded(disk, &description).await.unwrap_or(false) {
+            PriorUse::Confirmed
+        } else {
+            PriorUse::Unknown
+        };
+        let (store, probed) = open_and_probe(s3, prior_use).await?;
+        let unrecorded = (probed && prior_use != PriorUse::Confirmed).then_some(description);
+        Ok(Self { store, unrecorded })
+    }
+
+    /// Records the use of the bucket. Call it after the node has started: a failed startup changes nothing on disk.
+    pub(crate) async fn record_use(self, disk: &dyn Disk) {
+        if let Some(description) = self.unrecorded
+            && let Err(error) = record(disk, description).await
+        {
+            tracing::warn!(%error, "cannot write the file `{LAST_BUCKET}`; the next start tries again");
+        }
+    }
+}
+
+/// The content of [`LAST_BUCKET`]. It leaves out the credentials, which are rotated.
+fn describe(options: &S3Options) -> String {
+    let endpoint = options.endpoint.as_deref().unwrap_or_default();
+    let region = options.region.as_deref().unwrap_or_default();
+    let S3Options { bucket, prefix, .. } = options;
+    format!("holdfast s3-bucket 1\nendpoint {endpoint}\nregion {region}\nbucket {bucket}\nprefix {prefix}\n")
+}
+
+async fn is_recorded(disk: &dyn Disk, description: &str) -> io::Result<bool> {
+    let file = disk.open(LAST_BUCKET).await?;
+    Ok(file.read_at(0, description.len()).await? == description)
+}
+
+/// Not atomic: a torn file matches no bucket, and is written again after the next successful probe.
+async fn record(disk: &dyn Disk, description: String) -> io::Result<()> {
+    match disk.remove(LAST_BUCKET).await {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let file = disk.create(LAST_BUCKET).await?;
+    file.write_at(0, vec![Bytes::from(description)]).await?;
+    file.sync().await?;
+    disk.sync_dir("").await
+}
+
+/// Opens the bucket after a probe that conditional puts don't overwrite objects. With `used_before`, an outage is no error.
 pub(crate) async fn open(s3: &S3, used_before: bool) -> Result<Arc<dyn ColdStore>, Failure> {
+    let prior_use = if used_before {
+        PriorUse::Unknown
+    } else {
+        PriorUse::Never
+    };
+    Ok(open_and_probe(s3, prior_use).await?.0)
+}
+
+/// Returns the store, and whether the probe has succeeded. If it has not, the store repeats it before the first put.
+async fn open_and_probe(s3: &S3, prior_use: PriorUse) -> Result<(Arc<dyn ColdStore>, bool), Failure> {
     let cold = client(s3).await?;
     let name = format!("{:016x}", rt::random_u64());
-    if !used_before {
-        cold.probe(&name).await.map_err(Failure::refused)?;
-        return Ok(with_multipart(cold, &name).await);
-    }
-    let reason = match rt::timeout(PROBE_TIMEOUT, cold.probe(&name)).await {
-        Ok(Ok(())) => return Ok(with_multipart(cold, &name).await),
-        Ok(Err(error)) if is_unavailable(&error) => error.to_string(),
+    let probed = if starts_despite(FailureCause::Outage, prior_use) {
+        rt::timeout(PROBE_TIMEOUT, cold.probe(&name)).await
+    } else {
+        Ok(cold.probe(&name).await)
+    };
+    let reason = match probed {
+        Ok(Ok(())) => return Ok((with_multipart(cold, &name).await, true)),
+        Ok(Err(error)) if starts_despite(FailureCause::of(&error), prior_use) => error.to_string(),
         Ok(Err(error)) => return Err(Failure::refused(error)),
-        Err(rt::Elapsed) => format!("no answer within {PROBE_TIMEOUT:?}"),
+        Err(rt::Elapsed) => format!("the probe did not finish within {PROBE_TIMEOUT:?}"),
     };
     tracing::warn!(
+        event = "s3_probe_failed",
         reason,
-        "the bucket is unavailable: cold data can be neither read nor moved until it answers, and it is probed before the first put"
+        "the S3 bucket is unavailable: tiering and backups pause until a probe succeeds, and reads of cold data may fail"
     );
-    Ok(Arc::new(cold.without_multipart().probed_on_first_put(name)))
+    Ok((Arc::new(cold.without_multipart().probed_on_first_put(name)), false))
 }
 
 /// The store, with multipart uploads if a probe shows that they don't overwrite objects either.
@@ -48,18 +147,6 @@ async fn with_multipart(cold: S3ColdStore, name: &str) -> Arc<dyn ColdStore> {
     };
     tracing::info!(reason, "large objects are put whole, without multipart uploads");
     Arc::new(cold.without_multipart())
-}
-
-/// Whether the store may recover by itself: it did not answer, or not with a refusal.
-fn is_unavailable(error: &ColdError) -> bool {
-    use io::ErrorKind::{AlreadyExists, InvalidInput, NotFound, PermissionDenied, StorageFull, Unsupported};
-    let ColdError::Io(error) = error else {
-        return false;
-    };
-    !matches!(
-        error.kind(),
-        AlreadyExists | InvalidInput | NotFound | PermissionDenied | StorageFull | Unsupported
-    )
 }
 
 /// Opens the bucket for reads: without a probe, which would write.
@@ -102,4 +189,25 @@ pub(crate) fn options(s3: &S3) -> Result<S3Options, Failure> {
     };
     options.check().map_err(Failure::refused)?;
     Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_probe_stops_a_node_unless_its_configuration_is_plausible() {
+        let prior_uses = [PriorUse::Never, PriorUse::Unknown, PriorUse::Confirmed];
+        for (cause, starts) in [
+            (FailureCause::Outage, [false, true, true]),
+            (FailureCause::Rejected, [false, false, true]),
+            (FailureCause::Unsafe, [false, false, false]),
+        ] {
+            assert_eq!(
+                prior_uses.map(|prior_use| starts_despite(cause, prior_use)),
+                starts,
+                "{cause:?}"
+            );
+        }
+    }
 }

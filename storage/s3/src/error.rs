@@ -1,6 +1,6 @@
 //! Error messages for failed requests: what happened, and what to do.
 
-use std::{error::Error, io};
+use std::{error::Error, fmt, io};
 
 use aws_credential_types::provider::error::CredentialsError;
 use aws_sdk_s3::{
@@ -8,6 +8,54 @@ use aws_sdk_s3::{
     error::{ProvideErrorMetadata, SdkError},
 };
 use storage::error::ColdError;
+
+/// Error codes of temporary credentials that are no longer valid.
+const EXPIRED_CODES: [&str; 3] = ["ExpiredToken", "TokenRefreshRequired", "InvalidToken"];
+/// The error code of a signature whose time is too far from the store's.
+const CLOCK_SKEW_CODE: &str = "RequestTimeTooSkewed";
+
+/// The cause of a failed request or probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureCause {
+    /// It can occur with a correct configuration: the store is unreachable, overloaded or full, the credentials have expired, or
+    /// the clock has drifted.
+    Outage,
+    /// The store rejects the bucket, the region or the credentials, or its certificate is not trusted. Either the configuration
+    /// is wrong, or something has changed at the store, such as a revoked key.
+    Rejected,
+    /// The store violates the contract of a cold store, and could lose data.
+    Unsafe,
+}
+
+impl FailureCause {
+    /// Classifies an error of [`S3ColdStore::probe`](crate::S3ColdStore::probe).
+    #[must_use]
+    pub fn of(error: &ColdError) -> Self {
+        use io::ErrorKind::{AlreadyExists, InvalidInput, NotFound, PermissionDenied, Unsupported};
+        let ColdError::Io(error) = error else {
+            // An object that the probe has just written is missing.
+            return Self::Unsafe;
+        };
+        match error.kind() {
+            Unsupported => Self::Unsafe,
+            _ if error.get_ref().is_some_and(|inner| inner.is::<Expired>()) => Self::Outage,
+            AlreadyExists | InvalidInput | NotFound | PermissionDenied => Self::Rejected,
+            _ => Self::Outage,
+        }
+    }
+}
+
+/// The message of a permission error that is due to the time: the credentials or the signature have expired.
+#[derive(Debug)]
+struct Expired(String);
+
+impl fmt::Display for Expired {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Error for Expired {}
 
 /// An error response of the store.
 #[derive(Debug)]
@@ -74,10 +122,13 @@ impl BucketAddress {
             }
             _ => self.describe_no_response(error),
         };
-        cold_error(
-            kind,
-            format!("{request} of {key} in the bucket {}: {text}", self.bucket),
-        )
+        let text = format!("{request} of {key} in the bucket {}: {text}", self.bucket);
+        match error.code() {
+            Some(code) if code == CLOCK_SKEW_CODE || EXPIRED_CODES.contains(&code) => {
+                ColdError::Io(io::Error::new(kind, Expired(text)))
+            }
+            _ => cold_error(kind, text),
+        }
     }
 
     /// The meaning of an error response, and what to do.
@@ -100,17 +151,22 @@ impl BucketAddress {
                 "the secret does not belong to the access key id: correct it; if it is right, a proxy changes the requests (the \
                  host or the path)",
             ),
-            (_, "RequestTimeTooSkewed") => (
+            (_, CLOCK_SKEW_CODE) => (
                 PermissionDenied,
                 "the clock of this machine and the store's are more than 15 minutes apart: set it, and keep it with NTP",
             ),
-            (_, "ExpiredToken" | "TokenRefreshRequired" | "InvalidToken") => (
+            (_, code) if EXPIRED_CODES.contains(&code) => (
                 PermissionDenied,
                 "the session credentials have expired or are not valid: renew them where they come from",
             ),
             (_, "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion")
             | (301 | 307, _) => (InvalidInput, &*other_region),
-            // Before the rule for every other 403.
+            // These three precede the rule for every other 403: Ceph reports an exceeded quota with that status.
+            (_, "QuotaExceeded" | "XMinioStorageFull" | "XMinioAdminBucketQuotaExceeded" | "ServiceQuotaExceeded")
+            | (507, _) => (StorageFull, "the store is full, or the quota is: make room"),
+            (_, "SlowDown" | "Throttling" | "RequestLimitExceeded" | "ServiceUnavailable") | (429 | 503, _) => {
+                (ResourceBusy, "the store asks to be asked less often")
+            }
             (_, "InvalidObjectState") => (
                 Other,
                 "the object was moved to an archive: restore it, and remove the lifecycle rule that archives objects",
@@ -124,12 +180,6 @@ impl BucketAddress {
                 Unsupported,
                 "the store does not support this request: docs/cold.md lists the required ones",
             ),
-            (_, "QuotaExceeded" | "XMinioStorageFull" | "ServiceQuotaExceeded") | (507, _) => {
-                (StorageFull, "the store is full, or the quota is: make room")
-            }
-            (_, "SlowDown" | "Throttling" | "RequestLimitExceeded" | "ServiceUnavailable") | (429 | 503, _) => {
-                (ResourceBusy, "the store asks to be asked less often")
-            }
             (409, _) => (
                 ResourceBusy,
                 "another client writes or deletes this object at the same time",

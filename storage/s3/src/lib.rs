@@ -35,6 +35,7 @@ use storage::{
     error::ColdError,
 };
 
+pub use self::error::FailureCause;
 use self::error::{BucketAddress, cold_error, error_response, with_causes};
 pub use self::first_put_probe::ProbedOnFirstPut;
 pub use self::options::{Encryption, S3Options, Secret};

@@ -1,10 +1,11 @@
 //! Probe of a store: whether it fulfils the contract of the trait `ColdStore`. It runs once, at the start of a node.
 
-use std::io;
+use std::{io, time::Duration};
 
+use aws_sdk_s3::config::AsyncSleep;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use storage::{cold::ColdStore, error::ColdError};
+use storage::{cold::ColdStore, disk::Fut, error::ColdError};
 
 use super::{S3ColdStore, body::Pieces, error::cold_error, put::PutOutcome};
 
@@ -12,9 +13,13 @@ use super::{S3ColdStore, body::Pieces, error::cold_error, put::PutOutcome};
 const WRITERS: usize = 8;
 const ROUNDS: usize = 3;
 
+/// Attempts of a throttled request, and the pause before the second one. Each further pause is twice as long: 12.7 s in all.
+const THROTTLED_ATTEMPTS_MAX: u32 = 8;
+const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
+
 impl S3ColdStore {
     /// Checks that the bucket exists, that the credentials may write, read, list and delete objects, and that concurrent puts of one
-    /// name store only one object.
+    /// name store only one object. Throttled requests are retried.
     ///
     /// `name` must not have been used for a probe of this bucket; letters, digits, `_` and `-`. The probe writes the objects
     /// `probe-<name>-<round>` and deletes them. After a crash they remain, and can be deleted at any time.
@@ -25,7 +30,7 @@ impl S3ColdStore {
         for round in 0..ROUNDS {
             let key = format!("probe-{name}-{round}");
             let result = self.probe_puts(&key).await;
-            let deleted = self.delete(&key).await;
+            let deleted = self.retry_throttled(0, || self.delete(&key)).await;
             result.and(deleted)?;
         }
         Ok(())
@@ -70,7 +75,9 @@ impl S3ColdStore {
     async fn probe_puts(&self, key: &str) -> Result<(), ColdError> {
         let body = |writer| Bytes::from(format!("{key} of writer {writer}"));
         let bodies: Vec<Bytes> = (0..WRITERS).map(body).collect();
-        let puts = join_all(bodies.iter().map(|body| self.put_if_absent(key, vec![body.clone()]))).await;
+        let put =
+            |writer, body: Bytes| self.retry_throttled(writer, move || self.put_if_absent(key, vec![body.clone()]));
+        let puts = join_all((0..).zip(&bodies).map(|(writer, body)| put(writer, body.clone()))).await;
         let mut winners = Vec::new();
         for (put, body) in puts.into_iter().zip(&bodies) {
             match put {
@@ -79,7 +86,7 @@ impl S3ColdStore {
                 Err(error) => return Err(error),
             }
         }
-        let found = self.get_range(key, 0..1000).await?;
+        let found = self.retry_throttled(0, || self.get_range(key, 0..1000)).await?;
         match winners[..] {
             [winner] if found == winner => {}
             // The response to the winner was lost, and its retry found its own object.
@@ -93,15 +100,35 @@ impl S3ColdStore {
                 return Err(self.overwrites(&format!("{count} of {WRITERS} concurrent puts of one name succeeded")));
             }
         }
-        match self.put_if_absent(key, vec![Bytes::from_static(b"too late")]).await {
+        match put(0, Bytes::from_static(b"too late")).await {
             Err(ColdError::Exists) => {}
             Ok(()) => return Err(self.overwrites("a name that was taken could be written again")),
             Err(error) => return Err(error),
         }
-        match self.list(key, None, 10).await?.iter().any(|listed| listed == key) {
+        let listed = self.retry_throttled(0, || self.list(key, None, 10)).await?;
+        match listed.iter().any(|listed| listed == key) {
             true => Ok(()),
             false => Err(self.unfit("it does not list an object that was just written")),
         }
+    }
+
+    /// Retries a request while the store throttles it. The SDK does not retry 429, which is how some stores respond to concurrent
+    /// puts of one name. Each `writer` pauses an eighth longer than the previous one, so that their retries do not collide again.
+    async fn retry_throttled<'a, T>(
+        &self,
+        writer: u32,
+        request: impl Fn() -> Fut<'a, Result<T, ColdError>>,
+    ) -> Result<T, ColdError> {
+        let mut pause = THROTTLED_PAUSE + THROTTLED_PAUSE * writer / 8;
+        for _ in 1..THROTTLED_ATTEMPTS_MAX {
+            match request().await {
+                Err(ColdError::Io(error)) if error.kind() == io::ErrorKind::ResourceBusy => {}
+                result => return result,
+            }
+            self.sleep.sleep(pause).await;
+            pause *= 2;
+        }
+        request().await
     }
 
     fn unfit(&self, reason: &str) -> ColdError {

@@ -18,10 +18,10 @@ use std::{
 
 use aws_credential_types::provider::{ProvideCredentials, error::CredentialsError, future};
 use bytes::Bytes;
-use fake::{Reply, ScriptedStore, answer, raw, refuse};
+use fake::{Received, Reply, ScriptedStore, answer, raw, refuse};
 use storage::{cold::ColdStore, error::ColdError};
 use storage_s3::{
-    Encryption, S3ColdStore, S3Options,
+    Encryption, FailureCause, S3ColdStore, S3Options,
     aws_sdk_s3::config::{self, AsyncSleep, Region, Sleep},
 };
 use tokio::net::TcpSocket;
@@ -468,8 +468,14 @@ async fn foreign_objects_are_ignored_and_unsorted_lists_refused() {
 
 /// A store with objects. `may_write` decides whether an object that was written so many times may be written again.
 async fn store(may_write: impl Fn(usize) -> bool + Send + Sync + 'static) -> ScriptedStore {
+    let reply = bucket(may_write);
+    ScriptedStore::new(move |_, request| reply(request)).await
+}
+
+/// The responses of [`store`].
+fn bucket(may_write: impl Fn(usize) -> bool) -> impl Fn(&Received) -> Reply {
     let objects: Mutex<BTreeMap<String, (usize, Vec<u8>)>> = Mutex::default();
-    ScriptedStore::new(move |_, request| {
+    move |request| {
         let mut objects = objects.lock().unwrap();
         match request.method() {
             "PUT" => {
@@ -493,8 +499,52 @@ async fn store(may_write: impl Fn(usize) -> bool + Send + Sync + 'static) -> Scr
                 answer("204 No Content", "", "")
             }
         }
-    })
-    .await
+    }
+}
+
+#[tokio::test]
+async fn the_probe_retries_throttled_requests() {
+    for overwrites in [false, true] {
+        let reply = bucket(move |writes| overwrites || writes < 1);
+        // Seven of the concurrent puts, and then every other request.
+        let fake = ScriptedStore::new(move |number, request| match number {
+            1..8 => answer("429 Too Many Requests", "", ""),
+            15..24 if number % 2 == 1 => refuse("429 Too Many Requests", "TooManyRequests"),
+            _ => reply(request),
+        })
+        .await;
+        let probed = open(fake.options()).await.probe("one").await;
+        let cause = probed.err().map(|error| FailureCause::of(&error));
+        assert_eq!(cause, overwrites.then_some(FailureCause::Unsafe));
+    }
+}
+
+#[tokio::test]
+async fn failures_are_classified_by_their_cause() {
+    use FailureCause::{Outage, Rejected, Unsafe};
+    for (status, code, cause) in [
+        ("507 Insufficient Storage", "XMinioStorageFull", Outage),
+        ("403 Forbidden", "QuotaExceeded", Outage),
+        ("400 Bad Request", "XMinioAdminBucketQuotaExceeded", Outage),
+        ("400 Bad Request", "ExpiredToken", Outage),
+        ("403 Forbidden", "ExpiredToken", Outage),
+        ("403 Forbidden", "RequestTimeTooSkewed", Outage),
+        ("429 Too Many Requests", "", Outage),
+        ("502 Bad Gateway", "", Outage),
+        ("403 Forbidden", "AccessDenied", Rejected),
+        ("403 Forbidden", "InvalidAccessKeyId", Rejected),
+        ("404 Not Found", "NoSuchBucket", Rejected),
+        ("301 Moved Permanently", "PermanentRedirect", Rejected),
+        ("501 Not Implemented", "NotImplemented", Unsafe),
+    ] {
+        let fake = ScriptedStore::new(move |_, _| refuse(status, code)).await;
+        let cold = open(S3Options {
+            attempts: 1,
+            ..fake.options()
+        });
+        let error = cold.await.put_if_absent("a", pieces()).await.unwrap_err();
+        assert_eq!(FailureCause::of(&error), cause, "{error}");
+    }
 }
 
 #[tokio::test]
