@@ -505,6 +505,11 @@ const IGNORED: &[(&str, &str, &str)] = &[
         "a_directory_of_this_version_is_kept",
         "by hand, before a format on disk changes",
     ),
+    (
+        "holdfast/tests/kill9/procedures/golden.rs",
+        "aged_directories_of_this_version_are_kept",
+        "by hand, before a format on disk changes",
+    ),
 ];
 
 #[test]

@@ -1,7 +1,8 @@
 //! Data directories of earlier versions: they must open, and every stream must answer as before.
 //!
 //! Each folder of `holdfast/golden/` has a data directory, and requests with the answers of the version that wrote it. Before a
-//! format changes, add one with `cargo test -p holdfast --test binary -- --ignored`. Existing ones stay.
+//! format changes, add one with `cargo test -p holdfast --test binary -- --ignored`. Existing ones stay. Their other
+//! subdirectories belong to `kill9/procedures/golden.rs`.
 
 use std::{
     collections::BTreeMap,

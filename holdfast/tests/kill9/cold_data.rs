@@ -84,13 +84,11 @@ fn data_moves_to_a_folder_while_a_process_is_killed() {
 }
 
 mod in_a_bucket {
-    use std::process::{Command, Output};
-
     use storage::cold::ColdStore as _;
     use storage_s3::S3ColdStore;
 
     use super::*;
-    use crate::{moto::Moto, three::cluster_with};
+    use crate::{moto::Moto, process::holdfast, three::cluster_with};
 
     /// The settings for a bucket of moto, or of the store in the environment, with a prefix.
     fn section(moto: &Moto, prefix: &str) -> String {
@@ -100,17 +98,6 @@ mod in_a_bucket {
             "[s3]\nbucket = \"bucket\"\nprefix = {prefix:?}\nendpoint = {endpoint:?}\naddressing = \"path\"\n\
              access_key_id = \"key\"\nsecret_access_key = \"$KILL9_SECRET\"\n"
         )
-    }
-
-    /// Runs `holdfast` until it exits.
-    fn holdfast(arguments: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-        command.args(arguments).env("KILL9_SECRET", "secret");
-        command.output().expect("the program starts")
-    }
-
-    fn text(bytes: &[u8]) -> String {
-        String::from_utf8_lossy(bytes).into_owned()
     }
 
     #[test]
@@ -145,9 +132,8 @@ mod in_a_bucket {
             server.kill();
 
             write("other", &away);
-            let refused = holdfast(&["serve", "--config", &path]);
-            assert_eq!(refused.status.code(), Some(2), "{}", text(&refused.stderr));
-            assert!(text(&refused.stderr).contains(&away), "{}", text(&refused.stderr));
+            let refused = holdfast(&["serve", "--config", &path]).await;
+            refused.assert(2, &[&away]);
         });
     }
 
@@ -168,9 +154,8 @@ mod in_a_bucket {
             load.progress(1500, "three nodes").await;
             let first = folder.path().join("node1.toml").display().to_string();
             let other = folder.path().join("beside").display().to_string();
-            let beside = holdfast(&["restore", "--config", &first, "--data-dir", &other]);
-            assert_eq!(beside.status.code(), Some(2), "{}", text(&beside.stdout));
-            assert!(text(&beside.stderr).contains("still runs"), "{}", text(&beside.stderr));
+            let beside = holdfast(&["restore", "--config", &first, "--data-dir", &other]).await;
+            beside.assert(2, &["still runs"]);
             load.stop().await;
             for server in &servers {
                 moved(server).await;
@@ -183,18 +168,18 @@ mod in_a_bucket {
                 fs::remove_dir_all(folder.path().join(format!("data{id}"))).unwrap();
             }
 
-            let verified = holdfast(&["backup", "verify", "--config", &first, "--streams", "--json"]);
-            assert!(verified.status.success(), "{}", text(&verified.stderr));
-            let verified: Value = serde_json::from_slice(&verified.stdout).expect("JSON");
+            let verified = holdfast(&["backup", "verify", "--config", &first, "--streams", "--json"]).await;
+            verified.assert(0, &[]);
+            let verified = verified.json();
             assert_eq!(verified["problems"], serde_json::json!([]));
             assert!(verified["checked"]["streams"].as_u64() >= Some(4), "{verified}");
             for stream in verified["streams"].as_array().expect("streams") {
                 assert!(stream["as_of_ms"].as_u64() > Some(1_700_000_000_000), "{stream}");
             }
             check_missing_object(&moto, &first).await;
-            let restored = holdfast(&["restore", "--config", &first]);
-            assert!(restored.status.success(), "{}", text(&restored.stderr));
-            println!("{}", text(&restored.stdout));
+            let restored = holdfast(&["restore", "--config", &first]).await;
+            restored.assert(0, &[]);
+            println!("{}", restored.stdout);
             servers.iter_mut().for_each(Server::start);
             for server in &mut servers {
                 server.ready("/readyz/cluster").await;
@@ -203,8 +188,8 @@ mod in_a_bucket {
             assert_eq!(after, before);
             for (at, authority) in authorities.iter().enumerate() {
                 let url = format!("http://{authority}/v1/stream/after-{at}");
-                let created = holdfast(&["stream", "create", &url]);
-                assert!(created.status.success(), "{}", text(&created.stderr));
+                let created = holdfast(&["stream", "create", &url]).await;
+                created.assert(0, &[]);
             }
             println!("{after}");
 
@@ -219,8 +204,8 @@ mod in_a_bucket {
             let file = folder.path().join("alone.toml");
             fs::write(&file, alone).unwrap();
             let file = file.display().to_string();
-            let restored = holdfast(&["restore", "--config", &file]);
-            assert!(restored.status.success(), "{}", text(&restored.stderr));
+            let restored = holdfast(&["restore", "--config", &file]).await;
+            restored.assert(0, &[]);
             let mut alone = Server::new(folder.path(), "alone", &authorities[0], &["serve", "--config", &file]);
             alone.start();
             alone.ready("/readyz/cluster").await;
@@ -235,9 +220,8 @@ mod in_a_bucket {
         let key = names.iter().find(|key| key.contains("/group-")).expect("an object");
         let whole = bucket.get_range(key, 0..1 << 30).await.expect("the object");
         bucket.delete(key).await.expect("it goes");
-        let missed = holdfast(&["backup", "verify", "--config", config]);
-        assert_eq!(missed.status.code(), Some(1), "{}", text(&missed.stdout));
-        assert!(text(&missed.stdout).contains(key), "{}", text(&missed.stdout));
+        let missed = holdfast(&["backup", "verify", "--config", config]).await;
+        missed.assert(1, &[key]);
         bucket.put_if_absent(key, vec![whole]).await.expect("it is back");
     }
 

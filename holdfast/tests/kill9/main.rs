@@ -8,6 +8,7 @@
 //! | `cold_data` | data that moves to a folder or a bucket |
 //! | `refusals` | data directories that a node must refuse |
 //! | `encryption` | TLS between nodes, and certificates that change |
+//! | `procedures/` | the procedures of the operator's manuals, on aged data |
 //!
 //! `process` starts and kills processes, `ports` reserves their addresses, `workload` writes and verifies streams.
 #![expect(
@@ -23,6 +24,7 @@ mod failover;
 mod moto;
 #[path = "../../../storage/tests/ports/mod.rs"]
 mod ports;
+mod procedures;
 mod process;
 mod refusals;
 mod single;

@@ -17,7 +17,7 @@ use http::Request;
 use http_body_util::Full;
 use net::{rt, serve::Client};
 
-use super::process::{client, get};
+use super::process::{PATIENCE, client, get};
 
 /// The length of a record.
 const LINE_BYTES: usize = 256;
@@ -49,6 +49,15 @@ pub(crate) struct Workload {
 impl Workload {
     /// Creates the streams and starts writers: for each stream, two of each kind at every node.
     pub(crate) async fn start(authorities: &[String], streams: usize) -> Workload {
+        Self::start_writers(authorities, streams, 4, Duration::ZERO).await
+    }
+
+    /// A load that takes little CPU: for each stream, one producer at every node, which pauses after each append.
+    pub(crate) async fn light(authorities: &[String]) -> Workload {
+        Self::start_writers(authorities, 3, 1, Duration::from_millis(400)).await
+    }
+
+    async fn start_writers(authorities: &[String], streams: usize, writers: usize, pause: Duration) -> Workload {
         let client = client();
         let mut load = Workload {
             authorities: authorities.to_vec(),
@@ -68,10 +77,11 @@ impl Workload {
         }
         for (at, authority) in authorities.iter().enumerate() {
             for log in load.logs.clone() {
-                for kind in 0..4 {
+                for kind in 0..writers {
                     let writer = Writer {
                         id: at * 4 + kind,
                         producer: kind % 2 == 0,
+                        pause,
                         uri: format!("http://{authority}/v1/stream/{}", log.name),
                         log: log.clone(),
                         client: super::process::client(),
@@ -91,13 +101,13 @@ impl Workload {
         self.count.load(Ordering::SeqCst)
     }
 
-    /// Waits for this many more acknowledgements, which must arrive within seconds.
+    /// Waits for this many more acknowledgements.
     pub(crate) async fn progress(&self, more: u64, why: &str) {
         let (from, began) = (self.count(), Instant::now());
         while self.count() < from + more {
             assert!(
-                began.elapsed() < Duration::from_secs(25),
-                "{why}: only {} of {more} appends acknowledged in 25 s",
+                began.elapsed() < PATIENCE,
+                "{why}: only {} of {more} appends acknowledged",
                 self.count() - from
             );
             rt::sleep(Duration::from_millis(5)).await;
@@ -205,6 +215,8 @@ impl Log {
 struct Writer {
     id: usize,
     producer: bool,
+    /// After each attempt.
+    pause: Duration,
     uri: String,
     log: Arc<Log>,
     client: Client,
@@ -235,6 +247,9 @@ impl Writer {
             if acknowledged || !self.producer {
                 number += 1;
                 first_sent = None;
+            }
+            if !self.pause.is_zero() {
+                rt::sleep(self.pause).await;
             }
         }
     }
@@ -272,10 +287,7 @@ async fn create(client: &Client, authority: &str, name: &str) {
         {
             return;
         }
-        assert!(
-            began.elapsed() < Duration::from_secs(20),
-            "creating {name} at {authority}: {answer:?}"
-        );
+        assert!(began.elapsed() < PATIENCE, "creating {name} at {authority}: {answer:?}");
         rt::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -302,10 +314,7 @@ async fn read(client: &Client, authority: &str, name: &str) -> Bytes {
                 offset = header("stream-next-offset").expect("every answer has it");
             }
             answer => {
-                assert!(
-                    began.elapsed() < Duration::from_secs(20),
-                    "reading {name} at {authority}: {answer:?}"
-                );
+                assert!(began.elapsed() < PATIENCE, "reading {name} at {authority}: {answer:?}");
                 rt::sleep(Duration::from_millis(50)).await;
             }
         }

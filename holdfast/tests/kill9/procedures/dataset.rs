@@ -1,0 +1,231 @@
+//! Aged data: streams that are tiered, trimmed, forked and deleted, and the check that every node serves all of them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::Full;
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{Cluster, Node, groups};
+use crate::process::{client, ensure, eventually};
+
+/// The size of an append.
+const APPEND_BYTES: usize = 2048;
+
+/// Plain streams, enough for every group.
+const PLAIN_STREAMS: usize = 8;
+
+/// The expected response to a GET.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Read {
+    path: String,
+    status: u16,
+    /// Length and checksum of the body, if the status is 200.
+    body: Option<(usize, u32)>,
+    /// As first observed.
+    etag: Option<String>,
+}
+
+/// What a cluster must serve. Bodies are computed from what was written, never taken from a node.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Dataset {
+    reads: Vec<Read>,
+}
+
+/// Text that names its stream and its position in every line of 32 bytes, so that a test can find it in a journal.
+pub(super) fn content(name: &str, length: usize) -> String {
+    let lines = (0..length / 32).map(|line| format!("{name:.<25}{line:06}\n"));
+    lines.collect()
+}
+
+/// Sends a request once. `path` is relative to the bucket `shelf`: only streams in buckets can be trimmed.
+pub(super) async fn send(
+    node: &Node,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Result<Response<Bytes>, String> {
+    let uri = format!("http://{}/shelf/{path}", node.authority());
+    let mut request = Request::builder().method(method).uri(uri.trim_end_matches('/'));
+    for (name, value) in [("content-type", "text/plain")].iter().chain(headers) {
+        request = request.header(*name, *value);
+    }
+    let request = request.body(Full::new(Bytes::from(body.to_owned()))).unwrap();
+    let response = client().call(request, Duration::from_secs(20)).await;
+    response.map_err(|error| format!("{method} {uri}: {error}"))
+}
+
+/// Repeats an idempotent write until it is acknowledged.
+pub(super) async fn write(node: &Node, method: &str, path: &str, headers: &[(&str, &str)], body: &str) {
+    eventually(&format!("{method} {path} succeeds"), async || {
+        let response = send(node, method, path, headers, body).await?;
+        let was_deleted = method == "DELETE" && matches!(response.status().as_u16(), 404 | 410);
+        ensure(response.status().is_success() || was_deleted, format!("{response:?}"))
+    })
+    .await;
+}
+
+/// Appends as a producer, so that a retry is stored once.
+async fn append(node: &Node, name: &str, sequence: usize, body: &str) {
+    let sequence = sequence.to_string();
+    let headers = [
+        ("producer-id", "p"),
+        ("producer-epoch", "0"),
+        ("producer-seq", &sequence),
+    ];
+    write(node, "POST", name, &headers, body).await;
+}
+
+/// Creates a stream with this many appends, and returns its content.
+async fn fill(node: &Node, name: &str, appends: usize) -> String {
+    let text = content(name, appends * APPEND_BYTES);
+    write(node, "PUT", name, &[], "").await;
+    for sequence in 0..appends {
+        append(node, name, sequence, &text[sequence * APPEND_BYTES..][..APPEND_BYTES]).await;
+    }
+    text
+}
+
+pub(super) fn etag(response: &Response<Bytes>) -> Option<String> {
+    Some(response.headers().get("etag")?.to_str().unwrap().to_owned())
+}
+
+fn offset(bytes: usize) -> String {
+    format!("{bytes:020}")
+}
+
+impl Dataset {
+    /// Writes streams of every kind, and waits until every started node has purged the beginning of every log.
+    pub(super) async fn aged(cluster: &Cluster) -> Self {
+        let mut dataset = Self::default();
+        dataset.extend(cluster.started().next().unwrap(), "aged").await;
+        for node in cluster.started() {
+            eventually("every log is purged", async || {
+                let status = node.json("/cluster/status").await?;
+                ensure(groups(&status).all(|group| group["purged"].is_object()), &status)
+            })
+            .await;
+        }
+        dataset.verify(cluster).await;
+        dataset
+    }
+
+    /// Writes streams of every kind, with names that begin with `label`. With an object store, waits until data is tiered.
+    pub(super) async fn extend(&mut self, node: &Node, label: &str) {
+        eventually("the bucket exists", async || {
+            let response = send(node, "PUT", "", &[], "").await?;
+            ensure(matches!(response.status().as_u16(), 201 | 409), format!("{response:?}"))
+        })
+        .await;
+        let name = |kind: &str| format!("{label}-{kind}");
+        for stream in 0..PLAIN_STREAMS {
+            let name = name(&stream.to_string());
+            self.expect(&name, &fill(node, &name, 3).await);
+        }
+        let large = content(&name("large"), 20 << 10);
+        write(node, "PUT", &name("large"), &[], "").await;
+        append(node, &name("large"), 0, &large).await;
+        self.expect(&name("large"), &large);
+        let trimmed = fill(node, &name("trimmed"), 4).await;
+        let source = fill(node, &name("source"), 3).await;
+        fill(node, &name("deleted"), 3).await;
+        fill(node, &name("recreated"), 3).await;
+        if node.has_object_store() {
+            wait_until_tiered(node).await;
+        }
+
+        let cut = offset(APPEND_BYTES);
+        let snapshot = format!("{}/snapshot/{cut}", name("trimmed"));
+        write(node, "PUT", &snapshot, &[], "the state").await;
+        write(node, "PUT", &format!("{}/retention/{cut}", name("trimmed")), &[], "").await;
+        self.expect(&snapshot, "the state");
+        self.expect(&format!("{}?offset={cut}", name("trimmed")), &trimmed[APPEND_BYTES..]);
+        self.expect_status(&format!("{}?offset={}", name("trimmed"), offset(32)), 410);
+
+        // The fork keeps the bytes of its deleted source.
+        let from = format!("/shelf/{}", name("source"));
+        let fork_offset = offset(2 * APPEND_BYTES);
+        let headers = [("stream-forked-from", &*from), ("stream-fork-offset", &*fork_offset)];
+        write(node, "PUT", &name("fork"), &headers, "").await;
+        append(node, &name("fork"), 0, "its own").await;
+        write(node, "DELETE", &name("source"), &[], "").await;
+        self.expect(&name("fork"), &format!("{}its own", &source[..2 * APPEND_BYTES]));
+        self.expect_status(&name("source"), 410);
+
+        write(node, "DELETE", &name("deleted"), &[], "").await;
+        self.expect_status(&name("deleted"), 404);
+        write(node, "DELETE", &name("recreated"), &[], "").await;
+        self.add(node, &name("recreated")).await;
+    }
+
+    /// Creates one small stream, which stays in the journal.
+    pub(super) async fn add(&mut self, node: &Node, name: &str) {
+        let text = content(name, 64);
+        write(node, "PUT", name, &[], &text).await;
+        self.expect(name, &text);
+    }
+
+    fn expect(&mut self, path: &str, body: &str) {
+        self.reads.push(Read {
+            path: path.to_owned(),
+            status: 200,
+            body: Some((body.len(), crc32c::crc32c(body.as_bytes()))),
+            etag: None,
+        });
+    }
+
+    fn expect_status(&mut self, path: &str, status: u16) {
+        self.reads.push(Read {
+            path: path.to_owned(),
+            status,
+            body: None,
+            etag: None,
+        });
+    }
+
+    /// Checks that every started node serves every byte, with the same `ETag` as before.
+    pub(super) async fn verify(&mut self, cluster: &Cluster) {
+        for node in cluster.started() {
+            self.verify_at(node, "linearizable").await;
+        }
+    }
+
+    /// The same for one node. An unavailable node is asked again; a wrong response fails the test at once.
+    pub(super) async fn verify_at(&mut self, node: &Node, consistency: &str) {
+        for expected in &mut self.reads {
+            let separator = if expected.path.contains('?') { '&' } else { '?' };
+            let path = format!("{}{separator}consistency={consistency}", expected.path);
+            let response = eventually(&format!("{} serves {path}", node.authority()), async || {
+                let response = send(node, "GET", &path, &[], "").await?;
+                ensure(!response.status().is_server_error(), format!("{response:?}")).map(|()| response)
+            })
+            .await;
+            let (status, body) = (response.status().as_u16(), response.body());
+            let observed = Read {
+                path: expected.path.clone(),
+                status,
+                body: (status == 200).then(|| (body.len(), crc32c::crc32c(body))),
+                etag: etag(&response),
+            };
+            expected.etag = expected.etag.take().or_else(|| observed.etag.clone());
+            assert_eq!(observed, *expected, "at {}", node.authority());
+        }
+    }
+
+    /// After a restore or a forced recovery: accepts new tags, on which all nodes must agree again.
+    pub(super) fn forget_etags(&mut self) {
+        self.reads.iter_mut().for_each(|read| read.etag = None);
+    }
+}
+
+/// Waits until most bytes are in the object store.
+pub(super) async fn wait_until_tiered(node: &Node) {
+    eventually("data is tiered", async || {
+        let stats = node.json("/cluster/hot-cold-stats").await?;
+        let bytes = |kind: &str| stats["total"][kind].as_u64().unwrap();
+        ensure(bytes("cold_bytes") > 2 * bytes("hot_bytes"), &stats)
+    })
+    .await;
+}

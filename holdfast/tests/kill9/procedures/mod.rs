@@ -1,0 +1,20 @@
+//! The procedures of docs/clusters.md, docs/operations.md and docs/backup.md, as an operator performs them.
+//!
+//! Each test ages a cluster, chains several procedures on it, and checks after each that every node serves every byte.
+//! docs/internals/testing.md maps procedures to tests. `cluster` configures and operates nodes, `dataset` ages and verifies data,
+//! `directory` copies and inspects data directories, `golden` loads those of earlier versions, and `gateway` injects S3 errors.
+
+mod cluster;
+mod dataset;
+mod directory;
+mod gateway;
+mod golden;
+mod membership;
+mod object_store;
+mod stale_copies;
+mod upgrade;
+
+/// Runs a test. Each step has a timeout of its own, which gives a better message than this one.
+fn run(test: impl Future<Output = ()>) {
+    crate::process::run(std::time::Duration::from_secs(900), test);
+}

@@ -1,0 +1,146 @@
+//! An S3 bucket: adding one, outages, backup and restore.
+
+use super::{
+    cluster::{Cluster, Node},
+    dataset::{Dataset, etag, send, wait_until_tiered, write},
+    gateway::Gateway,
+    run,
+};
+use crate::process::{ensure, eventually};
+
+#[test]
+fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_from_it() {
+    run(async {
+        let s3 = Gateway::start("procedures-cluster").await;
+        let mut cluster = Cluster::of_three().await;
+        let mut dataset = Dataset::aged(&cluster).await;
+
+        add_bucket(&mut cluster, &s3).await;
+        dataset.extend(&cluster[2], "with-bucket").await;
+        dataset.verify(&cluster).await;
+
+        outage(&mut cluster, &s3, &mut dataset).await;
+        dataset.verify(&cluster).await;
+
+        restore(&mut cluster, &s3, &mut dataset).await;
+        dataset.add(&cluster[3], "restored").await;
+        dataset.verify(&cluster).await;
+    });
+}
+
+async fn add_bucket(cluster: &mut Cluster, s3: &Gateway) {
+    cluster[1].stop().await;
+    s3.configure(&mut cluster[1]);
+    let mistyped = cluster[1].set("s3.bucket", "bukcet").start_and_exit().await;
+    mistyped.assert(2, &["bukcet"]);
+    for id in 1..=3 {
+        cluster[id].kill();
+        s3.configure(&mut cluster[id]);
+        cluster[id].start();
+        cluster.settle(&[1, 2, 3]).await;
+    }
+    wait_until_tiered(&cluster[1]).await;
+}
+
+/// Status, operations, restarts and appends need no object store.
+async fn outage(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
+    cluster[1].operate("transfer --group 1 --to 2").await;
+    s3.fail(500, "InternalError");
+    cluster[3].kill();
+    cluster[3].start();
+    cluster.settle(&[1, 2, 3]).await;
+    cluster[3].operate("transfer --group 1 --to 3").await;
+    dataset.add(&cluster[3], "during-outage").await;
+    cluster[3].responds("/shelf/aged-0", 503, "cold_unreachable").await;
+    s3.heal();
+}
+
+/// Waits until every group is backed up with all that was written so far.
+pub(super) async fn wait_for_backup(node: &Node) {
+    // These streams are in every group.
+    let markers: Vec<String> = (0..16).map(|number| format!("backup-marker-{number}")).collect();
+    for marker in &markers {
+        write(node, "PUT", marker, &[], "").await;
+    }
+    eventually("the backup has all streams", async || {
+        let verified = node.offline("backup verify --streams").await;
+        let is_listed = |marker: &String| verified.stdout.contains(&format!("{marker}\n"));
+        ensure(
+            verified.code == Some(0) && markers.iter().all(is_listed),
+            format!("{verified:?}"),
+        )
+    })
+    .await;
+}
+
+/// Creates a stream, and returns the `ETag` of a read.
+pub(super) async fn create_and_read(node: &Node, name: &str, body: &str) -> String {
+    write(node, "PUT", name, &[], body).await;
+    eventually("the stream is read", async || {
+        let response = send(node, "GET", name, &[], "").await?;
+        etag(&response).ok_or(format!("{response:?}"))
+    })
+    .await
+}
+
+async fn restore(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
+    wait_for_backup(&cluster[1]).await;
+    // What follows is not backed up.
+    s3.fail(500, "InternalError");
+    let lost_etag = create_and_read(&cluster[1], "reused", "lost").await;
+    cluster.kill();
+    s3.heal();
+    for id in 1..=2 {
+        cluster[id].lose_disk();
+    }
+    // Mistake: the data directory is not empty.
+    cluster[3].offline("restore").await.assert(2, &[]);
+    cluster[1].offline("restore").await.assert(0, &[]);
+
+    // Mistake: a node of the lost cluster is started again.
+    cluster[3].start_and_exit().await.assert(1, &["restored"]);
+    cluster[3].lose_disk();
+
+    cluster.start(&[1, 2, 3]).await;
+    dataset.forget_etags();
+    let new_etag = create_and_read(&cluster[2], "reused", "anew").await;
+    println!("{lost_etag} {new_etag}");
+}
+
+#[test]
+fn a_single_node_moves_to_a_bucket_and_then_starts_whatever_the_bucket_responds() {
+    run(async {
+        let s3 = Gateway::start("procedures-single").await;
+        let mut cluster = Cluster::of(&[1, 2]);
+        cluster[1].start_ready().await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        cluster[1].stop().await;
+        cluster[1].set("cold.backend", "none").start_ready().await;
+        cluster[1].stop().await;
+
+        // The bucket has never worked for these nodes.
+        s3.configure(&mut cluster[1]);
+        s3.configure(&mut cluster[2]);
+        s3.fail(403, "InvalidAccessKeyId");
+        cluster[1].start_and_exit().await.assert(2, &["InvalidAccessKeyId"]);
+        s3.fail(507, "XMinioStorageFull");
+        cluster[2].start_and_exit().await.assert(2, &["XMinioStorageFull"]);
+        s3.fail_next(12, 429, "TooManyRequests");
+        cluster[2].start_ready().await;
+        cluster[2].kill();
+
+        cluster[1].start_ready().await;
+        wait_until_tiered(&cluster[1]).await;
+        for (status, code) in [(403, "QuotaExceeded"), (400, "ExpiredToken")] {
+            cluster[1].kill();
+            s3.fail(status, code);
+            cluster[1].start_ready().await;
+            cluster[1].logs(code).await;
+            dataset.add(&cluster[1], code).await;
+        }
+        // Tiering resumes without a restart.
+        s3.heal();
+        dataset.extend(&cluster[1], "resumed").await;
+        dataset.verify(&cluster).await;
+    });
+}

@@ -1,0 +1,86 @@
+//! Copies of a data directory: a clone of a running node, an older copy, and the two histories that an undetected one can cause.
+
+use std::fs;
+
+use super::{
+    cluster::{Cluster, Node},
+    dataset::{Dataset, send, write},
+    directory, run,
+};
+
+#[test]
+fn copies_of_a_data_directory_are_rejected_and_replaced() {
+    run(async {
+        let mut cluster = Cluster::of_three().await;
+        let mut dataset = Dataset::aged(&cluster).await;
+
+        older_copy(&mut cluster).await;
+        dataset.add(&cluster[3], "after-older-copy").await;
+        dataset.verify(&cluster).await;
+
+        two_histories(&mut cluster).await;
+        dataset.verify(&cluster).await;
+    });
+}
+
+/// Copies the data directory of a running node, as a snapshot of its volume does.
+fn snapshot_volume(node: &Node, to: &std::path::Path) {
+    node.server.signal("STOP");
+    directory::copy(&node.data_dir(), to);
+    node.server.signal("CONT");
+}
+
+async fn replace(cluster: &mut Cluster, id: u64, through: u64) {
+    cluster[id].lose_disk();
+    cluster[id].start();
+    cluster[through].operate(&format!("replace {id}")).await;
+    cluster.settle(&[1, 2, 3]).await;
+}
+
+async fn older_copy(cluster: &mut Cluster) {
+    let copy = cluster.path("older");
+    cluster[3].kill();
+    directory::copy(&cluster[3].data_dir(), &copy);
+    cluster[3].start();
+    cluster.settle(&[1, 2, 3]).await;
+    cluster[3].kill();
+    directory::copy(&copy, &cluster[3].data_dir());
+    let rejected = cluster[3].start_and_exit().await;
+    rejected.assert(1, &["older copy"]);
+    cluster[3].start_and_exit().await.assert(2, &["older copy"]);
+    replace(cluster, 3, 1).await;
+}
+
+/// Node 2 forgets an append that only nodes 1 and 2 had, and goes on with node 3.
+async fn two_histories(cluster: &mut Cluster) {
+    let copy = cluster.path("rolled-back");
+    write(&cluster[1], "PUT", "common", &[], "").await;
+    cluster[3].stop().await;
+    snapshot_volume(&cluster[2], &copy);
+    write(&cluster[1], "PUT", "contested", &[], "first history").await;
+    cluster[1].stop().await;
+    cluster[2].kill();
+    directory::copy(&copy, &cluster[2].data_dir());
+    cluster[2].start();
+    cluster[3].start_ready().await;
+    write(&cluster[3], "PUT", "contested", &[], "second history").await;
+
+    cluster[1].start_and_exit().await.assert(1, &["history_contradicted"]);
+    cluster[1].start_and_exit().await.assert(2, &["identity.stopped"]);
+
+    // The stopped node is read where it reaches no other member.
+    cluster.kill();
+    let data_dir = cluster[1].data_dir();
+    fs::rename(data_dir.join("identity.stopped"), data_dir.join("identity")).unwrap();
+    cluster[1].start();
+    cluster[1]
+        .responds("/shelf/contested?consistency=local", 200, "first history")
+        .await;
+    cluster[1].kill();
+
+    cluster[2].start();
+    cluster[3].start_ready().await;
+    replace(cluster, 1, 2).await;
+    let surviving = send(&cluster[1], "GET", "contested", &[], "").await.unwrap();
+    assert_eq!(surviving.body(), "second history");
+}

@@ -1,0 +1,97 @@
+//! Rolling restart and upgrade of a golden cluster.
+//!
+//! If `KILL9_PREVIOUS` names the binary of the version that wrote it, the test begins with that one, and both run side by side.
+
+use std::{fs, path::Path};
+
+use node::stream::LOG_FORMAT;
+
+use super::{cluster::Cluster, golden, run};
+use crate::{
+    process::{BINARY, ensure, eventually},
+    workload::Workload,
+};
+
+/// Puts a binary in the place of another, as a package manager does.
+fn install(binary: &Path, at: &Path) {
+    let new = at.with_extension("new");
+    if fs::hard_link(binary, &new).is_err() {
+        fs::copy(binary, &new).unwrap();
+    }
+    fs::rename(&new, at).unwrap();
+}
+
+async fn wait_for_log_format(cluster: &Cluster, format: u64) {
+    for node in cluster.started() {
+        eventually(&format!("the log format is {format}"), async || {
+            let status = node.json("/cluster/status").await?;
+            ensure(status["log_format"] == format, &status)
+        })
+        .await;
+    }
+}
+
+#[test]
+fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node_under_load() {
+    run(async {
+        for stored in golden::of_kind("cluster") {
+            let (_turn, mut cluster) = golden::at_fixed_addresses().await;
+            let mut dataset = golden::load(&stored, &cluster, &[1, 2, 3]);
+            let old_format = stored_log_format(&cluster[1].data_dir());
+            let installed = cluster.path("holdfast");
+            install(&golden::previous_binary(), &installed);
+            for id in 1..=3 {
+                cluster[id].server.binary.clone_from(&installed);
+                cluster[id].set("raft.log_format", old_format);
+            }
+            cluster.start(&[1, 2, 3]).await;
+            dataset.verify(&cluster).await;
+            let mut load = Workload::light(&cluster.authorities()).await;
+
+            install(Path::new(BINARY), &installed);
+            restart_with_a_mistyped_version(&mut cluster).await;
+            dataset.extend(&cluster[1], "mixed").await;
+            dataset.verify(&cluster).await;
+            cluster[1]
+                .operate(concat!("restart --to ", env!("CARGO_PKG_VERSION")))
+                .await;
+            cluster.settle(&[1, 2, 3]).await;
+            for node in cluster.started() {
+                node.logs("restart").await;
+            }
+
+            // The way back stays open until the last node has dropped the setting.
+            for id in 1..=3 {
+                wait_for_log_format(&cluster, old_format).await;
+                cluster[id].stop().await;
+                cluster[id].unset("raft.log_format").start_ready().await;
+                cluster.settle(&[1, 2, 3]).await;
+                load.progress(5, "after a restart").await;
+            }
+            wait_for_log_format(&cluster, LOG_FORMAT.into()).await;
+            dataset.add(&cluster[2], "upgraded").await;
+            load.stop().await;
+            dataset.verify(&cluster).await;
+            println!("{}", load.verify().await);
+        }
+    });
+}
+
+/// The operation pauses after the first node.
+async fn restart_with_a_mistyped_version(cluster: &mut Cluster) {
+    let operation = cluster[1].submit("restart --to 99.0.0").await;
+    cluster[2].responds("/cluster/operations", 200, "paused").await;
+    let waited = cluster[2].admin(&format!("operations --wait {operation}")).await;
+    waited.assert(1, &["paused", "99.0.0"]);
+    cluster[2]
+        .admin_until(&format!("operations --cancel {operation}"), 0)
+        .await;
+    cluster.settle(&[1, 2, 3]).await;
+}
+
+/// The agreed log format in the file `identity`.
+fn stored_log_format(data_dir: &Path) -> u64 {
+    let text = fs::read_to_string(data_dir.join("identity")).unwrap();
+    let identity: serde_json::Value = serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap();
+    identity["log_format"].as_u64().unwrap()
+}
