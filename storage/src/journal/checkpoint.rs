@@ -1,6 +1,8 @@
 //! Checkpoint that each segment begins with, so that all older ones can be freed: the latest vote, commit and purge of each
 //! group, the end of its log, and the set of freed segments.
 //!
+//! It is also [repeated](super::Journal::repeat_checkpoint) within a segment, so that corruption before it cannot lose any of this.
+//!
 //! The end of a log is stored as a `Truncate` record. Otherwise, after the segment of a truncation is freed, the next start would
 //! restore the truncated entries from an older segment.
 

@@ -75,6 +75,7 @@ impl CommitLoop {
         while self.commit().await? {}
         self.prepare_when_idle().await?;
         loop {
+            self.shared.perform_rewrites().await?;
             let (is_due, is_closing) = {
                 let state = self.shared.state();
                 (
@@ -160,6 +161,8 @@ impl CommitLoop {
         if !is_full {
             return Ok(false);
         }
+        // A repair takes no space, and must not wait for it.
+        shared.perform_rewrites().await?;
         let checks = shared.space.checks();
         shared.disk_full.notify_waiters();
         let closes = |state: &JournalState| {

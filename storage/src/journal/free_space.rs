@@ -108,11 +108,12 @@ impl FreeSpace {
     }
 
     pub(super) fn is_short(&self) -> bool {
-        self.is_below(1)
+        // A quota does not show in the free space.
+        self.is_exhausted() || self.is_below(1)
     }
 
     pub(super) fn is_out(&self) -> bool {
-        self.is_below(2)
+        self.is_exhausted() || self.is_below(2)
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -7,6 +7,8 @@
 //! | `queue` | records that aren't durable yet, and positions of new ones |
 //! | `commit` | one write and one sync for the whole queue |
 //! | `scan`, `verify`, `recover` | start: verification and repair |
+//! | `corruption`, `salvage` | corrupt bytes, and how a scan continues after them |
+//! | `scrub`, `rewrite` | verification of an open journal; repair in place |
 //! | `checkpoint` | what each segment repeats, so that older ones can be freed |
 //! | `read` | reads |
 //! | `remove` | removal of segments |
@@ -18,6 +20,7 @@
 
 mod checkpoint;
 mod commit;
+mod corruption;
 mod error;
 mod format;
 mod free_space;
@@ -27,7 +30,10 @@ mod read;
 mod record;
 mod recover;
 mod remove;
+mod rewrite;
+mod salvage;
 mod scan;
+mod scrub;
 mod sync_stats;
 mod verify;
 
@@ -45,14 +51,18 @@ use tokio::sync::{Notify, oneshot};
 
 pub use self::{
     commit::CommitLoop,
+    corruption::{CorruptRecord, Corruption, CorruptionKind, Extent, Scanned},
     error::JournalError,
     record::{MAX_PAYLOAD, Position, Record, RecordKind, RecordLocation, RecoveredRecord},
+    rewrite::with_padding,
+    scrub::Scrubbed,
     sync_stats::{MonotonicClock, SLOW_SYNC, SYNC_BOUNDS_US, SlowSyncs, SyncTimes},
 };
 use self::{
     format::FileName,
     free_space::FreeSpace,
     queue::{Callback, JournalState, PreparedRecord, Status},
+    verify::{OnCorruption, Verifier, records_only},
 };
 use crate::disk::{Disk, File, Space};
 
@@ -195,14 +205,41 @@ impl Journal {
     pub fn open<'a>(
         disk: Arc<dyn Disk>,
         folder: &'a str,
-        mut options: Options,
+        options: Options,
         visit: &'a mut (dyn FnMut(RecoveredRecord) + Send),
+    ) -> BoxFuture<'a, Result<Opened, JournalError>> {
+        Box::pin(
+            async move { Self::open_with(disk, folder, options, OnCorruption::Fail, &mut records_only(visit)).await },
+        )
+    }
+
+    /// As [`Journal::open`], but passes corrupt bytes to `visit`, too, in their place among the records. The caller repairs what it
+    /// needs of them with [`Journal::rewrite`]. Entries before a [gap](CorruptionKind::Gap) may have been replaced in it.
+    ///
+    /// # Errors
+    /// Those of [`Journal::open`]. [`JournalError::Damaged`] only if a file is missing or truncated, or if no complete checkpoint
+    /// follows a gap or a corrupt vote.
+    pub fn open_for_repair<'a>(
+        disk: Arc<dyn Disk>,
+        folder: &'a str,
+        options: Options,
+        visit: &'a mut (dyn FnMut(Scanned) + Send),
+    ) -> BoxFuture<'a, Result<Opened, JournalError>> {
+        Self::open_with(disk, folder, options, OnCorruption::Salvage, visit)
+    }
+
+    fn open_with<'a>(
+        disk: Arc<dyn Disk>,
+        folder: &'a str,
+        mut options: Options,
+        on_corruption: OnCorruption,
+        visit: &'a mut (dyn FnMut(Scanned) + Send),
     ) -> BoxFuture<'a, Result<Opened, JournalError>> {
         Box::pin(async move {
             options.segment_bytes = options.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX) / 8 * 8;
             let free_space = FreeSpace::new();
             free_space.update(disk.space().await.unwrap_or(None), 0);
-            let recovery = recover::recover(&disk, folder, &options, &free_space, visit).await?;
+            let recovery = recover::recover(&disk, folder, &options, &free_space, on_corruption, visit).await?;
             if let Some(tail) = &recovery.tail {
                 tracing::warn!(
                     segment = tail.from.segment,
@@ -249,6 +286,25 @@ impl Journal {
         recover::verify(disk, folder, options, visit).await.map(drop)
     }
 
+    /// Passes everything that [`Journal::open_for_repair`] would find to `visit`, and changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Journal::open_for_repair`], except for failed writes.
+    pub async fn replay_for_repair(
+        disk: &Arc<dyn Disk>,
+        folder: &str,
+        options: &Options,
+        visit: &mut (dyn FnMut(Scanned) + Send),
+    ) -> Result<(), JournalError> {
+        let verifier = Verifier {
+            disk,
+            folder,
+            options,
+            on_corruption: OnCorruption::Salvage,
+        };
+        verifier.verify(visit).await.map(drop)
+    }
+
     /// Adds records to the queue, and returns at once where each will be stored. The commit loop calls `done` when all of them are
     /// synced, in the order of the calls to `append`, or with the error that poisoned the journal.
     ///
@@ -286,6 +342,32 @@ impl Journal {
         durable.await.unwrap_or(Err(JournalError::Closed)).map(|()| locations)
     }
 
+    /// Writes the latest vote, commit, purge and end of each log again, if anything was appended since they were last written. After
+    /// that, the journal [opens](Journal::open_for_repair) even if earlier records become unreadable. Does not wait for the sync.
+    pub fn repeat_checkpoint(&self) {
+        let shared = self.shared();
+        let now = shared.options.clock.now();
+        let mut state = shared.state();
+        if state.refusal().is_none() && state.repeat_checkpoint(&shared.options) {
+            state.add_waiter(Box::new(drop), now);
+            drop(state);
+            shared.work.notify_one();
+        }
+    }
+
+    /// Ends the current segment and begins the next one, so that the current one can be freed. Does not wait for the sync.
+    pub fn roll(&self) {
+        let shared = self.shared();
+        let now = shared.options.clock.now();
+        let mut state = shared.state();
+        if state.refusal().is_none() {
+            state.roll(&shared.options, 0);
+            state.add_waiter(Box::new(drop), now);
+            drop(state);
+            shared.work.notify_one();
+        }
+    }
+
     /// Waits while more than [`Options::queue_bytes`] are queued. Returns at once if the journal accepts nothing more, so that the
     /// next append returns the reason.
     pub async fn ready(&self) {
@@ -312,12 +394,12 @@ impl Journal {
         self.shared().space.set_reserve(reserve);
     }
 
-    /// Whether less than the [reserve](Journal::reserve_space) is free: then only operations that free space should be written.
+    /// Whether less than the [reserve](Journal::reserve_space) is free, or writes wait for space: then only operations that free space should be written.
     pub fn is_short_of_space(&self) -> bool {
         self.shared().space.is_short()
     }
 
-    /// Whether less than half of the reserve is free: then a follower should refuse bytes that its leader accepted.
+    /// Whether less than half of the reserve is free, or writes wait for space: then a follower should refuse bytes that its leader accepted.
     pub fn is_out_of_space(&self) -> bool {
         self.shared().space.is_out()
     }

@@ -14,9 +14,11 @@ use bytes::Bytes;
 use super::{
     Options, SegmentInfo, Totals,
     checkpoint::Checkpoint,
+    corruption::ENDS_CHECKPOINT,
     error::JournalError,
     format::{RECORD_HEADER_LEN, REPEATED, RecordHeader, SEGMENT_HEADER_LEN},
     record::{Position, Record, RecordKind, RecordLocation},
+    rewrite::Rewrite,
     sync_stats::SyncStats,
 };
 
@@ -108,6 +110,10 @@ pub(super) struct JournalState {
     pub(super) queued_bytes: u64,
     pub(super) durable: Position,
     pub(super) checkpoint: Checkpoint,
+    /// Whether records were appended since the checkpoint was last written.
+    is_checkpoint_behind: bool,
+    /// Repairs that wait for the commit loop.
+    pub(super) rewrites: VecDeque<Rewrite>,
     /// The segments. The last one ends at [`Tail::at`].
     pub(super) segments: BTreeMap<u64, Segment>,
     pub(super) status: Status,
@@ -160,6 +166,8 @@ impl JournalState {
             queued_bytes: 0,
             durable: tail.at,
             checkpoint,
+            is_checkpoint_behind: false,
+            rewrites: VecDeque::new(),
             segments,
             status: Status::Open,
             totals: Totals::default(),
@@ -174,11 +182,32 @@ impl JournalState {
         if self.tail.at.offset + size + RECORD_HEADER_LEN > self.tail.capacity {
             self.roll(options, size);
         }
+        self.is_checkpoint_behind = true;
         self.push(record, 0)
     }
 
+    /// Writes the checkpoint again, unless nothing was appended since the last time. Returns whether it did.
+    pub(super) fn repeat_checkpoint(&mut self, options: &Options) -> bool {
+        if !std::mem::take(&mut self.is_checkpoint_behind) {
+            return false;
+        }
+        let repeated = self.checkpoint.records().into_iter().map(PreparedRecord::new);
+        let repeated: Vec<PreparedRecord> = repeated.collect();
+        let size: u64 = repeated.iter().map(|record| record.header.size()).sum();
+        // With space for its Seal, and for the End record.
+        if self.tail.at.offset + size + 2 * RECORD_HEADER_LEN > self.tail.capacity {
+            self.roll(options, 0);
+            return true;
+        }
+        for record in repeated {
+            self.push(record, REPEATED);
+        }
+        self.push_internal(RecordKind::Seal, ENDS_CHECKPOINT);
+        true
+    }
+
     /// Ends the segment and begins the next one, with space for a record of `size`.
-    fn roll(&mut self, options: &Options, size: u64) {
+    pub(super) fn roll(&mut self, options: &Options, size: u64) {
         self.push_internal(RecordKind::End, self.tail.at.segment + 1);
         self.begin_segment(options, size);
     }
@@ -186,6 +215,7 @@ impl JournalState {
     /// Begins the segment after the last one, which has its End record.
     pub(super) fn begin_segment(&mut self, options: &Options, size: u64) {
         let previous = self.tail.at;
+        self.is_checkpoint_behind = false;
         if let Some(segment) = self.segments.get_mut(&previous.segment) {
             segment.end = previous.offset;
         }
@@ -301,7 +331,12 @@ impl JournalState {
 
     /// The callbacks of all waiters, when nothing more will be written.
     pub(super) fn take_callbacks(&mut self) -> Vec<Callback> {
-        self.waiters.drain(..).map(|waiter| waiter.done).collect()
+        let rewrites = self.rewrites.drain(..).map(|rewrite| rewrite.done);
+        self.waiters
+            .drain(..)
+            .map(|waiter| waiter.done)
+            .chain(rewrites)
+            .collect()
     }
 
     /// The error that poisoned the journal.
@@ -333,6 +368,14 @@ impl JournalState {
             return Some(self.tail.at.offset);
         }
         self.segments.get(&segment).map(|known| known.end)
+    }
+
+    /// The end of the durable records of a segment, if it has any.
+    pub(super) fn durable_end_of(&self, segment: u64) -> Option<u64> {
+        if segment == self.durable.segment {
+            return Some(self.durable.offset);
+        }
+        self.end_of(segment).filter(|_| segment < self.durable.segment)
     }
 
     pub(super) fn segment_infos(&self) -> Vec<SegmentInfo> {

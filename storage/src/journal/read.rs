@@ -158,7 +158,7 @@ impl Shared {
         Ok(bytes)
     }
 
-    async fn file(&self, position: Position) -> Result<Arc<dyn File>, JournalError> {
+    pub(super) async fn file(&self, position: Position) -> Result<Arc<dyn File>, JournalError> {
         let segment = position.segment;
         if let Some(file) = self.open_files().get(&segment) {
             return Ok(file.clone());

@@ -26,7 +26,7 @@ pub enum RecordKind {
     Released = 7,
     /// The last record of a segment; `index` is the next segment.
     End = 8,
-    /// Proves that everything before it was synced.
+    /// If it begins a batch, proves that everything before it was synced. With `index` 1 it ends a repeated checkpoint.
     Seal = 9,
 }
 

@@ -22,6 +22,8 @@
 //! - A last segment without its whole first batch was never acknowledged and is deleted, unless a later batch or file exists.
 //! - A missing file is damage, unless a record says that it was freed. A file that exists despite such a record is deleted.
 //!
+//! Damage is an error, unless the journal is opened for repair: see [`super::corruption`].
+//!
 //! # Repair
 //!
 //! Everything is verified before anything is changed. Then the tail is zeroed, and **the last batch is written again** and synced:
@@ -38,12 +40,14 @@ use bytes::Bytes;
 use super::{
     Options, UnfinishedTail,
     checkpoint::SegmentSet,
+    corruption::Scanned,
     error::{JournalError, WithContext, is_full},
     format::{self, RECORD_HEADER_LEN, RecordHeader, SEGMENT_HEADER_LEN, SegmentHeader},
     free_space::FreeSpace,
     queue::{JournalState, Tail},
     record::{Position, RecoveredRecord},
-    verify::{LastSegment, Verifier},
+    salvage::Correction,
+    verify::{LastSegment, OnCorruption, Verifier, records_only},
 };
 use crate::disk::{Disk, File};
 
@@ -65,10 +69,17 @@ pub(super) async fn recover(
     folder: &str,
     options: &Options,
     free_space: &FreeSpace,
-    visit: &mut (dyn FnMut(RecoveredRecord) + Send),
+    on_corruption: OnCorruption,
+    visit: &mut (dyn FnMut(Scanned) + Send),
 ) -> Result<Recovery, JournalError> {
-    let verifier = Verifier { disk, folder, options };
+    let verifier = Verifier {
+        disk,
+        folder,
+        options,
+        on_corruption,
+    };
     let verified = verifier.verify(visit).await?;
+    write_corrections(&verifier, &verified.corrections).await?;
     let last = verified.last.as_ref();
     repair(&verifier, last, &verified.obsolete, free_space).await?;
     let mut tail = Tail {
@@ -105,8 +116,26 @@ pub(super) async fn verify(
     options: &Options,
     visit: &mut (dyn FnMut(RecoveredRecord) + Send),
 ) -> Result<(Option<UnfinishedTail>, SegmentSet), JournalError> {
-    let verified = Verifier { disk, folder, options }.verify(visit).await?;
+    let verifier = Verifier {
+        disk,
+        folder,
+        options,
+        on_corruption: OnCorruption::Fail,
+    };
+    let verified = verifier.verify(&mut records_only(visit)).await?;
     Ok((verified.tail, verified.checkpoint.freed))
+}
+
+/// Rewrites the bytes that were corrected from their checksums.
+async fn write_corrections(verifier: &Verifier<'_>, corrections: &[Correction]) -> Result<(), JournalError> {
+    for correction in corrections {
+        let name = verifier.name(correction.at.segment);
+        let file = verifier.disk.open(&name).await.context("open", &name)?;
+        let written = file.write_at(correction.at.offset, vec![correction.bytes()]).await;
+        written.context("write to", &name)?;
+        file.sync().await.context("sync", &name)?;
+    }
+    Ok(())
 }
 
 /// The length up to which the last segment may grow.

@@ -33,15 +33,17 @@ pub(super) enum Step {
 /// Scans the records of one segment, and computes its chain.
 pub(super) struct RecordScanner<'a> {
     file: &'a dyn File,
-    file_len: u64,
-    seed: u32,
+    pub(super) file_len: u64,
+    pub(super) seed: u32,
     /// The end of the last valid record.
     pub(super) offset: u64,
     /// The batch start of the last record; 0 before the first one.
     pub(super) start: u64,
     pub(super) chain: u32,
     /// The last record ends the segment.
-    is_complete: bool,
+    pub(super) is_complete: bool,
+    /// The scan began in the middle of the segment, where the start of the batch is unknown.
+    is_partial: bool,
     buffer: Bytes,
     buffer_at: u64,
 }
@@ -57,9 +59,17 @@ impl<'a> RecordScanner<'a> {
             start: 0,
             chain: 0,
             is_complete: false,
+            is_partial: false,
             buffer: Bytes::new(),
             buffer_at: 0,
         })
+    }
+
+    /// Scans only the records from the one at `offset` up to `end`.
+    pub(super) fn restrict(&mut self, offset: u64, end: u64) {
+        self.offset = offset;
+        self.file_len = self.file_len.min(end);
+        self.is_partial = true;
     }
 
     /// Reads the next record. Verifies its header, its payload, and that it continues its batch or begins one.
@@ -83,7 +93,7 @@ impl<'a> RecordScanner<'a> {
                 "the header of a record is not valid"
             }));
         };
-        if u64::from(header.start) != offset && u64::from(header.start) != self.start {
+        if !self.continues_batch(&header) {
             return Ok(Step::Invalid("a record of another batch"));
         }
         if offset + header.size() > self.file_len {
@@ -94,10 +104,7 @@ impl<'a> RecordScanner<'a> {
         if crc32c::crc32c(self.buffered(offset + RECORD_HEADER_LEN, padded(len))) != header.payload_crc {
             return Ok(Step::Invalid("a record's payload does not match its checksum"));
         }
-        self.offset += header.size();
-        self.start = header.start.into();
-        self.chain = link(self.chain, crc);
-        self.is_complete = header.kind == RecordKind::End;
+        self.advance(&header, crc);
         let from = (offset + RECORD_HEADER_LEN - self.buffer_at) as usize;
         Ok(Step::Record(ScannedRecord {
             offset,
@@ -106,12 +113,37 @@ impl<'a> RecordScanner<'a> {
         }))
     }
 
+    /// Whether the next record, with this header, continues its batch or begins one.
+    pub(super) fn continues_batch(&self, header: &RecordHeader) -> bool {
+        self.is_partial || [self.offset, self.start].contains(&header.start.into())
+    }
+
+    /// Moves past the next record, whose header has this crc.
+    pub(super) fn advance(&mut self, header: &RecordHeader, crc: u32) {
+        self.offset += header.size();
+        self.start = header.start.into();
+        self.chain = link(self.chain, crc);
+        self.is_complete = header.kind == RecordKind::End;
+    }
+
+    /// Unverified bytes. The caller has checked that the file has them.
+    pub(super) async fn read(&mut self, offset: u64, len: u64) -> io::Result<Bytes> {
+        self.fill_buffer(offset, len).await?;
+        Ok(self.buffer.slice_ref(self.buffered(offset, len)))
+    }
+
+    /// Makes the next read go to the file.
+    pub(super) fn discard_buffer(&mut self) {
+        self.buffer = Bytes::new();
+    }
+
     /// Reads these bytes into the buffer, if they aren't there. The caller has checked that the file has them.
     async fn fill_buffer(&mut self, offset: u64, len: u64) -> io::Result<()> {
         if offset >= self.buffer_at && offset + len <= self.buffer_at + self.buffer.len() as u64 {
             return Ok(());
         }
-        self.buffer = self.file.read_at(offset, len.max(CHUNK) as usize).await?;
+        let ahead = CHUNK.min(self.file_len.saturating_sub(offset));
+        self.buffer = self.file.read_at(offset, len.max(ahead) as usize).await?;
         self.buffer_at = offset;
         if (self.buffer.len() as u64) < len {
             let error = "the file is shorter than its length";

@@ -11,10 +11,12 @@ use bytes::Bytes;
 use super::{
     Options, UnfinishedTail,
     checkpoint::Checkpoint,
+    corruption::{Corruption, CorruptionKind, Coverage, Scanned},
     error::{JournalError, WithContext},
-    format::{self, RECORD_HEADER_LEN, REPEATED, SegmentHeader, VERSION},
+    format::{self, RECORD_HEADER_LEN, REPEATED, SEGMENT_HEADER_LEN, SegmentHeader, VERSION},
     queue::Segment,
     record::{Position, RecordKind, RecordLocation, RecoveredRecord},
+    salvage::{Correction, Salvaged, correct_segment_header},
     scan::{RecordScanner, ScannedRecord, Step, Trailing, read_header, scan_trailing},
 };
 use crate::disk::{Disk, File};
@@ -50,20 +52,28 @@ pub(super) struct Verified {
     /// Files of freed segments, or of one that wasn't begun.
     pub(super) obsolete: Vec<u64>,
     pub(super) tail: Option<UnfinishedTail>,
+    /// Corrupt bytes whose right value follows from a checksum.
+    pub(super) corrections: Vec<Correction>,
+}
+
+/// What a scan does when it finds corrupt bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnCorruption {
+    Fail,
+    /// It reports them, and continues.
+    Salvage,
 }
 
 pub(super) struct Verifier<'a> {
     pub(super) disk: &'a Arc<dyn Disk>,
     pub(super) folder: &'a str,
     pub(super) options: &'a Options,
+    pub(super) on_corruption: OnCorruption,
 }
 
 impl Verifier<'_> {
     /// Verifies all segments, and passes each record to `visit`.
-    pub(super) async fn verify(
-        &self,
-        visit: &mut (dyn FnMut(RecoveredRecord) + Send),
-    ) -> Result<Verified, JournalError> {
+    pub(super) async fn verify(&self, visit: &mut (dyn FnMut(Scanned) + Send)) -> Result<Verified, JournalError> {
         let names = self.disk.list(self.folder).await.context("list", self.folder)?;
         let mut present: BTreeSet<u64> = names.iter().filter_map(|name| format::segment_of(name)).collect();
         let mut verified = Verified::default();
@@ -132,18 +142,15 @@ impl Verifier<'_> {
         Ok(Some(header))
     }
 
-    /// The header of a segment that is followed by another one, and so must be valid.
-    async fn header_before_another(&self, segment: u64, file: &dyn File) -> Result<SegmentHeader, JournalError> {
-        let header = self.header(segment, file).await?;
-        header.ok_or_else(|| followed(segment, 0, "its header is not valid"))
-    }
-
     async fn newest(&self, id: u64) -> Result<Newest, JournalError> {
         let file = self.open(id).await?;
         let Some(header) = self.header(id, &*file).await? else {
             let seed = format::seed(&self.options.identity, id);
             let trailing = scan_trailing(&*file, seed, 0).await;
             let trailing = trailing.context("read", self.name(id))?;
+            if trailing.proof.is_some() && self.on_corruption == OnCorruption::Salvage {
+                return Ok(Newest::Last(Box::new(self.scan(id, file).await?)));
+            }
             check_unsynced(id, 0, "its header is not valid", &trailing)?;
             return Ok(Newest::Uncommitted(trailing.end()));
         };
@@ -164,11 +171,16 @@ impl Verifier<'_> {
             Err(JournalError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => return Err(missing(id)),
             other => other?,
         };
-        let header = self.header_before_another(id, &*file).await?;
+        let checkpoint_end = match self.header(id, &*file).await? {
+            Some(header) => header.checkpoint_end.into(),
+            None if self.on_corruption == OnCorruption::Fail => return Err(followed(id, 0, "its header is not valid")),
+            // Unknown, but the segment must have a valid record.
+            None => SEGMENT_HEADER_LEN + 1,
+        };
         let last = self.scan(id, file).await?;
         // The next file is created when the first batch of this segment is synced, and written to when all of it is.
         match last.invalid {
-            Some(why) if written || last.end < header.checkpoint_end.into() => Err(followed(id, last.end, why)),
+            Some(why) if written || last.end < checkpoint_end => Err(followed(id, last.end, why)),
             _ => Ok(Some(last)),
         }
     }
@@ -189,29 +201,38 @@ impl Verifier<'_> {
 
     async fn scan_once(&self, id: u64, file: Arc<dyn File>) -> Result<LastSegment, JournalError> {
         let name = self.name(id);
+        let seed = format::seed(&self.options.identity, id);
         let mut checkpoint = Checkpoint::default();
         let scanner = RecordScanner::new(&*file, &self.options.identity, id).await;
         let mut scanner = scanner.context("read", &name)?;
         let mut sealed = false;
-        let invalid = loop {
-            match scanner.next().await.context("read", &name)? {
-                Step::Record(record) => {
-                    let header = &record.header;
-                    sealed = header.kind == RecordKind::Seal && u64::from(header.start) == record.offset;
-                    if header.kind == RecordKind::Released {
-                        apply(&mut checkpoint, &record);
+        let (invalid, trailing) = loop {
+            let record = match scanner.next().await.context("read", &name)? {
+                Step::Record(record) => record,
+                Step::Complete => break (None, Trailing::default()),
+                Step::Invalid(why) => {
+                    let trailing = scan_trailing(&*file, seed, scanner.offset).await;
+                    let trailing = trailing.context("read", &name)?;
+                    if trailing.proof.is_none() {
+                        break (Some(why), trailing);
+                    }
+                    match self.salvage(id, &mut scanner).await? {
+                        Some(Salvaged::Record(record, _)) => record,
+                        Some(Salvaged::Payload(..) | Salvaged::Gap(..)) => {
+                            sealed = false;
+                            continue;
+                        }
+                        None => break (Some(why), trailing),
                     }
                 }
-                Step::Complete => break None,
-                Step::Invalid(why) => break Some(why),
+            };
+            let header = &record.header;
+            sealed = header.kind == RecordKind::Seal && u64::from(header.start) == record.offset;
+            if header.kind == RecordKind::Released {
+                apply(&mut checkpoint, &record);
             }
         };
         let (start, end, chain) = (scanner.start, scanner.offset, scanner.chain);
-        let mut trailing = Trailing::default();
-        if invalid.is_some() {
-            let seed = format::seed(&self.options.identity, id);
-            trailing = scan_trailing(&*file, seed, end).await.context("read", &name)?;
-        }
         Ok(LastSegment {
             id,
             file,
@@ -225,43 +246,150 @@ impl Verifier<'_> {
         })
     }
 
+    /// Continues a scan after corrupt bytes, if that is wanted and possible.
+    async fn salvage(&self, id: u64, scanner: &mut RecordScanner<'_>) -> Result<Option<Salvaged>, JournalError> {
+        match self.on_corruption {
+            OnCorruption::Fail => Ok(None),
+            OnCorruption::Salvage => scanner.salvage(id).await.context("read", self.name(id)),
+        }
+    }
+
     /// Passes all records up to the end of the last segment to `visit`, and verifies the segments before it.
     async fn replay(
         &self,
         present: &BTreeSet<u64>,
         last: &LastSegment,
         verified: &mut Verified,
-        visit: &mut (dyn FnMut(RecoveredRecord) + Send),
+        visit: &mut (dyn FnMut(Scanned) + Send),
     ) -> Result<(), JournalError> {
-        // Number, end and chain of the previous segment.
-        let mut previous = (0, 0, 0);
+        let mut replay = Replay {
+            verified,
+            visit,
+            coverage: Coverage::default(),
+        };
+        // Number, end and chain of the previous segment, unless a gap has made its chain unknown.
+        let mut previous = None;
         for &id in present {
             let name = self.name(id);
             let file = self.open(id).await?;
-            let header = self.header_before_another(id, &*file).await?;
-            let expected = (header.previous, header.previous_end.into(), header.previous_chain);
-            if previous.0 + 1 == id && previous.0 > 0 && previous != expected {
+            let header = self.synced_header(id, &*file, &mut replay).await?;
+            if let (Some(header), Some(found @ (before, end, _))) = (header, previous)
+                && before + 1 == id
+                && found != (header.previous, header.previous_end.into(), header.previous_chain)
+            {
                 let what = "it does not end as the next segment says";
-                return Err(JournalError::damaged(previous.0, previous.1, what));
+                return Err(JournalError::damaged(before, end, what));
             }
+            replay.coverage.begin_segment();
             let scanner = RecordScanner::new(&*file, &self.options.identity, id).await;
             let mut scanner = scanner.context("read", &name)?;
+            let mut has_gap = false;
             while id != last.id || scanner.offset < last.end {
                 match scanner.next().await.context("read", &name)? {
-                    Step::Record(record) => {
-                        apply(&mut verified.checkpoint, &record);
-                        if record.header.kind.is_callers() {
-                            visit(recovered(id, record));
-                        }
-                    }
+                    Step::Record(record) => replay.record(id, record),
                     Step::Complete => break,
-                    Step::Invalid(why) => return Err(followed(id, scanner.offset, why)),
+                    Step::Invalid(why) => {
+                        let salvaged = self.salvage(id, &mut scanner).await?;
+                        let salvaged = salvaged.ok_or_else(|| followed(id, scanner.offset, why))?;
+                        has_gap |= matches!(salvaged, Salvaged::Gap(..));
+                        replay.salvaged(id, salvaged);
+                    }
                 }
             }
-            previous = (id, scanner.offset, scanner.chain);
-            verified.segments.insert(id, Segment::new(scanner.offset));
+            previous = (!has_gap).then_some((id, scanner.offset, scanner.chain));
+            replay.verified.segments.insert(id, Segment::new(scanner.offset));
         }
-        Ok(())
+        replay.coverage.uncovered.map_or(Ok(()), |at| {
+            let what = "records are unreadable that may include a vote, and no checkpoint follows them";
+            Err(JournalError::damaged(at.segment, at.offset, what))
+        })
+    }
+
+    /// The header of a segment whose first batch was synced. `None`: it is corrupt, and the scan continues without it.
+    async fn synced_header(
+        &self,
+        id: u64,
+        file: &dyn File,
+        replay: &mut Replay<'_>,
+    ) -> Result<Option<SegmentHeader>, JournalError> {
+        if let Some(header) = self.header(id, file).await? {
+            return Ok(Some(header));
+        }
+        if self.on_corruption == OnCorruption::Fail {
+            return Err(followed(id, 0, "its header is not valid"));
+        }
+        let corrected = correct_segment_header(file, &self.options.identity, id).await;
+        let Some((header, correction)) = corrected.context("read", self.name(id))? else {
+            replay.corrupt(Corruption::new(
+                id,
+                0,
+                SEGMENT_HEADER_LEN,
+                CorruptionKind::SegmentHeader,
+            ));
+            return Ok(None);
+        };
+        replay.corrected(correction);
+        Ok(Some(header))
+    }
+}
+
+/// Collects what the scan of all segments finds.
+struct Replay<'a> {
+    verified: &'a mut Verified,
+    visit: &'a mut (dyn FnMut(Scanned) + Send),
+    coverage: Coverage,
+}
+
+impl Replay<'_> {
+    fn record(&mut self, segment: u64, record: ScannedRecord) {
+        apply(&mut self.verified.checkpoint, &record);
+        self.coverage.record(&record.header);
+        if record.header.kind.is_callers() {
+            (self.visit)(Scanned::Record(recovered(segment, record)));
+        }
+    }
+
+    fn salvaged(&mut self, segment: u64, salvaged: Salvaged) {
+        match salvaged {
+            Salvaged::Record(record, correction) => {
+                if let Some(correction) = correction {
+                    self.corrected(correction);
+                }
+                self.record(segment, record);
+            }
+            Salvaged::Payload(offset, header) => {
+                if matches!(header.kind, RecordKind::Entry | RecordKind::Hot) {
+                    // The checkpoint needs only the header of these.
+                    self.verified.checkpoint.apply(&header, Vec::new);
+                    self.coverage.record(&header);
+                } else {
+                    self.coverage.unreadable(Position::new(segment, offset));
+                }
+                self.corrupt(Corruption::of_payload(segment, offset, &header));
+            }
+            Salvaged::Gap(offset, end) => {
+                self.coverage.unreadable(Position::new(segment, offset));
+                self.corrupt(Corruption::new(segment, offset, end, CorruptionKind::Gap));
+            }
+        }
+    }
+
+    fn corrected(&mut self, correction: Correction) {
+        self.verified.corrections.push(correction);
+        self.corrupt(correction.corruption());
+    }
+
+    fn corrupt(&mut self, corruption: Corruption) {
+        (self.visit)(Scanned::Corrupt(corruption));
+    }
+}
+
+/// Adapts a visitor of records to a scan that fails at corruption.
+pub(super) fn records_only(visit: &mut (dyn FnMut(RecoveredRecord) + Send)) -> impl FnMut(Scanned) + Send {
+    move |scanned| {
+        if let Scanned::Record(record) = scanned {
+            visit(record);
+        }
     }
 }
 
