@@ -11,6 +11,7 @@ use jepsen::record::{LEN_MIN, Tag};
 use jepsen::transport::Transport;
 use net::rt;
 use sim::cluster::{Cluster, Shape};
+use sim::disk::SimulatedDisk;
 use sim::engine::{Engine, Options};
 use sim::fault::{Fault, Target};
 use sim::net::NetOptions;
@@ -204,6 +205,18 @@ impl TestCluster {
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.cluster.shape().nodes as usize
+    }
+
+    /// A node, if it runs.
+    #[must_use]
+    pub fn node(&self, node: usize) -> Option<node::Node> {
+        self.cluster.node(node)
+    }
+
+    /// The disk of a node's machine.
+    #[must_use]
+    pub fn disk(&self, node: usize) -> SimulatedDisk {
+        self.cluster.disk(node)
     }
 
     /// Whether a node runs.

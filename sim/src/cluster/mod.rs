@@ -46,6 +46,7 @@ use node::config::{Cluster as ClusterSection, ColdBackend, Config};
 use crate::cluster::fault::Fault;
 use crate::cluster::links::Links;
 use crate::cold::SimulatedColdStore;
+use crate::disk::SimulatedDisk;
 use crate::engine::{Control, HostId};
 use crate::environment::EngineHandle;
 use crate::events::EventSink;
@@ -272,6 +273,12 @@ impl Cluster {
     #[must_use]
     pub fn node(&self, at: usize) -> Option<Node> {
         self.0.machines[at].node()
+    }
+
+    /// The disk of the machine with this index from 0.
+    #[must_use]
+    pub fn disk(&self, at: usize) -> SimulatedDisk {
+        self.0.machines[at].disk.clone()
     }
 
     /// Faults as injected, with their simulated time in nanoseconds.
