@@ -20,6 +20,7 @@ use crate::replication::{
     divergence::{comparison::Comparisons, contradiction::Contradiction},
     fatal::FatalLatch,
     group::Group,
+    repair::Repairer,
 };
 use crate::ticks::Ticks;
 
@@ -55,6 +56,7 @@ pub(super) struct Shared {
     pub(super) flush_asked: Arc<AtomicBool>,
     pub(super) fatal: Arc<FatalLatch>,
     pub(super) comparisons: Arc<Comparisons>,
+    pub(super) repairer: Arc<Repairer>,
     /// If set, this node must never be started again with its data.
     pub(super) contradiction: OnceCell<Contradiction>,
     pub(super) ticks: Ticks,
@@ -205,6 +207,7 @@ impl Groups {
         for group in self.all() {
             group.machine.log.note_committed();
         }
+        shared.journal.repeat_checkpoint();
         close_journal();
         let commit_loop = shared.commit_loop.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(commit_loop) = commit_loop {

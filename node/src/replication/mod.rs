@@ -13,6 +13,7 @@
 //! | `leadership/` | heartbeats, elections, transfers |
 //! | `membership/` | changes of a group's members |
 //! | `maintenance/` | flushes, purges, garbage collection, expiry |
+//! | `repair/` | restores corrupt bytes from other replicas; the scrubber |
 //! | `divergence/` | detects replicas and leaders with another history |
 //! | `backup`, `restore`, `cross_group` | a group's state for backups, and back; how groups refer to each other |
 //! | `status`, `fatal` | status and changes; the first fatal error |
@@ -40,6 +41,7 @@ mod maintenance;
 mod membership;
 mod propose;
 mod read;
+mod repair;
 mod restore;
 mod snapshot;
 mod start;
@@ -60,8 +62,11 @@ pub use membership::{MembersStatus, WantedMembers};
 pub use propose::ProposeError;
 pub use read::tail_cache::TailCache;
 pub use read::view::{GroupView, ReadError, RetentionGuard};
+pub use repair::exchange::RepairSource;
+pub use repair::scrubber::{ScrubError, ScrubReport};
+pub use repair::suspects::IntegrityStatus;
 pub use restore::Restoration;
-pub use start::{Dependencies, Settings, StartError};
+pub use start::{Dependencies, OpenedGroups, Settings, StartError};
 pub use state_machine::forks::UnconfirmedReference;
 pub use state_machine::position::applied_index;
 pub use state_machine::tiering::{TierSizes, TieringLimits};

@@ -1,4 +1,4 @@
-//! Start of all groups of a node: opens journal and index, recovers the logs, and starts openraft and the tasks.
+//! Start of all groups of a node: opens journal and index, recovers the logs, repairs them, and starts openraft and the tasks.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,14 @@ use crate::replication::{
     leadership::heartbeat,
     log::{GroupLog, codec::next_index, recovery::Recovery},
     maintenance::{Maintenance, expiry},
-    state_machine::{Limits, StateMachine},
+    repair::{
+        Repairer,
+        exchange::RepairSource,
+        scrubber,
+        suspects::{Finder, SUSPECTS_MAX, Suspects},
+        worker::Worker,
+    },
+    state_machine::{Limits, StateMachine, position::AppliedPosition},
 };
 use crate::stream::BadFormat;
 use crate::ticks::Ticks;
@@ -141,12 +148,37 @@ impl StartError {
 }
 
 impl Groups {
-    /// Opens journal and index, recovers all groups, and starts them. Committed entries that the index lacks are applied again before this
-    /// returns.
+    /// Opens journal and index, recovers all groups, and starts them, see [`OpenedGroups`].
     ///
     /// # Errors
     /// If the data cannot be used; see [`StartError`].
     pub async fn start(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
+        OpenedGroups::open(settings, dependencies).await?.start().await
+    }
+}
+
+/// The recovered groups of a node, before openraft runs. They can serve other nodes' repairs.
+pub struct OpenedGroups {
+    settings: Settings,
+    clock: Arc<dyn Clock>,
+    disk: Arc<dyn Disk>,
+    index: Arc<dyn Index>,
+    tail: Arc<TailCache>,
+    maintenance_due: Arc<Notify>,
+    fatal: Arc<FatalLatch>,
+    commit_loop: rt::JoinHandle<()>,
+    repairer: Arc<Repairer>,
+    began: Instant,
+    /// How many entries the journal has.
+    entries: u64,
+}
+
+impl OpenedGroups {
+    /// Opens journal and index, and recovers all groups.
+    ///
+    /// # Errors
+    /// If the data cannot be used, whatever other nodes have; see [`StartError`].
+    pub async fn open(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
         let Dependencies {
             disk,
             index,
@@ -165,7 +197,14 @@ impl Groups {
         check_layout(&*index)?;
 
         let fatal = Arc::new(FatalLatch::default());
-        let (opened, recovery) = open_journal(disk.clone(), &settings, began).await?;
+        let count = settings.groups.max(1);
+        let (opened, mut recovery) = open_journal(disk.clone(), &settings, began).await?;
+        let suspects = Arc::new(report_corruptions(&recovery)?);
+        let mut uncertain = Vec::new();
+        for group in 0..count {
+            let applied = AppliedPosition::load(&*index, group)?.applied;
+            uncertain.push(recovery.purge_uncertain(group, applied)?);
+        }
         let entries = recovery.entries();
         let mut recovered = recovery.finish()?;
         let (journal, commit_loop, is_new) = (opened.journal, opened.commit_loop, opened.fresh);
@@ -182,7 +221,6 @@ impl Groups {
 
         let tail = Arc::new(TailCache::new(bytes(settings.cache.tail)));
         let maintenance_due = Arc::new(Notify::new());
-        let count = settings.groups.max(1);
         let cache_bytes = (bytes(settings.cache.tail) / count as usize).clamp(256 << 10, 4 << 20);
         let limits = Limits {
             flush_entries: settings.raft.snapshot_entries,
@@ -191,11 +229,13 @@ impl Groups {
             log_format: settings.raft.log_format_max(),
             hot_max: settings.hot_max,
         };
-        let body_bytes = Arc::new(Semaphore::new(bytes(settings.bodies_max).min(Semaphore::MAX_PERMITS)));
-        let mut groups = Vec::with_capacity(count as usize);
+        let mut machines = Vec::with_capacity(count as usize);
         for group in 0..count {
             let state = recovered.remove(&group).unwrap_or_default();
-            let log = GroupLog::new(group, journal.clone(), cache_bytes, state);
+            let log = GroupLog::new(group, journal.clone(), cache_bytes, state).reporting_to(suspects.clone());
+            if let Some(upto) = uncertain[group as usize] {
+                log.purge_flushed(upto);
+            }
             let open = |cold| {
                 let (index, tail, observer) = (index.clone(), tail.clone(), observer.clone());
                 StateMachine::open(
@@ -221,13 +261,80 @@ impl Groups {
                 return Err(StartError::IndexLost { group, next, first });
             }
             machine.note_digest();
+            machines.push(machine);
+        }
+        let repairer = Repairer {
+            machines,
+            journal,
+            transport,
+            deadline: settings.raft.rpc_deadline,
+            suspects,
+            scrubbing: tokio::sync::Mutex::default(),
+        };
+        Ok(Self {
+            settings,
+            clock,
+            disk,
+            index,
+            tail,
+            maintenance_due,
+            fatal,
+            commit_loop,
+            repairer: Arc::new(repairer),
+            began,
+            entries,
+        })
+    }
+
+    /// Whether the journal is corrupt. Then [`OpenedGroups::start`] needs connections to the other nodes, and these may need this node's
+    /// [`RepairSource`] at the same time.
+    #[must_use]
+    pub fn needs_repair(&self) -> bool {
+        !self.repairer.suspects.all().is_empty()
+    }
+
+    /// What serves other nodes' repairs, before and after the start.
+    #[must_use]
+    pub fn repair_source(&self) -> RepairSource {
+        RepairSource(self.repairer.clone())
+    }
+
+    /// Repairs what the groups need, and starts them. Committed entries that the index lacks are applied again before this returns.
+    ///
+    /// # Errors
+    /// If corrupt data cannot be repaired, or openraft rejects a group; see [`StartError`].
+    pub async fn start(self) -> Result<Groups, StartError> {
+        let Self {
+            settings,
+            clock,
+            disk,
+            index,
+            tail,
+            maintenance_due,
+            fatal,
+            commit_loop,
+            repairer,
+            began,
+            entries,
+        } = self;
+        let (journal, transport) = (repairer.journal.clone(), repairer.transport.clone());
+        if let Err(error) = repairer.repair_before_start().await {
+            // The caller may move the files.
+            journal.close();
+            let _ended = commit_loop.await;
+            return Err(error);
+        }
+        let body_bytes = Arc::new(Semaphore::new(bytes(settings.bodies_max).min(Semaphore::MAX_PERMITS)));
+        let mut groups = Vec::with_capacity(repairer.machines.len());
+        for machine in repairer.machines.clone() {
+            let group = machine.group;
             let started = Group::start(machine, &settings, transport.clone(), fatal.clone(), body_bytes.clone()).await;
             groups.push(started.map_err(|error| StartError::Group {
                 group,
                 because: error.to_string(),
             })?);
         }
-        tracing::info!(groups = count, entries, took = ?began.elapsed(), "groups recovered");
+        tracing::info!(groups = groups.len(), entries, took = ?began.elapsed(), "groups recovered");
 
         let flush_asked = Arc::new(AtomicBool::new(false));
         let maintenance = Maintenance {
@@ -241,8 +348,15 @@ impl Groups {
         };
         let comparisons = Arc::new(Comparisons::new(transport, settings.raft.rpc_deadline));
         let heartbeat = settings.raft.heartbeat;
+        let repairs = Worker {
+            repairer: repairer.clone(),
+            groups: groups.clone(),
+            flush_asked: flush_asked.clone(),
+            maintenance_due: maintenance_due.clone(),
+            response_age_max: heartbeat * 3,
+        };
         let ticks = Ticks::begin();
-        let tasks = vec![
+        let mut tasks = vec![
             rt::spawn("maintenance", maintenance.run()),
             rt::spawn("expiry", expiry::run(groups.clone(), clock.clone(), ticks)),
             rt::spawn("heartbeats", heartbeat::run(groups.clone(), heartbeat, ticks)),
@@ -250,7 +364,13 @@ impl Groups {
                 "digests",
                 comparison::run(groups.clone(), comparisons.clone(), heartbeat),
             ),
+            rt::spawn("repairs", repairs.run()),
+            rt::spawn("checkpoints", scrubber::repeat_checkpoints(journal.clone(), ticks)),
         ];
+        if settings.journal.scrub_rate > 0 {
+            let scrubbing = scrubber::run(repairer.clone(), settings.journal.scrub_rate);
+            tasks.push(rt::spawn("scrubber", scrubbing));
+        }
         let shared = Shared {
             settings,
             groups,
@@ -263,15 +383,32 @@ impl Groups {
             flush_asked,
             fatal,
             comparisons,
+            repairer,
             contradiction: OnceCell::new(),
             ticks,
             tasks: Mutex::new(tasks),
             commit_loop: Mutex::new(Some(commit_loop)),
         };
-        Ok(Self {
+        Ok(Groups {
             shared: Arc::new(shared),
         })
     }
+}
+
+/// The corruption that recovery has found, as suspects.
+fn report_corruptions(recovery: &Recovery) -> Result<Suspects, JournalError> {
+    if let Some(corruption) = recovery.corruptions().get(SUSPECTS_MAX) {
+        return Err(JournalError::Damaged {
+            segment: corruption.extent.from.segment,
+            offset: corruption.extent.from.offset,
+            what: format!("more than {SUSPECTS_MAX} records are corrupt"),
+        });
+    }
+    let suspects = Suspects::default();
+    for corruption in recovery.corruptions() {
+        suspects.report_corruption(*corruption, Finder::Start);
+    }
+    Ok(suspects)
 }
 
 /// Takes the bytes of a group back from a cold store that is no longer configured. `machine` has that store.
@@ -312,7 +449,8 @@ async fn open_journal(
     };
     let opening = async move {
         let mut recovery = Recovery::default();
-        let opened = Journal::open(disk, "journal", options, &mut |record| recovery.visit(&record)).await;
+        let mut visit = |scanned| recovery.visit_scanned(&scanned);
+        let opened = Journal::open_for_repair(disk, "journal", options, &mut visit).await;
         opened.map(|opened| (opened, recovery))
     };
     let (opened, recovery) = rt::offload(opening).await.map_err(io::Error::other)??;

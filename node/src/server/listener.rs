@@ -3,6 +3,8 @@
 //! One port serves clients, peers and operators; a second one does the same on another address, for example in a
 //! private network. Clients are limited in number, and so are connections that have not sent anything yet: if there are
 //! too many, the oldest is closed. So neither busy nor silent connections keep a node out of its cluster.
+//!
+//! A node that repairs its journal at startup listens before it can serve clients. Until then their connections are closed.
 
 use std::{
     collections::BTreeMap,
@@ -13,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use http::Request;
 use hyper::{body::Incoming, service::service_fn};
 use net::{
@@ -20,12 +23,17 @@ use net::{
     rt::{self, Either, Mutex, MutexGuard, TcpListener, TcpStream},
     serve::{self, Limits, Protocol, RequestBody, Shutdown, Sniffed},
 };
-use tokio::{io::AsyncWriteExt, sync::Semaphore};
+use tokio::{
+    io::AsyncWriteExt,
+    sync::{OnceCell, Semaphore},
+};
 
+use super::peer_requests::PeerRequests;
 use crate::{
     config,
     http::{ConnectionInfo, Http},
-    peer,
+    peer::{self, Handler, NotExecuted, Reply},
+    replication::RepairSource,
 };
 
 /// Connections that have not sent anything yet, on each listener.
@@ -52,9 +60,10 @@ pub(crate) struct Listener {
 
 /// What serves a connection.
 struct Connections {
-    http: Http,
+    /// Set when the node has started.
+    http: OnceCell<Http>,
     peers: peer::Peers,
-    handler: Arc<dyn peer::Handler>,
+    handler: Arc<dyn Handler>,
     encryption: Option<Arc<dyn Encryption>>,
     /// Not without `[cluster]` if clients must prove who they are: nothing would ask that of a program that pretends to be a node.
     accepts_nodes: bool,
@@ -64,26 +73,25 @@ struct Connections {
 }
 
 impl Listener {
-    /// Listens, and serves connections.
+    /// Checks that the addresses are available, without keeping them: while a node recovers, the others must find its port closed.
+    ///
+    /// # Errors
+    /// As [`Listener::open`].
+    pub(crate) async fn check_addresses(config: &config::Config) -> Result<(), (String, io::Error)> {
+        bind(config).await.map(drop)
+    }
+
+    /// Listens, and serves other nodes. See [`Listener::serve_clients`].
     ///
     /// # Errors
     /// The address that is not available, and the error of the operating system.
     pub(crate) async fn open(
         config: &config::Config,
-        http: Http,
         peers: peer::Peers,
-        handler: Arc<dyn peer::Handler>,
+        handler: Arc<dyn Handler>,
         encryption: Option<Arc<dyn Encryption>>,
     ) -> Result<Self, (String, io::Error)> {
-        let bind = async |address: &String| {
-            let listener = TcpListener::bind(address).await;
-            listener.map_err(|error| (address.clone(), error))
-        };
-        let listener = bind(&config.server.listen).await?;
-        let second = match &config.server.second_listen {
-            Some(address) => Some(bind(address).await?),
-            None => None,
-        };
+        let (listener, second) = bind(config).await?;
         let clients_max = u32::try_from(config.http.max_connections)
             .unwrap_or(u32::MAX)
             .min(1 << 28);
@@ -93,7 +101,7 @@ impl Listener {
             ..Limits::default()
         };
         let connections = Connections {
-            http,
+            http: OnceCell::new(),
             peers,
             handler,
             encryption,
@@ -134,6 +142,12 @@ impl Listener {
         Ok(listening)
     }
 
+    /// Serves clients from now on.
+    pub(crate) fn serve_clients(&self, http: Http) {
+        let is_first = self.connections.http.set(http).is_ok();
+        debug_assert!(is_first, "a node starts once");
+    }
+
     /// The address of the first listener.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
@@ -143,14 +157,16 @@ impl Listener {
     pub(crate) fn reservations(&self) -> Vec<(&'static str, u64)> {
         let free = u32::try_from(self.clients.available_permits()).unwrap_or(u32::MAX);
         let mut all = vec![("connections", u64::from(self.clients_max.saturating_sub(free)))];
-        all.extend(self.connections.http.reservations());
+        all.extend(self.connections.http.get().into_iter().flat_map(Http::reservations));
         all
     }
 
     /// Accepts no more connections, and ends each after its current request.
     pub(crate) fn close(&self) {
         self.shutdown.begin();
-        self.connections.http.end_uploads();
+        if let Some(http) = self.connections.http.get() {
+            http.end_uploads();
+        }
     }
 
     /// Ends every connection at once.
@@ -164,6 +180,52 @@ impl Listener {
         // All permits are free only when no connection holds one.
         let _all = self.clients.acquire_many(self.clients_max).await;
     }
+}
+
+/// Requests of other nodes, by the stage of the start: repairs are served as soon as the journal is open, all others once the groups run.
+pub(super) struct StagedHandler {
+    repairs: RepairSource,
+    started: OnceCell<PeerRequests>,
+}
+
+impl StagedHandler {
+    pub(super) fn new(repairs: RepairSource) -> Self {
+        let started = OnceCell::new();
+        Self { repairs, started }
+    }
+
+    /// Serves all requests from now on.
+    pub(super) fn set_started(&self, requests: PeerRequests) {
+        let is_first = self.started.set(requests).is_ok();
+        debug_assert!(is_first, "a node starts once");
+    }
+}
+
+impl Handler for StagedHandler {
+    fn handle(&self, from: u64, kind: u8, group: u32, payload: Bytes) -> Reply {
+        if RepairSource::handles(kind) {
+            let repairs = self.repairs.clone();
+            return Box::pin(async move { repairs.handle(group, payload).await.map_err(NotExecuted) });
+        }
+        match self.started.get() {
+            Some(requests) => requests.handle(from, kind, group, payload),
+            None => Box::pin(async { Err(NotExecuted("this node is starting, and repairs its journal".into())) }),
+        }
+    }
+}
+
+/// Binds the first address, and the second one if there is one.
+async fn bind(config: &config::Config) -> Result<(TcpListener, Option<TcpListener>), (String, io::Error)> {
+    let bind = async |address: &String| {
+        let listener = TcpListener::bind(address).await;
+        listener.map_err(|error| (address.clone(), error))
+    };
+    let first = bind(&config.server.listen).await?;
+    let second = match &config.server.second_listen {
+        Some(address) => Some(bind(address).await?),
+        None => None,
+    };
+    Ok((first, second))
 }
 
 /// How operators reach a node without rules of access.
@@ -349,6 +411,9 @@ impl Connections {
             Sniffed::Http1(io) => (io, Protocol::Http1),
             Sniffed::Http2(io) => (io, Protocol::Http2),
         };
+        if !self.http.initialized() {
+            return tracing::debug!("a connection was closed: this node is starting");
+        }
         let Ok(_place) = clients.try_acquire() else {
             return tracing::debug!("a connection was closed: http.max_connections are open");
         };
@@ -363,7 +428,8 @@ impl Connections {
                     head.extensions.insert(info);
                 }
                 let mut body = RequestBody::new(&head, body);
-                let mut answer = connections.http.answer(Request::from_parts(head, &mut body)).await;
+                let http = connections.http.get().expect("checked when the connection began");
+                let mut answer = http.answer(Request::from_parts(head, &mut body)).await;
                 body.finish(&mut answer).await;
                 answer
             });

@@ -8,7 +8,7 @@ use super::{
     environment::Environment,
     leadership::{balance, repeat_notice, watch_disk},
     lifecycle::{Ending, Lifecycle},
-    listener::Listener,
+    listener::{Listener, StagedHandler},
     node::Node,
     notices,
     peer_requests::PeerRequests,
@@ -20,10 +20,11 @@ use crate::{
     cluster::{self, ClusterMembership, IdentityError, Joined},
     config::{ColdBackend, Config, ConfigProblem},
     http::Http,
+    identity::BootstrapRecord,
     objects::{self, Store},
     operations::Operations,
     peer::{self, Peers},
-    replication::{self, Groups},
+    replication::{self, OpenedGroups},
     service::{Resources, Service, buckets, forks, reachability, subscriptions::Subscriptions},
     tiering,
 };
@@ -51,6 +52,10 @@ pub enum StartError {
 }
 
 impl StartError {
+    fn listen((address, error): (String, io::Error)) -> Self {
+        Self::Listen { address, error }
+    }
+
     /// Whether the data is damaged, so that only other nodes have all of it. See [`refill`](crate::cluster::refill).
     #[must_use]
     pub fn is_damage(&self) -> bool {
@@ -68,6 +73,7 @@ fn list(problems: &[ConfigProblem]) -> String {
 
 pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, StartError> {
     config.validate().map_err(StartError::Config)?;
+    Listener::check_addresses(&config).await.map_err(StartError::listen)?;
     let membership = ClusterMembership::open(world.disk.clone(), cluster::MembershipSettings::of(&config)).await?;
     membership.declare(config.shared());
     let body_max = usize::try_from(config.http.max_body).unwrap_or(usize::MAX);
@@ -121,7 +127,28 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
         transport: Arc::new(peers.clone()),
         observer: tails.clone(),
     };
-    let groups = Groups::start(settings, dependencies).await?;
+    let opened = OpenedGroups::open(settings, dependencies).await?;
+    let handler = Arc::new(StagedHandler::new(opened.repair_source()));
+    let listen = async |config: &Config, peers: &Peers| {
+        let opening = Listener::open(config, peers.clone(), handler.clone(), world.encryption.clone());
+        opening.await.map_err(StartError::listen)
+    };
+    let mut early_listener = None;
+    if opened.needs_repair() {
+        // The other nodes may be starting, too, and need this one's data as it needs theirs.
+        early_listener = Some(listen(&config, &peers).await?);
+        for (member, address) in membership
+            .bootstrap_record()
+            .iter()
+            .flat_map(BootstrapRecord::addresses)
+        {
+            peers.set_address(member, &address);
+        }
+    }
+    let groups = opened.start().await.inspect_err(|_| {
+        early_listener.iter().for_each(Listener::cut);
+        peers.shutdown();
+    })?;
     let lifecycle = Arc::new(Lifecycle::default());
     let service = Arc::new(Service::new(Resources {
         config,
@@ -137,32 +164,31 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
     }));
     let process = Arc::new(ProcessSource::default());
     let operations = Arc::new(Operations::new(service.clone(), world.clock.clone()));
-    let opened = Listener::open(
-        &service.config,
-        Http::new(
-            service.clone(),
-            operations.clone(),
-            world.clock,
-            &world.rng,
-            process.clone(),
-            world.traces,
-        ),
-        service.peers.clone(),
-        Arc::new(PeerRequests {
-            service: service.clone(),
-            lifecycle: lifecycle.clone(),
-        }),
-        world.encryption,
-    )
-    .await;
-    let listener = match opened {
+    let http = Http::new(
+        service.clone(),
+        operations.clone(),
+        world.clock,
+        &world.rng,
+        process.clone(),
+        world.traces,
+    );
+    let listening = match early_listener {
+        Some(listener) => Ok(listener),
+        None => listen(&service.config, &service.peers).await,
+    };
+    let listener = match listening {
         Ok(listener) => Arc::new(listener),
-        Err((address, error)) => {
+        Err(error) => {
             service.peers.shutdown();
             service.groups.shutdown().await;
-            return Err(StartError::Listen { address, error });
+            return Err(error);
         }
     };
+    handler.set_started(PeerRequests {
+        service: service.clone(),
+        lifecycle: lifecycle.clone(),
+    });
+    listener.serve_clients(http);
     for warning in warnings(&service, service.groups.wall_clock_ms()) {
         tracing::warn!(event = "warning", "{warning}");
     }

@@ -23,10 +23,11 @@ use std::sync::{Arc, PoisonError};
 use bytes::Bytes;
 use net::rt::{Mutex, MutexGuard};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
-use storage::journal::{Journal, JournalError, Record, RecordKind, RecordLocation};
+use storage::journal::{Extent, Journal, JournalError, Record, RecordKind, RecordLocation};
 use tokio::sync::Notify;
 
 use crate::replication::adapter::types::{Entry, LogId, Types, Vote, log_id};
+use crate::replication::repair::suspects::Suspects;
 use codec::{body_len, encode_entry, encode_vote, entry_len, next_index};
 use reader::LogReader;
 use state::{CachedEntry, GroupLogState, Slot};
@@ -35,6 +36,8 @@ use state::{CachedEntry, GroupLogState, Slot};
 #[derive(Clone)]
 pub(crate) struct GroupLog {
     pub(crate) shared: Arc<Shared>,
+    /// Where readers of the journal report corruption.
+    pub(crate) suspects: Arc<Suspects>,
 }
 
 pub(crate) struct Shared {
@@ -46,6 +49,8 @@ pub(crate) struct Shared {
     synced: Arc<Synced>,
     /// The index is durable up to the entry before this one. Only these may be purged.
     flushed_next: AtomicU64,
+    /// The first of the entries that could last not be read for a follower; `u64::MAX`: none.
+    unreadable: AtomicU64,
 }
 
 /// How far the journal has synced the appends of this group.
@@ -66,10 +71,17 @@ impl GroupLog {
             state: Mutex::new(state),
             synced: Arc::default(),
             flushed_next: AtomicU64::new(0),
+            unreadable: AtomicU64::new(u64::MAX),
         };
         Self {
             shared: Arc::new(shared),
+            suspects: Arc::default(),
         }
+    }
+
+    /// The same log, reporting corruption to those who repair it.
+    pub(crate) fn reporting_to(self, suspects: Arc<Suspects>) -> Self {
+        Self { suspects, ..self }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, GroupLogState> {
@@ -105,6 +117,60 @@ impl GroupLog {
     pub(crate) fn uses_segment(&self, segment: u64) -> bool {
         let state = self.state();
         state.segments.contains_key(&segment) || state.resumable.segments().contains(&segment)
+    }
+
+    /// The entries whose records overlap an extent of the journal.
+    pub(crate) fn entries_in(&self, extent: Extent) -> Vec<(LogId, RecordLocation)> {
+        let state = self.state();
+        let is_before = |slot: &Slot| {
+            let record = slot.location.extent();
+            (record.from.segment, record.end) <= (extent.from.segment, extent.from.offset)
+        };
+        let skipped = state.slots.partition_point(is_before);
+        (state.first + skipped as u64..)
+            .zip(state.slots.range(skipped..))
+            .take_while(|(_, slot)| slot.location.extent().overlaps(extent))
+            .map(|(index, slot)| (log_id(slot.term, index), slot.location))
+            .collect()
+    }
+
+    /// Sets the length of an entry's body, which recovery cannot read from a corrupt record.
+    pub(crate) fn set_body_len(&self, index: u64, location: RecordLocation, body_len: u32) {
+        let mut state = self.state();
+        let place = index.checked_sub(state.first);
+        let slot = place.and_then(|place| state.slots.get_mut(usize::try_from(place).ok()?));
+        if let Some(slot) = slot.filter(|slot| slot.location == location) {
+            slot.body_len = body_len;
+        }
+    }
+
+    /// Removes the entries up to one that is flushed in the index. While openraft runs, only it may call this.
+    pub(crate) fn purge_flushed(&self, upto: LogId) {
+        let mut state = self.state();
+        if state.purged > Some(upto) {
+            return;
+        }
+        state.purge(upto);
+        let record = self.record(RecordKind::Purge, upto, Vec::new());
+        self.shared.journal.append_lazily(vec![record]);
+    }
+
+    /// Reports that a follower needs a snapshot whose bytes cannot be read here, so that another node should lead.
+    pub(crate) fn report_unreadable(&self) {
+        self.suspects.report_unreadable(self.shared.group, None);
+    }
+
+    /// The same for the entries from this index on.
+    fn report_unreadable_entry(&self, index: u64) {
+        self.shared.unreadable.store(index, Ordering::Relaxed);
+        self.suspects.report_unreadable(self.shared.group, Some(index));
+    }
+
+    /// Whether the entries from this index on could not be read for a follower, since the last such call.
+    pub(crate) fn take_unreadable(&self, index: u64) -> bool {
+        let unreadable = &self.shared.unreadable;
+        let taken = unreadable.compare_exchange(index, u64::MAX, Ordering::Relaxed, Ordering::Relaxed);
+        taken.is_ok()
     }
 
     /// Writes the committed log id to the journal, with its next sync, if it has changed.
@@ -277,10 +343,7 @@ impl RaftLogStorage<Types> for GroupLog {
                 format!("a purge up to {upto} was requested, and the index is durable only below {flushed_next}");
             return Err(io::Error::other(message));
         }
-        let mut state = self.state();
-        state.purge(upto);
-        let record = self.record(RecordKind::Purge, upto, Vec::new());
-        self.shared.journal.append_lazily(vec![record]);
+        self.purge_flushed(upto);
         Ok(())
     }
 }

@@ -1,18 +1,21 @@
-//! Log reader: recent entries from memory, older ones from the journal, verified.
+//! Log reader: recent entries from memory, older ones from the journal, verified and repaired.
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
-use net::rt;
+use net::rt::{self, Instant};
 use openraft::OptionalSend;
 use openraft::storage::RaftLogReader;
-use storage::journal::{Journal, RecordLocation};
+use storage::journal::{JournalError, RecordLocation};
 
 use crate::replication::{
     adapter::types::{Entry, LogId, Types, Vote, log_id},
     log::{GroupLog, codec::decode_entry},
+    repair::suspects::Suspect,
 };
 
 /// Bytes of entries in one AppendEntries, or applied at once. A larger entry goes alone.
@@ -20,6 +23,11 @@ pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
 /// Entries applied at once.
 pub(crate) const BATCH_ENTRIES: u64 = 512;
+
+/// How long the repair of an entry that is to be applied is retried. Then the node exits: its group cannot continue.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Reads the log of one group.
 #[derive(Clone)]
@@ -32,17 +40,42 @@ impl LogReader {
         Self { log }
     }
 
-    /// The entries of `from..to` that exist, as many as fit into `max_bytes`, but at least one.
+    /// The entries of `from..to` that exist, as many as fit into `max_bytes`, but at least one. Corrupt ones are repaired first.
     pub(crate) async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let (stored, cached) = self.find(from, to, max_bytes);
-        if stored.is_empty() {
-            return Ok(cached);
+        self.read_within(Duration::ZERO, from, to, max_bytes).await
+    }
+
+    /// The same, but a repair that fails is retried for this long.
+    async fn read_within(&self, timeout: Duration, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
+        let mut last_corrupt = None;
+        let mut deadline = None;
+        loop {
+            let (stored, cached) = self.find(from, to, max_bytes);
+            if stored.is_empty() {
+                return Ok(cached);
+            }
+            let journal = self.log.shared.journal.clone();
+            let locations: Vec<RecordLocation> = stored.iter().map(|(_, location)| *location).collect();
+            let reading = rt::offload(async move { journal.read_records(&locations).await });
+            let error = match reading.await.map_err(io::Error::other)? {
+                Ok(payloads) => return Ok(decode(&payloads, &stored)?.into_iter().chain(cached).collect()),
+                Err(error) => error,
+            };
+            let Some((id, location)) = corrupt_entry(&error, &stored) else {
+                return Err(io::Error::other(error));
+            };
+            // An entry that is corrupt again after its repair counts as a failure.
+            let is_new = last_corrupt.replace(id) != Some(id);
+            let suspect = Suspect::entry(self.log.shared.group, id, location);
+            if self.log.suspects.repair(suspect).await && is_new {
+                continue;
+            }
+            let now = Instant::now();
+            if now >= *deadline.get_or_insert(now + timeout) {
+                return Err(io::Error::other(error));
+            }
+            rt::sleep(RETRY_PAUSE).await;
         }
-        let journal = self.log.shared.journal.clone();
-        let reading = rt::offload(async move { read_stored(&journal, &stored).await });
-        let mut entries = reading.await.map_err(io::Error::other)??;
-        entries.extend(cached);
-        Ok(entries)
     }
 
     /// Where the older entries are in the journal, and the newer ones, which are in memory.
@@ -65,10 +98,19 @@ impl LogReader {
     }
 }
 
-/// Reads entries from the journal, and checks their ids.
-async fn read_stored(journal: &Journal, stored: &[(LogId, RecordLocation)]) -> io::Result<Vec<Entry>> {
-    let locations: Vec<RecordLocation> = stored.iter().map(|(_, location)| *location).collect();
-    let payloads = journal.read_records(&locations).await.map_err(io::Error::other)?;
+/// The entry in which a read found corruption, if that was its error.
+fn corrupt_entry(error: &JournalError, stored: &[(LogId, RecordLocation)]) -> Option<(LogId, RecordLocation)> {
+    let &JournalError::Damaged { segment, offset, .. } = error else {
+        return None;
+    };
+    let is_affected = |(_, location): &(LogId, RecordLocation)| {
+        location.position.segment == segment && location.extent().end > offset
+    };
+    stored.iter().copied().find(is_affected)
+}
+
+/// Decodes entries from the journal, and checks their ids.
+fn decode(payloads: &[Bytes], stored: &[(LogId, RecordLocation)]) -> io::Result<Vec<Entry>> {
     let entries = payloads.iter().zip(stored).map(|(payload, (id, location))| {
         let entry = decode_entry(payload)?;
         if entry.log_id != *id {
@@ -102,7 +144,7 @@ impl RaftLogReader<Types> for LogReader {
         range: RB,
     ) -> io::Result<Vec<Entry>> {
         let (from, to) = bounds(&range);
-        self.read(from, to, usize::MAX).await
+        self.read_within(APPLY_TIMEOUT, from, to, usize::MAX).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -118,7 +160,12 @@ impl RaftLogReader<Types> for LogReader {
             Ok(entries) if entries.first().is_some_and(|first| first.log_id.index == start) => Ok(entries),
             Ok(_) => Ok(Vec::new()),
             Err(_) if purged => Ok(Vec::new()),
-            Err(error) => Err(error),
+            // An error would stop openraft, and so the node.
+            Err(error) => {
+                tracing::debug!(group = self.log.shared.group, start, %error, "cannot read entries for a follower");
+                self.log.report_unreadable_entry(start);
+                Ok(Vec::new())
+            }
         }
     }
 
@@ -136,7 +183,7 @@ impl RaftLogReader<Types> for LogReader {
             async move {
                 let from = next.filter(|from| *from < to)?;
                 let upto = to.min(from.saturating_add(BATCH_ENTRIES));
-                let (items, next) = match reader.read(from, upto, BATCH_BYTES).await {
+                let (items, next) = match reader.read_within(APPLY_TIMEOUT, from, upto, BATCH_BYTES).await {
                     // Entries outside the log are no error: the state machine refuses what doesn't follow.
                     Ok(entries) => {
                         let next = entries.last().map(|last| last.log_id.index + 1);

@@ -1,14 +1,17 @@
 //! Recovery: finds the logs of all groups in the journal after a restart.
 //!
 //! Records come in the order in which they were appended. Segments that were freed leave gaps, which must be below what was purged.
+//!
+//! Records with corrupt headers leave gaps, too. These may have replaced earlier entries of any group, so all entries before such a gap are
+//! uncertain. They are purged, provided that the index has them.
 
 use std::collections::BTreeMap;
 
-use storage::journal::{RecordKind, RecoveredRecord};
+use storage::journal::{Corruption, CorruptionKind, JournalError, Position, RecordKind, RecoveredRecord, Scanned};
 
-use super::codec::{body_len, decode_entry, decode_vote};
+use super::codec::{body_len, decode_entry, decode_vote, next_index};
 use super::state::{GroupLogState, Slot};
-use crate::replication::adapter::types::log_id;
+use crate::replication::adapter::types::{LogId, log_id};
 use crate::stream::BadFormat;
 
 /// The logs of all groups, as far as the journal was read.
@@ -17,9 +20,84 @@ pub(crate) struct Recovery {
     groups: BTreeMap<u32, GroupLogState>,
     entries: u64,
     error: Option<BadFormat>,
+    corruptions: Vec<Corruption>,
+    /// The latest gap of corrupt headers.
+    gap: Option<Position>,
+    /// By group: the latest gap that it has a later record than, and the index below which its entries are from before that gap.
+    uncertain: BTreeMap<u32, (Position, u64)>,
 }
 
 impl Recovery {
+    /// Takes the next record, or corrupt bytes.
+    pub(crate) fn visit_scanned(&mut self, scanned: &Scanned) {
+        let corruption = match scanned {
+            Scanned::Record(record) => return self.visit(record),
+            Scanned::Corrupt(corruption) => *corruption,
+        };
+        self.corruptions.push(corruption);
+        match corruption.kind {
+            CorruptionKind::Payload(record) if record.kind == RecordKind::Entry => {
+                let slot = Slot {
+                    term: record.term,
+                    location: record.location,
+                    // Set when the record is repaired.
+                    body_len: 0,
+                    ticket: 0,
+                };
+                self.note_replaced(record.group, record.index);
+                let log = self.groups.entry(record.group).or_default();
+                log.recover_entry(record.index, slot);
+            }
+            CorruptionKind::Gap => self.gap = Some(corruption.extent.from),
+            CorruptionKind::Payload(_) | CorruptionKind::Corrected | CorruptionKind::SegmentHeader => {}
+        }
+    }
+
+    /// The corrupt bytes that were found.
+    pub(crate) fn corruptions(&self) -> &[Corruption] {
+        &self.corruptions
+    }
+
+    /// Notes a record that replaces or removes the entries of a group from this index on. After a gap, the journal's checkpoint has one
+    /// for every group.
+    fn note_replaced(&mut self, group: u32, from: u64) {
+        let Some(gap) = self.gap else { return };
+        let known = self.uncertain.get(&group).filter(|(known, _)| *known == gap);
+        let below = known.map_or(from, |(_, below)| from.min(*below));
+        self.uncertain.insert(group, (gap, below));
+    }
+
+    /// Purges the entries of a group that a gap has made uncertain. `applied` is the last entry that is flushed in the index. Returns
+    /// up to which entry, if there were any.
+    ///
+    /// # Errors
+    /// [`JournalError::Damaged`] if the index lacks some of them.
+    pub(crate) fn purge_uncertain(
+        &mut self,
+        group: u32,
+        applied: Option<LogId>,
+    ) -> Result<Option<LogId>, JournalError> {
+        let (Some(&(gap, below)), Some(log)) = (self.uncertain.get(&group), self.groups.get_mut(&group)) else {
+            return Ok(None);
+        };
+        if below <= next_index(log.purged) {
+            return Ok(None);
+        }
+        if below > next_index(applied) {
+            return Err(JournalError::Damaged {
+                segment: gap.segment,
+                offset: gap.offset,
+                what: format!(
+                    "records are unreadable that may include entries of group {group} that are not applied yet"
+                ),
+            });
+        }
+        // The term of an uncertain entry is uncertain, too, so the first certain one is purged with them.
+        let first_certain = log.slot(below).filter(|_| below < next_index(applied));
+        log.purged = first_certain.map(|slot| log_id(slot.term, below)).or(applied);
+        Ok(log.purged)
+    }
+
     /// Takes the next record.
     pub(crate) fn visit(&mut self, record: &RecoveredRecord) {
         if let Err(error) = self.add(record) {
@@ -33,6 +111,9 @@ impl Recovery {
     }
 
     fn add(&mut self, record: &RecoveredRecord) -> Result<(), BadFormat> {
+        if matches!(record.kind, RecordKind::Entry | RecordKind::Truncate) {
+            self.note_replaced(record.group, record.index);
+        }
         let log = self.groups.entry(record.group).or_default();
         let id = log_id(record.term, record.index);
         match record.kind {
@@ -74,7 +155,7 @@ impl Recovery {
 
 #[cfg(test)]
 mod tests {
-    use storage::journal::{Position, RecordLocation};
+    use storage::journal::RecordLocation;
 
     use super::*;
     use crate::replication::{
@@ -201,6 +282,36 @@ mod tests {
         );
         assert!(of(&[(Hot, 7, 90), (Entry, 1, 0)]).is_empty());
         assert!(of(&[(Hot, 0, 90)]).is_empty(), "its stream is unknown");
+    }
+
+    #[test]
+    fn entries_before_a_gap_are_purged_if_the_index_has_them() {
+        // The records before the gap are entries 0 to 3 of term 1. Those after it, the last entry applied, and the purged one.
+        let table: [(&[_], _, _); 7] = [
+            (&[(Entry, 2, 6), (Truncate, 0, 7)], (2, 6), Some(Some((2, 6)))),
+            (&[(Entry, 2, 6), (Entry, 2, 7)], (2, 7), Some(Some((2, 6)))),
+            (&[(Entry, 2, 6)], (2, 5), Some(Some((2, 5)))),
+            (&[(Entry, 2, 6)], (2, 4), None),
+            // The gap may have replaced entry 3.
+            (&[(Truncate, 0, 4)], (1, 2), None),
+            (&[(Truncate, 0, 4), (Entry, 3, 3)], (1, 2), Some(Some((1, 2)))),
+            (&[(Purge, 2, 5), (Truncate, 0, 6)], (2, 5), Some(None)),
+        ];
+        for (after, (term, applied), expected) in table {
+            let mut recovery = Recovery::default();
+            (0..4).for_each(|index| recovery.visit(&record(Entry, 1, index)));
+            recovery.visit_scanned(&Scanned::Corrupt(Corruption {
+                extent: storage::journal::Extent::new(Position { segment: 1, offset: 64 }, 8),
+                kind: CorruptionKind::Gap,
+            }));
+            for (kind, term, index) in after {
+                recovery.visit(&record(*kind, *term, *index));
+            }
+            let purged = recovery.purge_uncertain(1, Some(log_id(term, applied))).ok();
+            let expected = expected.map(|purged| purged.map(|(term, index)| log_id(term, index)));
+            assert_eq!(purged, expected, "{after:?}");
+            assert!(purged.is_none() || recovery.finish().is_ok(), "{after:?}");
+        }
     }
 
     #[test]

@@ -1,19 +1,24 @@
-//! Reading chunks: verified bytes from the journal, many short chunks at once, or from the cold store.
+//! Reading chunks: verified bytes from the journal, many short chunks at once, or from the cold store. Corrupt bytes of the journal
+//! are repaired first.
 //!
 //! The disk is called on a thread that may block. Reads from the cold store hold none: they may take long, and a store that hangs must not
 //! take the threads of other reads.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use net::rt;
-use storage::journal::{Journal, JournalError, Position};
+use storage::journal::{Extent, Journal, JournalError, Position};
 
 use super::view::ReadError;
 use crate::keys::{Chunk, Location};
-use crate::replication::state_machine::StateMachine;
+use crate::replication::{
+    repair::suspects::{Finder, Suspect},
+    state_machine::StateMachine,
+};
 
 /// Reads from the cold store at once.
 const AT_ONCE: usize = 16;
@@ -27,16 +32,34 @@ const GAP_BYTES: u64 = 4 << 10;
 /// The most that is read at once, if it is not a single chunk.
 const TOGETHER_BYTES: u64 = 256 << 10;
 
+/// What a read does about corrupt bytes in the journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnCorruption {
+    /// It waits for their repair, and fails only if that does.
+    Repair,
+    /// It reports them for repair, and fails.
+    Report,
+}
+
 impl StateMachine {
     /// Reads chunks from both tiers. [`ReadError::Gone`]: a segment of the journal was freed meanwhile.
     pub(crate) async fn read_chunks(&self, chunks: &[Chunk]) -> Result<Vec<Bytes>, ReadError> {
+        self.read_chunks_or(OnCorruption::Repair, chunks).await
+    }
+
+    /// As [`StateMachine::read_chunks`], with the choice whether to wait for a repair.
+    pub(crate) async fn read_chunks_or(
+        &self,
+        on_corruption: OnCorruption,
+        chunks: &[Chunk],
+    ) -> Result<Vec<Bytes>, ReadError> {
         let parts = by_tier(chunks);
         if parts.len() == 1 {
-            return self.read_part(chunks).await;
+            return self.read_part(on_corruption, chunks).await;
         }
         // Chunks of the cold store may be in as many objects, each far away.
         let read: Vec<Vec<Bytes>> = stream::iter(parts)
-            .map(|range| self.read_part(&chunks[range]))
+            .map(|range| self.read_part(on_corruption, &chunks[range]))
             .buffered(AT_ONCE)
             .try_collect()
             .await?;
@@ -44,7 +67,7 @@ impl StateMachine {
     }
 
     /// Reads one chunk from the cold store, or any number from the journal.
-    async fn read_part(&self, chunks: &[Chunk]) -> Result<Vec<Bytes>, ReadError> {
+    async fn read_part(&self, on_corruption: OnCorruption, chunks: &[Chunk]) -> Result<Vec<Bytes>, ReadError> {
         if let [chunk] = chunks
             && let Location::Cold(location) = chunk.location
         {
@@ -54,9 +77,70 @@ impl StateMachine {
             let bytes = cold.read(self.group, location, chunk.len, chunk.crc32c).await?;
             return Ok(vec![bytes]);
         }
+        self.read_hot_or(on_corruption, chunks, false).await
+    }
+
+    /// Reads chunks that are all in the journal. `unshared`: for bytes that are kept for long, so that none keeps the memory of others.
+    pub(crate) async fn read_hot(&self, chunks: &[Chunk], unshared: bool) -> Result<Vec<Bytes>, ReadError> {
+        self.read_hot_or(OnCorruption::Repair, chunks, unshared).await
+    }
+
+    async fn read_hot_or(
+        &self,
+        on_corruption: OnCorruption,
+        chunks: &[Chunk],
+        unshared: bool,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        match self.read_hot_once(chunks, unshared).await {
+            // Boxed to keep the future of every read small.
+            Err(ReadError::Damaged { segment, offset }) => {
+                if !Box::pin(self.report_corrupt(on_corruption, chunks)).await? {
+                    return Err(ReadError::Damaged { segment, offset });
+                }
+                self.read_hot_once(chunks, unshared).await
+            }
+            read => read,
+        }
+    }
+
+    async fn read_hot_once(&self, chunks: &[Chunk], unshared: bool) -> Result<Vec<Bytes>, ReadError> {
         let (journal, chunks) = (self.journal.clone(), chunks.to_vec());
-        let reading = rt::offload(async move { read_from_journal(&journal, &chunks, false).await });
+        let reading = rt::offload(async move { read_from_journal(&journal, &chunks, unshared).await });
         reading.await.map_err(io::Error::other)?
+    }
+
+    /// Reports the corrupt ones among chunks of the journal. Returns whether to read them again.
+    async fn report_corrupt(&self, on_corruption: OnCorruption, chunks: &[Chunk]) -> io::Result<bool> {
+        let (journal, verified) = (self.journal.clone(), chunks.to_vec());
+        let verifying = rt::offload(async move { verify(&journal, &verified).await });
+        let is_valid = verifying.await.map_err(io::Error::other)?;
+        let corrupt = chunks.iter().zip(is_valid).filter(|(_, is_valid)| !is_valid);
+        // One suspect for each segment, because each attempt scans the rows of all chunks.
+        let mut extents: BTreeMap<u64, Extent> = BTreeMap::new();
+        for (from, end) in corrupt.filter_map(|(chunk, _)| in_journal(chunk)) {
+            let extent = extents.entry(from.segment).or_insert(Extent { from, end });
+            extent.from = from.min(extent.from);
+            extent.end = end.max(extent.end);
+        }
+        let mut is_repaired = true;
+        for extent in extents.into_values() {
+            let Position { segment, offset } = extent.from;
+            tracing::warn!(
+                event = "disk_damage_found",
+                segment,
+                offset,
+                len = extent.end - offset,
+                "a read found corrupt bytes in the journal"
+            );
+            let suspect = Suspect::bytes(Some(self.group), extent);
+            if is_repaired && on_corruption == OnCorruption::Repair {
+                is_repaired = self.log.suspects.repair(suspect).await;
+            } else {
+                self.log.suspects.report(suspect, Finder::Read);
+                is_repaired = false;
+            }
+        }
+        Ok(is_repaired)
     }
 }
 
@@ -130,6 +214,7 @@ async fn read_one(journal: &Journal, position: Position, chunk: &Chunk) -> Resul
     for _ in 0..2 {
         let bytes = match journal.read(position, 0, chunk.len as usize).await {
             Ok(bytes) => bytes,
+            Err(JournalError::Damaged { .. }) => continue,
             Err(JournalError::Freed { .. }) => return Err(ReadError::Gone),
             Err(error) => return Err(io::Error::other(error).into()),
         };
@@ -138,13 +223,6 @@ async fn read_one(journal: &Journal, position: Position, chunk: &Chunk) -> Resul
         }
     }
     let Position { segment, offset } = position;
-    tracing::error!(
-        event = "disk_damage_found",
-        segment,
-        offset,
-        len = chunk.len,
-        "bytes on the disk are damaged"
-    );
     Err(ReadError::Damaged { segment, offset })
 }
 

@@ -9,6 +9,7 @@ use crate::keys::{Chunk, Key, KeyRange};
 use crate::objects::ColdReadError;
 use crate::replication::{
     log::codec::next_index,
+    read::chunks::OnCorruption,
     state_machine::{StateMachine, rows::next_key},
 };
 use crate::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, StreamRow};
@@ -50,7 +51,7 @@ pub enum ReadError {
     /// They were deleted meanwhile.
     #[error("these bytes are no longer kept")]
     Gone,
-    /// They do not match their checksum. Never served.
+    /// They do not match their checksum, and could not be repaired. Never served.
     #[error("bytes are damaged in journal segment {segment:016x} at offset {offset}")]
     Damaged {
         /// The segment.
@@ -214,6 +215,17 @@ impl GroupView {
     /// # Errors
     /// If they are gone or damaged, or the disk fails.
     pub async fn read(&self, incarnation: u64, from: Offset, to: Offset) -> Result<Vec<Bytes>, ReadError> {
+        self.read_or(OnCorruption::Repair, incarnation, from, to).await
+    }
+
+    /// As [`GroupView::read`], with the choice whether to wait for a repair.
+    pub(crate) async fn read_or(
+        &self,
+        on_corruption: OnCorruption,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<Bytes>, ReadError> {
         let cached = self.cached(incarnation, from.0, to.0);
         if !cached.is_empty() {
             return Ok(cached);
@@ -226,7 +238,7 @@ impl GroupView {
                 }
                 continue;
             }
-            let mut pieces = match self.machine.read_chunks(&chunks).await {
+            let mut pieces = match self.machine.read_chunks_or(on_corruption, &chunks).await {
                 Ok(pieces) => pieces,
                 // A snapshot may have replaced the rows meanwhile.
                 Err(ReadError::Gone) => continue,

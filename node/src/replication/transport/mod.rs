@@ -69,6 +69,11 @@ pub trait Transport: Send + Sync + 'static {
     fn refused_at(&self, _node: u64) -> Option<Instant> {
         None
     }
+
+    /// The other nodes of the cluster, whether or not they are reachable.
+    fn peers(&self) -> Vec<u64> {
+        Vec::new()
+    }
 }
 
 impl Transport for Peers {
@@ -96,6 +101,10 @@ impl Transport for Peers {
 
     fn refused_at(&self, node: u64) -> Option<Instant> {
         Peers::refused_at(self, node)
+    }
+
+    fn peers(&self) -> Vec<u64> {
+        self.known().into_keys().collect()
     }
 }
 
@@ -148,7 +157,7 @@ pub(crate) struct PeerClient {
 }
 
 /// How long so many bytes take on the slowest supported connection: 1 MiB a second.
-fn transmission_time(bytes: usize) -> Duration {
+pub(super) fn transmission_time(bytes: usize) -> Duration {
     Duration::from_micros((bytes as u64).saturating_mul(1_000_000) >> 20)
 }
 

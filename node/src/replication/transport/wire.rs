@@ -42,6 +42,8 @@ pub(crate) const COMPARE: u8 = 0x05;
 pub(crate) const SNAPSHOT: u8 = BULK | 0x01;
 /// Question which bytes of a snapshot the receiver has. Nodes of earlier versions refuse it, and are sent all.
 pub(crate) const OFFER: u8 = BULK | 0x02;
+/// Request for intact copies of corrupt bytes, see `repair::exchange`. Nodes of earlier versions reject it.
+pub(crate) const REPAIR: u8 = BULK | 0x03;
 
 /// Whether a request of this kind is for [`Groups::handle`](crate::replication::Groups::handle).
 pub fn is_raft(kind: u8) -> bool {

@@ -1,0 +1,244 @@
+//! Exchange: the request for intact copies, and how a replica responds to it.
+//!
+//! Journals differ between nodes, so a request names what the bytes are, and not where.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use net::rt;
+use serde::{Deserialize, Serialize};
+use storage::journal::{JournalError, Position, with_padding};
+
+use super::Repairer;
+use super::suspects::{Finder, Suspect};
+use crate::peer::PeerErrorKind;
+use crate::replication::{
+    GroupView,
+    adapter::types::log_id,
+    log::codec::encode_entry,
+    read::chunks::OnCorruption,
+    state_machine::StateMachine,
+    transport::{
+        transmission_time,
+        wire::{self, REPAIR},
+    },
+};
+use crate::stream::Offset;
+
+/// The most items of one request, and their bytes. A single item may be larger.
+pub(super) const REQUEST_ITEMS: usize = 4096;
+pub(super) const REQUEST_BYTES: u64 = 4 << 20;
+
+/// What corrupt bytes are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Item {
+    /// An encoded log entry.
+    Entry { term: u64, index: u64 },
+    /// The bytes of a stream or blob that end at this offset.
+    Bytes { incarnation: u64, end: u64, len: u32 },
+}
+
+/// Corrupt bytes, with their checksum as this node has stored it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wanted {
+    pub(super) item: Item,
+    pub(super) position: Position,
+    pub(super) len: u32,
+    pub(super) crc32c: u32,
+}
+
+impl Wanted {
+    /// What to write, if a copy is the original.
+    fn verify(&self, copy: Bytes) -> Option<Bytes> {
+        if copy.len() != self.len as usize {
+            return None;
+        }
+        let stored = match self.item {
+            Item::Entry { .. } => with_padding(&copy),
+            Item::Bytes { .. } => copy,
+        };
+        (crc32c::crc32c(&stored) == self.crc32c).then_some(stored)
+    }
+}
+
+/// The head of a response: for each item the length of its copy in the tail, if there is one. Items at the end may be missing.
+type Lengths = Vec<Option<u32>>;
+
+/// How the other nodes responded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Peers {
+    /// There are none, or all reject the request, as earlier versions do.
+    Unable,
+    /// None responded, but one might later.
+    Unreachable,
+    Responded,
+}
+
+impl Repairer {
+    /// Asks all other nodes, and returns the first verified copy of each item.
+    pub(super) async fn fetch(&self, group: u32, wanted: &[Wanted]) -> (Vec<Option<Bytes>>, Peers) {
+        let items: Vec<Item> = wanted.iter().map(|wanted| wanted.item).collect();
+        let request = wire::encode(&items, Vec::new());
+        let deadline = self.deadline + transmission_time(wanted.iter().map(|wanted| wanted.len as usize).sum());
+        let call = |peer| self.transport.call(peer, REPAIR, group, request.clone(), deadline);
+        let mut calls: FuturesUnordered<_> = self.transport.peers().into_iter().map(call).collect();
+        let mut copies = vec![None; wanted.len()];
+        let mut peers = Peers::Unable;
+        while copies.contains(&None)
+            && let Some(response) = calls.next().await
+        {
+            match response {
+                Ok(response) => {
+                    peers = Peers::Responded;
+                    take_verified(wanted, &response, &mut copies);
+                }
+                Err(error) if peers == Peers::Unable && !matches!(error.kind, PeerErrorKind::NotExecuted(_)) => {
+                    peers = Peers::Unreachable;
+                }
+                Err(_) => {}
+            }
+        }
+        (copies, peers)
+    }
+}
+
+fn take_verified(wanted: &[Wanted], response: &Bytes, copies: &mut [Option<Bytes>]) {
+    let Ok((lengths, mut tail)) = wire::decode::<Lengths>("repair response", response) else {
+        return;
+    };
+    for ((wanted, copy), len) in wanted.iter().zip(copies).zip(lengths) {
+        let Some(len) = len else { continue };
+        let bytes = tail.split_to(tail.len().min(len as usize));
+        if copy.is_none() {
+            *copy = wanted.verify(bytes);
+        }
+    }
+}
+
+/// Serves other nodes' repairs from this node's data, whether or not its groups run. Clones are the same.
+#[derive(Clone)]
+pub struct RepairSource(pub(in crate::replication) Arc<Repairer>);
+
+impl RepairSource {
+    /// Whether a request of this kind is for [`RepairSource::handle`].
+    #[must_use]
+    pub fn handles(kind: u8) -> bool {
+        kind == REPAIR
+    }
+
+    /// Responds with the copies that this node can read. It never waits for a repair of its own: two nodes would wait for each other.
+    ///
+    /// # Errors
+    /// If the request is malformed.
+    pub async fn handle(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
+        let machine = self.0.machines.get(group as usize);
+        let machine = machine.ok_or_else(|| format!("there is no group {group} here"))?;
+        let (items, _) = wire::decode::<Vec<Item>>("repair request", &payload).map_err(|error| error.to_string())?;
+        let mut lengths = Lengths::new();
+        let mut tail = Vec::new();
+        let mut total = 0;
+        for item in items.into_iter().take(REQUEST_ITEMS) {
+            let copy = match item {
+                Item::Entry { term, index } => read_entry(machine, term, index).await,
+                Item::Bytes { incarnation, end, len } => read_bytes(machine, incarnation, end, len).await,
+            };
+            let len = copy.as_ref().map(|pieces| pieces.iter().map(Bytes::len).sum::<usize>());
+            let is_first = total == 0;
+            total += len.unwrap_or(0) as u64;
+            if total > REQUEST_BYTES && !is_first {
+                break;
+            }
+            lengths.push(len.map(|len| len as u32));
+            tail.extend(copy.into_iter().flatten());
+        }
+        Ok(wire::encode(&lengths, tail))
+    }
+}
+
+async fn read_entry(machine: &StateMachine, term: u64, index: u64) -> Option<Vec<Bytes>> {
+    let location = {
+        let state = machine.log.state();
+        let slot = state.slot(index).filter(|slot| slot.term == term)?;
+        if let Some(entry) = state.cached(index) {
+            return Some(encode_entry(entry));
+        }
+        slot.location
+    };
+    let journal = machine.journal.clone();
+    let read = rt::offload(async move { journal.read_records(&[location]).await }).await;
+    if let Ok(Err(JournalError::Damaged { .. })) = &read {
+        let suspect = Suspect::entry(machine.group, log_id(term, index), location);
+        machine.log.suspects.report(suspect, Finder::Read);
+    }
+    read.map_err(io::Error::other).ok()?.ok()
+}
+
+/// Reads from memory, the journal or the object store.
+async fn read_bytes(machine: &Arc<StateMachine>, incarnation: u64, end: u64, len: u32) -> Option<Vec<Bytes>> {
+    if u64::from(len) > REQUEST_BYTES {
+        return None;
+    }
+    let machine = machine.clone();
+    let view = GroupView { machine };
+    let mut at = end.checked_sub(len.into())?;
+    let mut pieces = Vec::new();
+    while at < end {
+        let read = view.read_or(OnCorruption::Report, incarnation, Offset(at), Offset(end));
+        let read = read.await.ok()?;
+        at += read.iter().map(|piece| piece.len() as u64).sum::<u64>();
+        pieces.extend(read);
+    }
+    Some(pieces)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ENTRY: Item = Item::Entry { term: 2, index: 300 };
+    const BYTES: Item = Item::Bytes {
+        incarnation: 7,
+        end: 9,
+        len: 4,
+    };
+
+    /// Golden: nodes of different releases exchange these messages.
+    #[test]
+    fn the_messages_keep_their_format() {
+        let request = wire::encode(&vec![ENTRY, BYTES], Vec::new());
+        assert_eq!(request.concat(), [1, 9, 2, 0, 2, 0xac, 2, 1, 7, 9, 4]);
+        let lengths: Lengths = vec![None, Some(4)];
+        let response = wire::encode(&lengths, vec![Bytes::from_static(b"body")]);
+        assert_eq!(response.concat(), b"\x01\x04\x02\x00\x01\x04body");
+    }
+
+    #[test]
+    fn only_copies_that_match_the_local_checksum_are_taken() {
+        let wanted = |item, stored: &[u8]| Wanted {
+            item,
+            position: Position {
+                segment: 1,
+                offset: 104,
+            },
+            len: 4,
+            crc32c: crc32c::crc32c(stored),
+        };
+        let wanted = [wanted(ENTRY, b"meta\0\0\0\0"), wanted(BYTES, b"body")];
+        let table: [(Lengths, &str, [Option<&str>; 2]); 6] = [
+            (vec![Some(4), Some(4)], "metabody", [Some("meta\0\0\0\0"), Some("body")]),
+            (vec![None, Some(4)], "body", [None, Some("body")]),
+            (vec![Some(4), Some(4)], "mETabodY", [None, None]),
+            (vec![Some(5), Some(4)], "meta\0body", [None, Some("body")]),
+            (vec![Some(4), Some(4)], "metabo", [Some("meta\0\0\0\0"), None]),
+            (vec![], "metabody", [None, None]),
+        ];
+        for (lengths, tail, expected) in table {
+            let response = wire::encode(&lengths, vec![tail.into()]).concat().into();
+            let mut copies = [None, None];
+            take_verified(&wanted, &response, &mut copies);
+            assert_eq!(copies, expected.map(|copy| copy.map(Bytes::from)), "{tail:?}");
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Repair: restores corrupt bytes of the journal from other replicas. See `docs/internals/repair.md`.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `suspects` | the ranges that may be corrupt, and the counters |
+//! | `attempt` | one attempt: finds what refers to a range, fetches it, verifies it, and rewrites it |
+//! | `exchange` | the request to other replicas, and its response |
+//! | `worker` | makes the attempts of a running node; purges unreadable entries; transfers leadership |
+//! | `startup` | makes those before the groups start, and decides whether they can |
+//! | `scrubber` | verifies the whole journal, in the background and on demand |
+//!
+//! Readers and the scrubber only report suspects. One task repairs them, so that each is fetched once.
+
+mod attempt;
+pub(super) mod exchange;
+pub(super) mod scrubber;
+mod startup;
+pub(super) mod suspects;
+pub(super) mod worker;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::journal::Journal;
+
+use crate::replication::{Transport, state_machine::StateMachine};
+use suspects::Suspects;
+
+/// What repairs need of a node. None of it depends on openraft, so it works before the groups start.
+pub(super) struct Repairer {
+    /// By group.
+    pub(super) machines: Vec<Arc<StateMachine>>,
+    pub(super) journal: Journal,
+    pub(super) transport: Arc<dyn Transport>,
+    /// The deadline of a short request.
+    pub(super) deadline: Duration,
+    pub(super) suspects: Arc<Suspects>,
+    /// Held during a scrub on demand.
+    pub(super) scrubbing: tokio::sync::Mutex<()>,
+}

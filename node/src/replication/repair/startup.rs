@@ -1,0 +1,145 @@
+//! Repair at startup: before openraft reads the logs, and while other nodes may be starting with corruption of their own.
+
+use std::time::Duration;
+
+use net::rt::{self, Instant};
+use storage::journal::{JournalError, Position};
+
+use super::Repairer;
+use super::attempt::Findings;
+use super::exchange::Peers;
+use super::suspects::{Outcome, Suspect};
+use crate::replication::StartError;
+
+/// How long a start waits for a copy of applied data, which can also be repaired later.
+const APPLIED_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long it waits for a copy of an entry that it has yet to apply.
+const UNAPPLIED_TIMEOUT: Duration = Duration::from_secs(15);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// What a start does about one suspect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// The groups can start. What is still corrupt is repaired in the background.
+    Start,
+    Retry,
+    /// With the reason.
+    Fail(&'static str),
+}
+
+fn next_step(findings: &Findings, waited: Duration) -> Step {
+    let is_needed = findings.has_unapplied || findings.has_chunks;
+    match findings.peers {
+        Some(Peers::Unable) if is_needed => Step::Fail("a record is corrupt, and no other node can provide a copy"),
+        // No request was made: without its header, a copy could not be verified.
+        None if findings.has_unapplied => Step::Fail("the header of an entry that is not applied yet is corrupt"),
+        _ if findings.has_unapplied && waited >= UNAPPLIED_TIMEOUT => {
+            Step::Fail("an entry that is not applied yet is corrupt, and no reachable node has a copy")
+        }
+        _ if findings.has_unapplied => Step::Retry,
+        Some(Peers::Unreachable) if findings.outcome() == Outcome::Corrupt && waited < APPLIED_TIMEOUT => Step::Retry,
+        _ => Step::Start,
+    }
+}
+
+impl Repairer {
+    /// Repairs what recovery has found, as far as the groups need that to start.
+    ///
+    /// # Errors
+    /// [`JournalError::Damaged`] if they cannot start. Those of the disk and the index.
+    pub(in crate::replication) async fn repair_before_start(&self) -> Result<(), StartError> {
+        let mut pending = self.suspects.all();
+        if pending.is_empty() {
+            return Ok(());
+        }
+        // Chunks of deleted streams must not count as needed.
+        for machine in self.machines.clone() {
+            let sweeping = rt::blocking(move || {
+                while machine.sweep()? {}
+                Ok::<_, std::io::Error>(())
+            });
+            sweeping.await.map_err(std::io::Error::other)??;
+        }
+        let began = Instant::now();
+        let mut done: Vec<(Suspect, Findings)> = Vec::new();
+        // Once no peer is reachable, each further request would wait for its deadline.
+        let mut may_ask = true;
+        while !pending.is_empty() {
+            for suspect in std::mem::take(&mut pending) {
+                let known = (!may_ask).then_some(Peers::Unreachable);
+                let findings = self.attempt(suspect, known).await?;
+                may_ask = findings.peers != Some(Peers::Unreachable);
+                match next_step(&findings, began.elapsed()) {
+                    Step::Start => done.push((suspect, findings)),
+                    Step::Retry => pending.push(suspect),
+                    Step::Fail(what) => {
+                        let Position { segment, offset } = suspect.extent.from;
+                        let what = what.into();
+                        return Err(JournalError::Damaged { segment, offset, what }.into());
+                    }
+                }
+            }
+            if !pending.is_empty() {
+                rt::sleep(RETRY_PAUSE).await;
+                may_ask = true;
+            }
+        }
+        for (suspect, mut findings) in done {
+            // openraft reads applied entries, too, when it starts. The index is flushed, so it doesn't need them.
+            for (group, id) in std::mem::take(&mut findings.applied) {
+                self.machines[group as usize].log.purge_flushed(id);
+                findings.repaired = true;
+            }
+            self.suspects.settle(suspect.extent, findings.outcome());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::adapter::types::log_id;
+
+    #[test]
+    fn a_start_fails_only_for_needed_bytes_that_cannot_be_repaired_later() {
+        use Peers::{Responded, Unable, Unreachable};
+        // What is still corrupt, how the peers responded, the seconds waited, and the step.
+        let table = [
+            ("nothing", None, 0, "start"),
+            ("nothing", Some(Unable), 0, "start"),
+            ("nothing", Some(Unreachable), 0, "start"),
+            ("applied", Some(Unable), 0, "start"),
+            ("applied", Some(Responded), 0, "start"),
+            ("applied", Some(Unreachable), 0, "retry"),
+            ("applied", Some(Unreachable), 2, "start"),
+            ("chunk", Some(Unable), 0, "fail"),
+            ("chunk", Some(Responded), 0, "start"),
+            ("chunk", Some(Unreachable), 0, "retry"),
+            ("chunk", Some(Unreachable), 2, "start"),
+            ("unapplied", None, 0, "fail"),
+            ("unapplied", Some(Unable), 0, "fail"),
+            ("unapplied", Some(Responded), 14, "retry"),
+            ("unapplied", Some(Unreachable), 14, "retry"),
+            ("unapplied", Some(Responded), 15, "fail"),
+            ("unapplied", Some(Unreachable), 15, "fail"),
+        ];
+        for (corrupt, peers, waited, expected) in table {
+            let findings = Findings {
+                repaired: false,
+                applied: Vec::from_iter((corrupt == "applied").then(|| (0, log_id(1, 1)))),
+                has_unapplied: corrupt == "unapplied",
+                has_chunks: corrupt == "chunk",
+                peers,
+            };
+            let step = match next_step(&findings, Duration::from_secs(waited)) {
+                Step::Start => "start",
+                Step::Retry => "retry",
+                Step::Fail(_) => "fail",
+            };
+            assert_eq!(step, expected, "{corrupt}, {peers:?}, after {waited} s");
+        }
+    }
+}

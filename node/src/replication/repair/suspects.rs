@@ -1,0 +1,329 @@
+//! Suspects: ranges of the journal that may be corrupt, from their report until nothing corrupt in them is needed any more.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use net::rt::{self, Instant, Mutex, MutexGuard};
+use storage::journal::{Corruption, CorruptionKind, Extent, Position, RecordKind, RecordLocation};
+use tokio::sync::Notify;
+
+use crate::replication::adapter::types::{LogId, log_id};
+
+/// The most suspects that are tracked. Further ones are dropped, and found again by the next read or scrub.
+pub(crate) const SUSPECTS_MAX: usize = 1 << 14;
+
+/// The pause after the first failed attempt. It doubles up to [`PAUSE_MAX`].
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+
+/// How long a read waits for an attempt.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The integrity of a node's journal. The counters begin when the node starts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct IntegrityStatus {
+    /// Corrupt records that are still needed, and not repaired yet. Adjacent records without valid headers count as one.
+    pub corrupt: u64,
+    /// Corrupt records that were found, including those that nothing refers to.
+    pub found: u64,
+    /// Corrupt records that were repaired.
+    pub repaired: u64,
+    /// Bytes that scrubs have verified.
+    pub scrubbed_bytes: u64,
+    /// Completed scrubs.
+    pub scrub_passes: u64,
+    /// The time since the last one was completed.
+    pub since_last_pass: Option<Duration>,
+}
+
+/// A range of the journal that may be corrupt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Suspect {
+    pub(crate) extent: Extent,
+    /// The only group that can refer to it, if that is known.
+    pub(crate) group: Option<u32>,
+    /// The entry that it holds, if that is known. The log may have purged it.
+    pub(crate) entry: Option<(LogId, RecordLocation)>,
+}
+
+impl Suspect {
+    pub(crate) fn entry(group: u32, id: LogId, location: RecordLocation) -> Self {
+        Self {
+            extent: location.extent(),
+            group: Some(group),
+            entry: Some((id, location)),
+        }
+    }
+
+    pub(crate) fn bytes(group: Option<u32>, extent: Extent) -> Self {
+        let entry = None;
+        Self { extent, group, entry }
+    }
+}
+
+/// Who reported a suspect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Finder {
+    /// A read. The bytes may have been repaired since, or corrupted only in transit.
+    Read,
+    Scrub,
+    /// Every start finds the same unreferenced records again, so it does not count those.
+    Start,
+}
+
+/// The result of an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// Everything that is needed is intact now. `repaired`: something was rewritten for that.
+    Intact { repaired: bool },
+    /// Something that is needed is still corrupt.
+    Corrupt,
+    /// The disk or the index failed.
+    Unknown,
+}
+
+struct Tracked {
+    suspect: Suspect,
+    finder: Finder,
+    /// Whether it is counted as found.
+    is_confirmed: bool,
+    failures: u32,
+    failed_at: Option<Instant>,
+    due: Instant,
+}
+
+#[derive(Default)]
+struct State {
+    tracked: BTreeMap<Extent, Tracked>,
+    /// Where corruption begins that was counted, and may remain on the disk because nothing refers to it.
+    counted: BTreeSet<Position>,
+    /// Groups whose followers need something that this node cannot read; with the entry, if it is one.
+    unreadable: BTreeMap<u32, Option<u64>>,
+    counters: IntegrityStatus,
+    last_pass: Option<Instant>,
+}
+
+/// The suspects of a node.
+#[derive(Default)]
+pub(crate) struct Suspects {
+    state: Mutex<State>,
+    /// There is work for the worker.
+    pub(super) reported: Notify,
+    attempted: Notify,
+}
+
+impl Suspects {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reports what a scan of the journal has found. Returns the suspect that it is tracked as, if it needs an attempt.
+    pub(crate) fn report_corruption(&self, corruption: Corruption, finder: Finder) -> Option<Extent> {
+        let extent = corruption.extent;
+        let suspect = match corruption.kind {
+            CorruptionKind::Corrected => {
+                let counters = &mut self.state().counters;
+                note_found(counters, extent);
+                note_repaired(counters, extent);
+                return None;
+            }
+            CorruptionKind::Payload(record) if record.kind == RecordKind::Entry => {
+                Suspect::entry(record.group, log_id(record.term, record.index), record.location)
+            }
+            CorruptionKind::Payload(record) => Suspect::bytes(Some(record.group), extent),
+            CorruptionKind::Gap | CorruptionKind::SegmentHeader => Suspect::bytes(None, extent),
+        };
+        self.report(suspect, finder)
+    }
+
+    /// Reports a suspect. Returns the one that it is tracked as, which may be larger; `None` if there are too many.
+    pub(crate) fn report(&self, suspect: Suspect, finder: Finder) -> Option<Extent> {
+        let tracked = &mut self.state().tracked;
+        if let Some(known) = tracked.keys().find(|known| known.contains(suspect.extent)) {
+            return Some(*known);
+        }
+        let mut is_confirmed = false;
+        for (_, part) in tracked.extract_if(.., |known, _| suspect.extent.contains(*known)) {
+            is_confirmed |= part.is_confirmed;
+        }
+        if tracked.len() >= SUSPECTS_MAX {
+            return None;
+        }
+        let new = Tracked {
+            suspect,
+            finder,
+            is_confirmed,
+            failures: 0,
+            failed_at: None,
+            due: Instant::now(),
+        };
+        tracked.insert(suspect.extent, new);
+        self.reported.notify_one();
+        Some(suspect.extent)
+    }
+
+    /// Reports what a read has found, and waits for an attempt. Returns whether to read again.
+    pub(crate) async fn repair(&self, suspect: Suspect) -> bool {
+        let Some(extent) = self.report(suspect, Finder::Read) else {
+            return false;
+        };
+        // However many clients retry, they cause one attempt in this time.
+        let is_recent = |tracked: &Tracked| tracked.failed_at.is_some_and(|at| at.elapsed() < PAUSE_MIN);
+        if self.state().tracked.get(&extent).is_some_and(is_recent) {
+            return false;
+        }
+        rt::timeout(READ_TIMEOUT, self.attempt_now(extent)).await == Ok(true)
+    }
+
+    /// Makes a suspect the next to be attempted, and waits for that. Returns whether it is no longer a suspect.
+    pub(super) async fn attempt_now(&self, mut extent: Extent) -> bool {
+        let mut failures_before = None;
+        loop {
+            let mut attempted = std::pin::pin!(self.attempted.notified());
+            attempted.as_mut().enable();
+            {
+                let mut state = self.state();
+                let Some((known, tracked)) = state.tracked.iter_mut().find(|(known, _)| known.contains(extent)) else {
+                    return true;
+                };
+                if *known != extent {
+                    // It has become part of a larger one.
+                    extent = *known;
+                    failures_before = None;
+                }
+                if *failures_before.get_or_insert(tracked.failures) != tracked.failures {
+                    return false;
+                }
+                tracked.due = Instant::from_nanos(0);
+            }
+            self.reported.notify_one();
+            attempted.await;
+        }
+    }
+
+    /// The suspect whose attempt is due first, and when.
+    pub(super) fn next(&self) -> Option<(Suspect, Instant)> {
+        let state = self.state();
+        let first = state.tracked.values().min_by_key(|tracked| tracked.due)?;
+        Some((first.suspect, first.due))
+    }
+
+    pub(crate) fn all(&self) -> Vec<Suspect> {
+        self.state().tracked.values().map(|tracked| tracked.suspect).collect()
+    }
+
+    /// Records the outcome of an attempt.
+    pub(super) fn settle(&self, extent: Extent, outcome: Outcome) {
+        let mut guard = self.state();
+        let state = &mut *guard;
+        if let Some(mut tracked) = state.tracked.remove(&extent) {
+            let is_found = match outcome {
+                Outcome::Corrupt | Outcome::Intact { repaired: true } => true,
+                Outcome::Intact { repaired: false } => {
+                    tracked.finder == Finder::Scrub && !state.counted.contains(&extent.from)
+                }
+                Outcome::Unknown => false,
+            };
+            if is_found && !std::mem::replace(&mut tracked.is_confirmed, true) {
+                note_found(&mut state.counters, extent);
+            }
+            match outcome {
+                Outcome::Intact { repaired } => state.close(&tracked, repaired),
+                Outcome::Corrupt | Outcome::Unknown => state.retry_later(tracked),
+            }
+        }
+        drop(guard);
+        self.attempted.notify_waiters();
+    }
+
+    /// Reports that followers of a group need something that this node cannot read.
+    pub(crate) fn report_unreadable(&self, group: u32, entry: Option<u64>) {
+        let mut state = self.state();
+        let known = state.unreadable.entry(group).or_default();
+        *known = entry.max(*known);
+        self.reported.notify_one();
+    }
+
+    pub(super) fn take_unreadable(&self) -> BTreeMap<u32, Option<u64>> {
+        std::mem::take(&mut self.state().unreadable)
+    }
+
+    pub(super) fn count_scrubbed(&self, bytes: u64) {
+        self.state().counters.scrubbed_bytes += bytes;
+    }
+
+    pub(super) fn count_pass(&self) {
+        let mut state = self.state();
+        state.counters.scrub_passes += 1;
+        state.last_pass = Some(Instant::now());
+    }
+
+    pub(super) fn status(&self) -> IntegrityStatus {
+        let state = self.state();
+        IntegrityStatus {
+            corrupt: state.tracked.values().filter(|tracked| tracked.is_confirmed).count() as u64,
+            since_last_pass: state.last_pass.map(Instant::elapsed),
+            ..state.counters
+        }
+    }
+}
+
+impl State {
+    fn close(&mut self, tracked: &Tracked, repaired: bool) {
+        let extent = tracked.suspect.extent;
+        if self.counted.len() >= SUSPECTS_MAX {
+            self.counted.pop_first();
+        }
+        let is_certain = tracked.is_confirmed || tracked.finder != Finder::Read;
+        let is_new = is_certain && self.counted.insert(extent.from);
+        if repaired {
+            note_repaired(&mut self.counters, extent);
+        } else if is_new {
+            tracing::info!(
+                event = "corruption_unreferenced",
+                segment = extent.from.segment,
+                offset = extent.from.offset,
+                "nothing refers to these corrupt bytes of the journal, so they need no repair"
+            );
+        }
+    }
+
+    fn retry_later(&mut self, mut tracked: Tracked) {
+        let extent = tracked.suspect.extent;
+        if tracked.is_confirmed && tracked.failures == 0 {
+            tracing::error!(
+                event = "repair_failed",
+                segment = extent.from.segment,
+                offset = extent.from.offset,
+                "no reachable replica has an intact copy of these corrupt bytes; retrying. Start the nodes that are down"
+            );
+        }
+        let now = Instant::now();
+        tracked.due = now + PAUSE_MAX.min(PAUSE_MIN * (1 << tracked.failures.min(8)));
+        tracked.failed_at = Some(now);
+        tracked.failures += 1;
+        self.tracked.insert(extent, tracked);
+    }
+}
+
+fn note_found(counters: &mut IntegrityStatus, extent: Extent) {
+    counters.found += 1;
+    tracing::error!(
+        event = "data_damaged",
+        segment = extent.from.segment,
+        offset = extent.from.offset,
+        bytes = extent.end - extent.from.offset,
+        "the journal is corrupt here; check the disk"
+    );
+}
+
+fn note_repaired(counters: &mut IntegrityStatus, extent: Extent) {
+    counters.repaired += 1;
+    tracing::warn!(
+        event = "data_repaired",
+        segment = extent.from.segment,
+        offset = extent.from.offset,
+        "corrupt bytes of the journal were repaired"
+    );
+}
