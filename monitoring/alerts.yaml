@@ -181,7 +181,7 @@ groups:
           severity: page
         annotations:
           summary: Node {{ $labels.instance }} refuses appends because its disk is full
-          description: Appends to the groups that {{ $labels.instance }} leads are answered 507. Reads, deletes and trims go on.
+          description: Node {{ $labels.instance }} transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
           runbook: docs/operations.md#disks
 
       - alert: HoldfastDiskNearlyFull
@@ -213,6 +213,25 @@ groups:
           summary: The disk of node {{ $labels.instance }} failed
           description: A write or a sync of the journal failed, and the node ends. Check the disk before it starts again.
           runbook: docs/operations.md#a-node-is-lost
+
+      - alert: HoldfastCorruptionUnrepaired
+        expr: holdfast_journal_corrupt_records > 0
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: Node {{ $labels.instance }} has corrupt records that it cannot repair
+          description: No reachable replica has provided an intact copy of {{ $value }} records for five minutes.
+          runbook: docs/monitoring.md#a-journal-is-corrupt
+
+      - alert: HoldfastCorruptionFound
+        expr: increase(holdfast_journal_corruptions_total[1h]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: Node {{ $labels.instance }} has found corrupt records
+          description: The node repairs them from other replicas, but the disk of {{ $labels.instance }} may be failing.
+          runbook: docs/monitoring.md#a-journal-is-corrupt
 
       - alert: HoldfastDiskStalled
         expr: holdfast_journal_oldest_wait_seconds > 10

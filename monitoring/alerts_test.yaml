@@ -273,8 +273,34 @@ tests:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: Node a:4437 refuses appends because its disk is full
-              description: Appends to the groups that a:4437 leads are answered 507. Reads, deletes and trims go on.
+              description: Node a:4437 transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
               runbook: docs/operations.md#disks
+  # One node cannot repair two records; another repairs one within a minute.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_journal_corrupt_records{job="holdfast",instance="a:4437"}', values: '0 2x9' }
+      - { series: 'holdfast_journal_corrupt_records{job="holdfast",instance="b:4437"}', values: '0 0 1 0x7' }
+      - { series: 'holdfast_journal_corruptions_total{job="holdfast",instance="a:4437"}', values: '0x10' }
+      - { series: 'holdfast_journal_corruptions_total{job="holdfast",instance="b:4437"}', values: '0 0 1x8' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: HoldfastCorruptionUnrepaired, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: HoldfastCorruptionUnrepaired
+        exp_alerts:
+          - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
+            exp_annotations:
+              summary: Node a:4437 has corrupt records that it cannot repair
+              description: No reachable replica has provided an intact copy of 2 records for five minutes.
+              runbook: docs/monitoring.md#a-journal-is-corrupt
+      - { eval_time: 1m, alertname: HoldfastCorruptionFound, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: HoldfastCorruptionFound
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast, instance: "b:4437" }
+            exp_annotations:
+              summary: Node b:4437 has found corrupt records
+              description: The node repairs them from other replicas, but the disk of b:4437 may be failing.
+              runbook: docs/monitoring.md#a-journal-is-corrupt
   # One disk has 10 % left, another 20 %.
   - interval: 1m
     input_series:

@@ -120,6 +120,18 @@ impl Failure {
         self.code == "unreachable" || self.status == Some(503)
     }
 
+    pub(super) fn is_not_found(&self) -> bool {
+        self.status == Some(404)
+    }
+
+    /// Explains the 404 of a route that earlier versions lack.
+    pub(super) fn of_new_route(mut self, feature: &str) -> Self {
+        if self.is_not_found() {
+            self.message = format!("this node runs a version that does not support {feature}: upgrade it first");
+        }
+        self
+    }
+
     /// Explains the 404 of a HEAD request, whose response has no body.
     pub(super) fn of_head(mut self) -> Self {
         if self.status == Some(404) {

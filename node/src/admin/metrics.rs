@@ -10,7 +10,7 @@ use crate::{
     identity::node_number,
     objects::TrafficNow,
     peer::{PeerState, PeerStatus},
-    replication::{EntryId, GroupStatus, TierSizes},
+    replication::{EntryId, GroupStatus, IntegrityStatus, TierSizes},
     service::Service,
 };
 
@@ -43,6 +43,14 @@ const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_disk_refuses_appends" "1 while appends are refused because the disk is nearly full."
         |node| u8::from(node.journal().is_short_of_space());
 
+    Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not repaired yet." |node| node.integrity.corrupt;
+    Counter "holdfast_journal_corruptions_total" "Corrupt records found." |node| node.integrity.found;
+    Counter "holdfast_journal_repairs_total" "Corrupt records repaired from an intact copy." |node| node.integrity.repaired;
+    Counter "holdfast_scrub_bytes_total" "Bytes of the journal that scrubs have verified." |node| node.integrity.scrubbed_bytes;
+    Counter "holdfast_scrub_passes_total" "Complete passes over the journal." |node| node.integrity.scrub_passes;
+    Gauge "holdfast_scrub_age_seconds" "The time since the last complete pass; absent before the first."
+        |node| Samples::optional(node.integrity.since_last_pass.map(|age| age.as_secs_f64()));
+
     Gauge "holdfast_certificate_expiry_seconds" "When the certificate of this node expires, in Unix seconds." |node| {
         let expires_ms = node.service.encryption.as_ref().and_then(|encryption| encryption.expires_ms());
         Samples::optional(expires_ms.map(|ms| ms / 1000))
@@ -61,6 +69,8 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| node.each_group(|group| one_past(group.committed));
     Gauge "holdfast_raft_applied_entries" "One past the last entry applied here."
         |node| node.each_group(|group| one_past(group.applied));
+    Gauge "holdfast_raft_caught_up" "1 if this node has caught up since its start, and is not far behind the leader."
+        |node| node.each_group(|group| u8::from(node.service.leaders.is_caught_up(group.group)));
     Gauge "holdfast_raft_flushed_entries" "One past the last entry whose effect survives without the log."
         |node| node.each_group(|group| one_past(group.flushed));
     Gauge "holdfast_raft_purged_entries" "One past the last entry that the log no longer holds."
@@ -120,6 +130,7 @@ struct Node {
     groups: Vec<GroupStatus>,
     tiers: Vec<TierSizes>,
     peers: Vec<PeerStatus>,
+    integrity: IntegrityStatus,
     /// Absent without a cold store.
     traffic: Option<TrafficNow>,
 }
@@ -131,6 +142,7 @@ pub(crate) fn write(service: &Arc<Service>, page: &mut String) {
         groups: service.groups.status(),
         tiers: (0..service.groups.count()).map(tier).collect(),
         peers: service.peers.status(),
+        integrity: service.groups.integrity(),
         traffic: service.cold.as_ref().map(|store| store.traffic().now()),
         service: service.clone(),
     };

@@ -30,8 +30,8 @@ fn local_reasons(service: &Service) -> Vec<String> {
     reasons
 }
 
-/// `/readyz/cluster`: whether every group has a leader that a majority confirms, so that linearizable reads are answered, and
-/// no other node was found to have another state than this one.
+/// `/readyz/cluster`: whether every group has a leader that a majority confirms and this node has caught up with it, so that
+/// linearizable reads are answered, and no other node was found to have another state than this one.
 pub(crate) async fn ready_cluster(service: &Service) -> Report {
     let mut reasons = shutting_down(service);
     let membership = service.membership.status();
@@ -41,7 +41,7 @@ pub(crate) async fn ready_cluster(service: &Service) -> Report {
     }
     if reasons.is_empty() {
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
-        let confirmations = (0..service.groups.count()).map(|group| service.leaders.read_index(group, deadline));
+        let confirmations = (0..service.groups.count()).map(|group| service.leaders.confirm_current(group, deadline));
         let answers = join_all(confirmations).await.into_iter().enumerate();
         reasons.extend(answers.filter_map(|(group, answer)| Some(format!("group {group}: {}", answer.err()?))));
     }
@@ -56,10 +56,13 @@ pub(crate) async fn ready_cluster(service: &Service) -> Report {
 }
 
 /// `/readyz/serving`: whether a load balancer should send clients here. It asks no other node, and doesn't change during an
-/// election: a node is not ready once requests no longer wait for a leader or a majority that it cannot reach.
+/// election: a node is not ready once requests no longer wait for a leader or a majority that it cannot reach, while it is
+/// far behind or has not caught up since its start, and while its disk is full.
 pub(crate) fn ready_serving(service: &Service) -> Report {
     let mut reasons = local_reasons(service);
     reasons.extend(service.leaders.cut_off());
+    reasons.extend(service.leaders.out_of_space());
+    reasons.extend(service.leaders.lagging());
     report(reasons)
 }
 

@@ -30,10 +30,14 @@ pub(super) enum ClusterPath {
     Nodes,
     /// `/cluster/operations`
     Operations,
+    /// `/cluster/operations/check`
+    CheckOrder,
     /// `/cluster/operations/{number}`
     Operation(u64),
     /// `/cluster/operations/{number}/pause`, `resume` and `cancel`
     SetState(u64, OperationState),
+    /// `/cluster/scrub`
+    Scrub,
     /// `/cluster/transfer-leader`
     TransferLeader,
     /// `/cluster/trigger-snapshot` and `/cluster/purge-log`
@@ -47,6 +51,7 @@ impl ClusterPath {
         Some(match segments[..] {
             ["nodes"] => Self::Nodes,
             ["operations"] => Self::Operations,
+            ["operations", "check"] => Self::CheckOrder,
             ["operations", number] => Self::Operation(number.parse().ok()?),
             ["operations", number, action] => {
                 let state = match action {
@@ -57,6 +62,7 @@ impl ClusterPath {
                 };
                 Self::SetState(number.parse().ok()?, state)
             }
+            ["scrub"] => Self::Scrub,
             ["transfer-leader"] => Self::TransferLeader,
             ["trigger-snapshot" | "purge-log"] => Self::Flush,
             _ => return None,
@@ -68,8 +74,8 @@ impl ClusterPath {
         let reads = *method == Method::GET || *method == Method::HEAD;
         let posts = *method == Method::POST;
         match self {
-            Self::Operations if reads || posts => Ok(()),
-            Self::Operations => Err(not_allowed("GET, HEAD, POST, OPTIONS")),
+            Self::Operations | Self::Scrub if reads || posts => Ok(()),
+            Self::Operations | Self::Scrub => Err(not_allowed("GET, HEAD, POST, OPTIONS")),
             Self::Nodes | Self::Operation(_) if reads => Ok(()),
             Self::Nodes | Self::Operation(_) => Err(not_allowed("GET, HEAD, OPTIONS")),
             _ if posts => Ok(()),
@@ -88,24 +94,29 @@ impl Http {
         let operations = &self.operations;
         let answer = match path {
             ClusterPath::Operations if head.method == Method::POST => {
-                let limits = body::Limits {
-                    max_bytes: ORDER_BYTES_MAX,
-                    ..self.bodies.limits(&head.headers)
-                };
-                let (order, _held) = body::collect(body, limits, &self.bodies.budget).await?;
-                let order: Order = serde_json::from_slice(&order).map_err(|error| {
-                    let message = format!("an order is JSON such as {{\"do\":\"replace\",\"node\":3}}: {error}");
-                    ErrorCode::BadOrder.with_message(message)
-                })?;
-                let number = operations.order(order).await.map_err(refused)?;
-                return Ok(response::json(StatusCode::ACCEPTED, &json!({ "operation": number })));
+                let order = self.read_order(head, body).await?;
+                let accepted = operations.order(order).await.map_err(refused)?;
+                return Ok(response::json(StatusCode::ACCEPTED, &json!(accepted)));
+            }
+            ClusterPath::CheckOrder => {
+                let order = self.read_order(head, body).await?;
+                json!({ "warnings": operations.preview(&order).await.map_err(refused)? })
+            }
+            ClusterPath::Scrub => {
+                let start = head.method == Method::POST;
+                let nodes = self.node.scrubs.of_cluster(start).await;
+                let status = if start { StatusCode::ACCEPTED } else { StatusCode::OK };
+                return Ok(response::json(status, &json!({ "nodes": nodes })));
             }
             ClusterPath::SetState(number, state) => {
                 operations.set_state(number, state).await.map_err(refused)?;
                 json!({ "operation": number })
             }
             ClusterPath::TransferLeader => {
-                self.node.groups.give_up_leadership(&Unavailable::default());
+                self.node.groups.give_up_leadership(&Unavailable {
+                    full: self.node.leaders.full_members(),
+                    ..Unavailable::default()
+                });
                 json!({ "status": "other nodes take over the groups that this one leads, as far as they can" })
             }
             ClusterPath::Flush => {
@@ -113,13 +124,25 @@ impl Http {
                 json!({ "status": "the index is flushed, and the log purged as far as nothing needs it" })
             }
             ClusterPath::Nodes => json!(operations.report().await.map_err(refused)?),
-            ClusterPath::Operations => json!(operations.report().await.map_err(refused)?.operations),
+            ClusterPath::Operations => json!(operations.list().await.map_err(refused)?),
             ClusterPath::Operation(number) => {
-                let known = operations.report().await.map_err(refused)?.operations.remove(&number);
+                let known = operations.list().await.map_err(refused)?.remove(&number);
                 json!(known.ok_or_else(|| refused(OrderError::NoSuchOperation(number).into()))?)
             }
         };
         Ok(response::json(StatusCode::OK, &answer))
+    }
+
+    async fn read_order(&self, head: &Parts, body: impl Body<Data = Bytes>) -> Result<Order, ApiError> {
+        let limits = body::Limits {
+            max_bytes: ORDER_BYTES_MAX,
+            ..self.bodies.limits(&head.headers)
+        };
+        let (order, _held) = body::collect(body, limits, &self.bodies.budget).await?;
+        serde_json::from_slice(&order).map_err(|error| {
+            let message = format!("an order is JSON such as {{\"do\":\"replace\",\"node\":3}}: {error}");
+            ErrorCode::BadOrder.with_message(message)
+        })
     }
 }
 
@@ -151,6 +174,8 @@ mod tests {
         let table = [
             ("nodes", Some(ClusterPath::Nodes), "GET"),
             ("operations", Some(ClusterPath::Operations), "POST"),
+            ("operations/check", Some(ClusterPath::CheckOrder), "POST"),
+            ("scrub", Some(ClusterPath::Scrub), "GET"),
             ("operations/41", Some(ClusterPath::Operation(41)), "HEAD"),
             ("operations/41/pause", state(OperationState::Paused), "POST"),
             ("operations/41/resume", state(OperationState::Running), "POST"),

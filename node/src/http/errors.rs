@@ -176,7 +176,7 @@ error_codes! {
     Internal = 500 "internal",
     /// a known feature that does not exist yet
     NotImplemented = 501 "not_implemented",
-    /// no majority can be reached; nothing was stored; with `Retry-After`
+    /// no majority can be reached, or this node is far behind; nothing was stored; with `Retry-After`
     NoLeader = 503 "no_leader",
     /// the node is overloaded, nothing was stored; with `Retry-After`
     Backpressure = 503 "backpressure",
@@ -194,7 +194,7 @@ error_codes! {
     ShuttingDown = 503 "shutting_down",
     /// it may or may not be stored: retry with the same producer headers, or check
     OutcomeUnknown = 504 "outcome_unknown",
-    /// nothing was stored, the leader's disk is nearly full: free space there, or delete or trim streams
+    /// nothing was stored, the disks of too many voters are nearly full: free space there, or delete or trim streams
     DiskFull = 507 "disk_full",
 }
 

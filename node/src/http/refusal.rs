@@ -218,8 +218,8 @@ pub(super) fn write_failed(error: WriteError, head: &Parts) -> ApiError {
              later",
         ),
         WriteError::DiskFull => ErrorCode::DiskFull.with_message(
-            "nothing was stored, the disk is nearly full: free space on the node that leads this stream, or delete or \
-             trim streams",
+            "nothing was stored, the disk is nearly full: free space on the nodes that `holdfast cluster status` names, or \
+             delete or trim streams",
         ),
         WriteError::Stopping => {
             ErrorCode::ShuttingDown.with_message("nothing was stored, this node is shutting down: use another one")

@@ -4,12 +4,16 @@
 //! |---|---|
 //! | `store` | the roster, as every node has it |
 //! | `orders` | what an operator may order, and how far it is |
+//! | `feasibility` | whether an operation can finish, and what it does to fault tolerance |
+//! | `health/` | the state of all nodes and groups, and the verdict on it |
 //! | `restarts` | nodes that restart one after the other |
 //!
 //! Every node runs [`Operations::run`]. It follows the roster, and gives the groups that it leads the members that the roster names.
 //! The node that leads the roster's group also notes when an operation is done. So an operation goes on whichever node ends: the next leader
 //! finds in the logs how far each group has come.
 
+mod feasibility;
+mod health;
 mod orders;
 mod restarts;
 mod store;
@@ -25,13 +29,14 @@ use net::serve::Shutdown;
 
 pub(crate) use crate::cluster::roster::OrderError;
 pub use crate::cluster::roster::{OperationState, Order};
+pub use health::ClusterHealth;
+pub(crate) use health::{HEALTH, answer_health};
 pub(crate) use orders::OrderRefused;
 use store::{RosterStore, Unavailable};
 
 use crate::{
     cluster::roster::{Applicant, Roster},
     identity::node_number,
-    peer::PeerState,
     replication::{Leader, MembersStatus, WantedMembers},
     service::Service,
     stream::LOG_FORMAT_SEQUENCED,
@@ -279,31 +284,32 @@ impl Operations {
 
     /// The members that this node reaches, itself among them.
     fn reachable(&self) -> BTreeSet<u64> {
-        let peers = self.service.peers.status().into_iter();
-        let connected = peers
-            .filter(|peer| peer.state == PeerState::Connected)
-            .map(|peer| peer.node_id);
-        connected.chain([self.service.membership.member_id()]).collect()
+        self.service.leaders.reachable()
     }
 
     /// The members that a group is to have.
     fn wanted(&self, roster: &Roster, group: u32, reachable: &BTreeSet<u64>) -> WantedMembers {
-        let (may_vote, all) = roster.wanted(group == self.store.group());
-        let open = roster.open();
-        let is_paused = open.is_some_and(|(_, operation)| operation.state == OperationState::Paused);
-        // An operation waits for its own node.
-        let joins = open.and_then(|(_, operation)| operation.order.node());
-        let is_absent = |member: &&u64| !reachable.contains(member) && Some(node_number(**member)) != joins;
-        WantedMembers {
-            absent: may_vote.iter().filter(is_absent).copied().collect(),
-            all,
-            may_vote,
-            voters: roster.voters,
-            may_begin: !is_paused,
-        }
+        wanted_members(roster, group == self.store.group(), reachable)
     }
 
     fn deadline(&self) -> Instant {
         Instant::now() + STEP_TIMEOUT.min(self.service.config.http.request_deadline)
+    }
+}
+
+/// The members that a group is to have. `has_roster`: it is the group that stores the roster.
+fn wanted_members(roster: &Roster, has_roster: bool, reachable: &BTreeSet<u64>) -> WantedMembers {
+    let (may_vote, all) = roster.wanted(has_roster);
+    let open = roster.open();
+    let is_paused = open.is_some_and(|(_, operation)| operation.state == OperationState::Paused);
+    // An operation waits for its own node.
+    let joins = open.and_then(|(_, operation)| operation.order.node());
+    let is_absent = |member: &&u64| !reachable.contains(member) && Some(node_number(**member)) != joins;
+    WantedMembers {
+        absent: may_vote.iter().filter(is_absent).copied().collect(),
+        all,
+        may_vote,
+        voters: roster.voters,
+        may_begin: !is_paused,
     }
 }

@@ -1,11 +1,17 @@
 //! What an operator may order, and how far it is.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
+use std::time::Duration;
 
+use futures_util::future::join_all;
+use net::rt::Instant;
 use serde::Serialize;
 
-use super::{Operations, Unavailable};
+use super::{
+    Operations, Unavailable,
+    feasibility::{Conditions, assess},
+    wanted_members,
+};
 use crate::{
     cluster::roster::{Applicant, Operation, OperationState, Order, OrderError, Role, Roster},
     identity::node_number,
@@ -26,56 +32,82 @@ pub(crate) enum OrderRefused {
     Unavailable(#[from] Unavailable),
 }
 
-/// The cluster as one node sees it.
-#[derive(Debug, Serialize)]
-pub(crate) struct ClusterReport {
-    /// What is wrong; empty if nothing is.
-    pub(crate) problems: Vec<String>,
-    nodes: Vec<NodeReport>,
-    groups: Vec<GroupReport>,
-    pub(crate) operations: BTreeMap<u64, Operation>,
-}
+/// How long an order waits for this node to learn the current voters. After that it is judged by the last known ones.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// An order that was accepted.
 #[derive(Debug, Serialize)]
-struct NodeReport {
-    node: u64,
-    address: String,
-    role: Role,
-    /// Whether this node reaches it.
-    reachable: bool,
-}
-
-#[derive(Debug, Serialize)]
-struct GroupReport {
-    group: u32,
-    leader: Option<u64>,
-    voters: BTreeSet<u64>,
-    learners: BTreeSet<u64>,
-    /// Whether these are the members that it is to have.
-    as_wanted: bool,
-    /// What it waits for, if this node leads it and its members change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    waits_for: Option<String>,
+pub(crate) struct Accepted {
+    /// The number of its operation.
+    pub(crate) operation: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl Operations {
-    /// Takes an order, and returns the number of its operation. It is carried out whatever becomes of the caller.
+    /// Takes an order. It is carried out whatever becomes of the caller.
     ///
     /// # Errors
     /// When it is refused; nothing has changed then.
-    pub(crate) async fn order(&self, order: Order) -> Result<u64, OrderRefused> {
-        let roster = self.store.read(false, self.deadline()).await?;
-        self.check(&roster, &order)?;
-        let applicant = match order {
-            Order::Replace { node } => self.new_directory(&roster, node).await,
-            _ => None,
-        };
+    pub(crate) async fn order(&self, order: Order) -> Result<Accepted, OrderRefused> {
+        let (applicant, warnings) = self.prepare(&order).await?;
         let now_ms = self.clock.now_ms();
         let number = self
             .update(|roster| roster.order(order.clone(), applicant.clone(), now_ms))
             .await?;
         tracing::info!(event = "operation_ordered", number, %order, "an operation was ordered");
-        Ok(number)
+        for warning in &warnings {
+            tracing::warn!(event = "fault_tolerance_reduced", number, "{warning}");
+        }
+        Ok(Accepted {
+            operation: number,
+            warnings,
+        })
+    }
+
+    /// Returns the warnings about an order, and changes nothing.
+    ///
+    /// # Errors
+    /// When it would be refused.
+    pub(crate) async fn preview(&self, order: &Order) -> Result<Vec<String>, OrderRefused> {
+        self.prepare(order).await.map(|(_, warnings)| warnings)
+    }
+
+    /// All operations that this node knows of, by number.
+    ///
+    /// # Errors
+    /// When the roster cannot be read on this node.
+    pub(crate) async fn list(&self) -> Result<BTreeMap<u64, Operation>, OrderRefused> {
+        Ok(self.store.read(true, self.deadline()).await?.operations)
+    }
+
+    /// Checks an order. Returns the new data directory that it needs, if any, and the warnings.
+    async fn prepare(&self, order: &Order) -> Result<(Option<Applicant>, Vec<String>), OrderRefused> {
+        let mut roster = self.store.read(false, self.deadline()).await?;
+        self.check(&roster, order)?;
+        let applicant = match *order {
+            Order::Replace { node } => self.new_directory(&roster, node).await,
+            _ => None,
+        };
+        roster.order(order.clone(), applicant.clone(), self.clock.now_ms())?;
+        let conditions = self.conditions().await;
+        let wanted = wanted_members(&roster, false, &conditions.reachable);
+        let warnings = assess(order, &roster, &wanted, &conditions).map_err(OrderRefused::Harmful)?;
+        Ok((applicant, warnings))
+    }
+
+    async fn conditions(&self) -> Conditions {
+        let service = &self.service;
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        let voters = (0..service.groups.count()).map(async |group| {
+            let _caught_up = service.leaders.barrier(group, deadline).await;
+            service.groups.voter_sets(group).pop().unwrap_or_default()
+        });
+        Conditions {
+            voters: join_all(voters).await,
+            reachable: self.reachable(),
+            full: service.leaders.full_members(),
+        }
     }
 
     /// Pauses, resumes or cancels an operation.
@@ -209,57 +241,6 @@ impl Operations {
             data: hello.data,
             address: hello.advertise,
             replaces: None,
-        })
-    }
-
-    /// Nodes, groups and operations, and what is wrong.
-    ///
-    /// # Errors
-    /// When the roster cannot be read on this node.
-    pub(crate) async fn report(&self) -> Result<ClusterReport, OrderRefused> {
-        let roster = self.store.read(true, self.deadline()).await?;
-        let (reachable, service) = (self.reachable(), &self.service);
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut problems = Vec::new();
-        let nodes = roster.nodes.iter().map(|(number, node)| {
-            let reachable = reachable.contains(&node.member);
-            if !reachable {
-                problems.push(format!("node {number} does not answer"));
-            }
-            NodeReport {
-                node: *number,
-                address: node.address.clone(),
-                role: node.role,
-                reachable,
-            }
-        });
-        let nodes = nodes.collect();
-        let groups = (0..service.groups.count()).map(|group| {
-            let (voters, all) = service.groups.applied_members(group);
-            let voters: BTreeSet<u64> = voters.into_iter().flatten().collect();
-            let leader = self.leader_of(group);
-            let as_wanted = service
-                .groups
-                .are_members_as_wanted(group, &self.wanted(&roster, group, &reachable));
-            if leader.is_none() {
-                problems.push(format!("group {group} has no leader"));
-            }
-            let numbers = |members: BTreeSet<u64>| members.into_iter().map(node_number).collect();
-            GroupReport {
-                group,
-                leader,
-                as_wanted,
-                learners: numbers(&all - &voters),
-                voters: numbers(voters),
-                waits_for: waiting.get(&group).filter(|_| !as_wanted).cloned(),
-            }
-        });
-        let groups = groups.collect();
-        Ok(ClusterReport {
-            problems,
-            nodes,
-            groups,
-            operations: roster.operations,
         })
     }
 }

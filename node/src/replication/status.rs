@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::select_all;
 use net::rt::{self, Either};
@@ -15,11 +16,13 @@ use crate::identity::numbers;
 use crate::replication::{
     Groups,
     adapter::{
-        types::{LogId, Types},
+        shapes::Shaped,
+        types::{LogId, Types, Vote},
         watch::Receiver,
     },
     group::Group,
     log::codec::next_index,
+    transport::wire::{self, PRE_VOTE, VoteRequest, VoteResponse},
 };
 
 /// Status of a group on this node.
@@ -176,6 +179,28 @@ impl Groups {
         let metrics = metrics.borrow_watched();
         let last = *metrics.replication.as_ref()?.get(&member)?;
         last.map(entry_id)
+    }
+
+    /// How many entries of a group its leader has reported as committed, whether or not this node has them.
+    pub(crate) fn committed_entries(&self, group: u32) -> u64 {
+        next_index(self.group(group).raft.metrics().borrow_watched().cluster_committed)
+    }
+
+    /// One past the last entry in the log of another member. `None`: it did not respond.
+    ///
+    /// Asks by a pre-vote that cannot succeed: every version responds to that with the end of its log, and changes nothing.
+    pub(crate) async fn log_entries_of(&self, group: u32, member: u64, timeout: Duration) -> Option<u64> {
+        let request = VoteRequest {
+            vote: Vote::new(0, self.member_id()),
+            last_log_id: None,
+            // Otherwise a member that has just started rejects the request.
+            leadership_transfer: true,
+        };
+        let parts = wire::encode(&Shaped(request), Vec::new());
+        let transport = &self.group(group).transport;
+        let response = transport.call_urgent(member, PRE_VOTE, group, parts, timeout).await;
+        let Shaped(response) = wire::decode_answer::<Shaped<VoteResponse>>("pre-vote", &response.ok()?).ok()?;
+        Some(next_index(response.last_log_id))
     }
 
     /// The entry at this index, if the log of the group has it.

@@ -1,4 +1,4 @@
-//! Placement of leaders: spreads them over the nodes, and moves them off a node whose disk takes no writes.
+//! Placement of leaders: spreads them over the nodes, and moves them off a node whose disk is stalled or nearly full.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use rand::RngExt;
 
 use super::{lifecycle::Lifecycle, notices};
 use crate::{
-    replication::{DiskStallDetector, DiskState},
+    replication::{DiskStallDetector, DiskState, Leader},
     service::Service,
 };
 
@@ -16,6 +16,9 @@ const BALANCE_EVERY: Duration = Duration::from_secs(2);
 
 /// The same after a group was transferred: its election must have had the time to pass.
 const BALANCE_NEXT: Duration = Duration::from_millis(250);
+
+/// For how long a node is given no groups after its disk was nearly full: it may fill again at once.
+const AFTER_FULL: Duration = Duration::from_secs(10);
 
 /// Keeps leadership spread over the members.
 ///
@@ -40,12 +43,13 @@ pub(super) async fn balance(service: Arc<Service>, lifecycle: Arc<Lifecycle>, mu
     }
 }
 
-/// Transfers the groups that this node leads while its disk takes no writes, and tells the others to transfer none to
-/// it.
+/// Transfers the groups that this node leads while its disk is stalled or nearly full, and tells the others to transfer none to it.
 pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
     let every = service.config.raft.heartbeat;
     let mut watch = DiskStallDetector::new(&service.config.raft);
     let mut before = DiskState::Healthy;
+    let mut announced = (DiskState::Healthy, false);
+    let mut last_full: Option<Instant> = None;
     loop {
         service.groups.ticks().wait(every).await;
         let stalled_for = service.groups.journal().stalled_for();
@@ -61,11 +65,33 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
                 DiskState::Healthy => tracing::info!(event = "disk_recovered", "this node may lead groups again"),
             }
             before = state;
-            lifecycle.notices.disk(state);
+        }
+        let is_full = service.groups.journal().is_short_of_space();
+        last_full = is_full.then(Instant::now).or(last_full);
+        let was_full = last_full.is_some_and(|at| at.elapsed() < AFTER_FULL);
+        // A leader that cannot read its log transfers leadership, and must not be given it back.
+        let is_corrupt = service.groups.integrity().corrupt > 0;
+        let notice = match state {
+            DiskState::Healthy if was_full || is_corrupt => DiskState::Recovering,
+            state => state,
+        };
+        if announced != (notice, is_full) {
+            announced = (notice, is_full);
+            lifecycle.notices.disk(notice, is_full);
+            // The responses say which other disks are full.
             lifecycle.notices.send(&service.peers).await;
         }
+        let unavailable = lifecycle.notices.unavailable();
+        service.leaders.set_full_peers(unavailable.full.clone());
         if state == DiskState::Stalled {
-            service.groups.give_up_leadership(&lifecycle.notices.unavailable());
+            service.groups.give_up_leadership(&unavailable);
+        } else if is_full {
+            let led_here =
+                (0..service.groups.count()).filter(|group| service.groups.leader(*group) == Leader::ThisNode);
+            // Without a quorum that has space, another leader would reject appends as well.
+            for group in led_here.filter(|group| !service.leaders.quorum_lacks_space(*group)) {
+                service.groups.transfer_to_free_space(group, &unavailable);
+            }
         }
     }
 }

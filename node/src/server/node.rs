@@ -14,7 +14,7 @@ use super::{
 use crate::{
     admin::{ProcessFigures, ProcessSource},
     config::Config,
-    operations::{Operations, Order},
+    operations::{ClusterHealth, Operations, Order},
     replication::Groups,
     service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading},
     stream::{Command, Outcome, StreamName, StreamRow},
@@ -81,12 +81,23 @@ impl Node {
         self.service.status()
     }
 
+    /// The health of the cluster, from fresh reports of all members: the verdict of `holdfast cluster status`. Takes a few seconds at
+    /// most.
+    pub fn cluster_health(&self) -> BoxFuture<'_, ClusterHealth> {
+        Box::pin(self.operations.health())
+    }
+
     /// Orders a change of the cluster's nodes, and returns the number of the operation, which goes on by itself.
     ///
     /// # Errors
     /// When it is refused, with the reason; nothing has changed then.
     pub fn order(&self, order: Order) -> BoxFuture<'_, Result<u64, String>> {
-        Box::pin(async move { self.operations.order(order).await.map_err(|error| error.to_string()) })
+        Box::pin(async move {
+            let accepted = self.operations.order(order).await;
+            accepted
+                .map(|accepted| accepted.operation)
+                .map_err(|error| error.to_string())
+        })
     }
 
     /// Cancels the operation that is not finished.

@@ -1,4 +1,4 @@
-//! Notices: nodes tell each other when they shut down or their disk stalls, so that no group is transferred to them.
+//! Notices: nodes tell each other when they shut down, or their disk stalls or fills, so that no group is transferred to them.
 //!
 //! ```text
 //! request, answer   u8 version | u8 flags
@@ -30,8 +30,10 @@ const LEAVING: u8 = 1;
 const DRAINED: u8 = 2;
 /// Its disk takes no writes.
 const STALLED: u8 = 4;
-/// Its disk took no writes for a while, not long ago.
+/// Its disk was stalled or nearly full not long ago, or has corrupt records.
 const RECOVERING: u8 = 8;
+/// Its disk is nearly full. Sent together with `RECOVERING`, which earlier versions know.
+const FULL: u8 = 16;
 
 /// How often a notice is repeated.
 pub(crate) const REPEAT_EVERY: Duration = Duration::from_secs(1);
@@ -64,15 +66,17 @@ impl Notices {
         self.own.fetch_or(DRAINED, Ordering::Relaxed);
     }
 
-    /// The state of this node's disk.
-    pub(crate) fn disk(&self, state: DiskState) {
+    /// The state of this node's disk, and whether it is nearly full.
+    pub(crate) fn disk(&self, state: DiskState, is_full: bool) {
         let flag = match state {
             DiskState::Healthy => 0,
             DiskState::Recovering => RECOVERING,
             DiskState::Stalled => STALLED,
         };
-        self.own.fetch_and(!(STALLED | RECOVERING), Ordering::Relaxed);
-        self.own.fetch_or(flag, Ordering::Relaxed);
+        let flags = if is_full { flag | FULL | RECOVERING } else { flag };
+        // In this order, so that no notice lacks a flag that stays.
+        self.own.fetch_or(flags, Ordering::Relaxed);
+        self.own.fetch_and(flags | LEAVING | DRAINED, Ordering::Relaxed);
     }
 
     /// Whether this node has a notice.
@@ -131,6 +135,7 @@ impl Notices {
         Unavailable {
             gone: self.with(LEAVING | STALLED),
             recovering: self.with(RECOVERING),
+            full: self.with(FULL),
         }
     }
 
@@ -167,8 +172,9 @@ mod tests {
         let (one, two) = (Notices::default(), Notices::default());
         one.leave();
         one.drained();
-        two.disk(DiskState::Stalled);
-        two.disk(DiskState::Recovering);
+        two.disk(DiskState::Stalled, true);
+        assert_eq!(two.encode().concat(), [1, 28]);
+        two.disk(DiskState::Recovering, false);
         let answer = two.answer(1, &one.encode().concat().into()).expect("a notice");
         assert_eq!((one.encode().concat(), answer.concat()), (vec![1, 3], vec![1, 8]));
         assert_eq!(two.unavailable().gone, [1].into());

@@ -11,9 +11,10 @@ use super::{
 };
 use crate::{
     admin::clocks::CLOCK,
+    operations::{HEALTH, answer_health},
     peer::{Handler, NotExecuted, Reply},
     replication::is_raft,
-    service::{Service, leaders::READ_INDEX, write::FORWARD},
+    service::{Service, error::UNKNOWN_KIND, leaders::READ_INDEX, scrub::SCRUB, write::FORWARD},
 };
 
 /// Hands the requests of other nodes to the part they are for.
@@ -35,11 +36,13 @@ impl Handler for PeerRequests {
                 USAGE => usage_exchange::answer(&service, from, &payload),
                 NOTICE => lifecycle.notices.answer(from, &payload),
                 READ_INDEX => service.leaders.answer_read_index(group).await,
+                HEALTH => answer_health(&service, &payload).await,
+                SCRUB => service.scrubs.answer(&payload),
                 raft if is_raft(raft) => service.groups.handle(raft, group, payload).await.map_err(NotExecuted),
                 unknown => {
                     tracing::debug!(from, kind = unknown, "a peer asked for something unknown");
                     Err(NotExecuted(format!(
-                        "requests of kind {unknown} are not known here: run the same version everywhere"
+                        "requests of kind {unknown} {UNKNOWN_KIND}: run the same version everywhere"
                     )))
                 }
             }

@@ -2,9 +2,18 @@
 
 use crate::{
     objects::ColdReadError,
+    peer::{PeerError, PeerErrorKind},
     replication,
     stream::{ReadRefusal, StreamRow},
 };
+
+/// Part of the rejection of a peer request of an unknown kind. Every version sends these words, so they are part of the wire format.
+pub(crate) const UNKNOWN_KIND: &str = "are not known here";
+
+/// Whether a peer rejected a request because its version does not know that kind.
+pub(crate) fn is_unknown_kind(error: &PeerError) -> bool {
+    matches!(&error.kind, PeerErrorKind::NotExecuted(reason) if reason.contains(UNKNOWN_KIND))
+}
 
 /// Why a write has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +30,7 @@ pub enum WriteError {
     /// Certainly not stored: the journal is full of old bytes that the object store does not take.
     #[error("not stored, the cold store does not take old bytes and the journal is full of them")]
     ColdBehind,
-    /// Certainly not stored: the leader's disk is nearly full.
+    /// Certainly not stored: the disks of the leader, or of too many voters, are nearly full.
     #[error("not stored, the disk is nearly full")]
     DiskFull,
     /// Certainly not stored: this node is shutting down.

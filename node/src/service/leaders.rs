@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use net::rt::{self, Backoff, Instant};
 use tokio::sync::Semaphore;
 
-use super::{error::ReadError, reachability::Outages};
+use super::{catch_up::CatchUp, error::ReadError, free_space::FullPeers, reachability::Outages};
 use crate::{
     config::Config,
     identity::node_number,
@@ -32,7 +32,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadIndex {
     /// The log index that must have been applied.
-    index: u64,
+    pub(super) index: u64,
     /// The leader's time, in Unix milliseconds: no earlier than what it has stamped on commands.
     now_ms: u64,
 }
@@ -44,11 +44,15 @@ pub(crate) struct Leaders {
     pub(super) peers: Peers,
     requests: Semaphore,
     pub(super) outages: Outages,
+    pub(super) catch_up: CatchUp,
+    pub(super) full_peers: FullPeers,
 }
 
 impl Leaders {
     pub(super) fn new(config: Arc<Config>, groups: Groups, peers: Peers) -> Self {
         Self {
+            catch_up: CatchUp::new(groups.count()),
+            full_peers: FullPeers::default(),
             config,
             groups,
             peers,
@@ -74,6 +78,7 @@ impl Leaders {
                     self.note_reached(group);
                     self.wait_applied(group, index, began, deadline).await?;
                     self.groups.note_caught_up(group);
+                    self.catch_up.caught_up(group);
                     return Ok(now_ms);
                 }
                 Err(because) => because,
@@ -81,6 +86,7 @@ impl Leaders {
             self.note_missed(group, leader, attempt_began, &because);
             backoff.deadline = self.may_wait(group, began, deadline);
             if !backoff.wait().await {
+                let because = self.explain(group, because);
                 return Err(ReadError::Unavailable { because });
             }
             attempt_began = Instant::now();
@@ -96,21 +102,16 @@ impl Leaders {
         self.barrier(group, deadline).await
     }
 
-    /// Waits until this node has applied an entry, as long as a request that came at `began` may wait.
-    pub(super) async fn wait_applied(
-        &self,
-        group: u32,
-        index: u64,
-        began: Instant,
-        deadline: Instant,
-    ) -> Result<(), ReadError> {
-        let applied = self.groups.wait_applied(group, index);
-        let because = match self.while_reachable(group, began, deadline, applied).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(because)) => because,
-            Err(rt::Elapsed) => format!("this node has not caught up with group {group} in time"),
-        };
-        Err(ReadError::Unavailable { because })
+    /// The read index of a group. Waits for a leader until the deadline.
+    pub(crate) async fn commit_index(&self, group: u32, deadline: Instant) -> Result<u64, String> {
+        let mut backoff = Self::backoff(deadline);
+        loop {
+            match self.read_index(group, deadline).await {
+                Ok(read_index) => return Ok(read_index.index),
+                Err(because) if !backoff.wait().await => return Err(because),
+                Err(_) => {}
+            }
+        }
     }
 
     /// The read index of a group, from its leader, once a majority has confirmed that it leads.

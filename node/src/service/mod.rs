@@ -3,6 +3,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `leaders`, `reachability` | read indexes and barriers; groups that this node can't reach |
+//! | `catch_up`, `free_space` | whether this node is behind its groups; which groups can store appends |
 //! | `write` | carries a command to the leader, with retries |
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
@@ -12,15 +13,18 @@
 //! | `leftovers` | what crashed requests left behind, and since when |
 //! | `quotas` | room for new streams and bytes where those are limited |
 //! | `reservations` | what requests hold |
+//! | `scrub` | scrubs that an operator requests |
 //! | `subscriptions` | readers that wait for a stream to change |
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
 
 pub(crate) mod buckets;
+mod catch_up;
 pub(crate) mod early_appends;
 pub(crate) mod error;
 mod fork_chain;
 pub(crate) mod forks;
+mod free_space;
 mod keep_alive;
 pub(crate) mod leaders;
 mod leftovers;
@@ -30,6 +34,7 @@ pub(crate) mod reachability;
 pub mod read;
 pub(crate) mod reader;
 mod reservations;
+pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub(crate) mod subscriptions;
 mod upload_ahead;
@@ -56,6 +61,7 @@ use forks::Forks;
 use leaders::Leaders;
 use quotas::Quotas;
 use reader::Reader;
+use scrub::Scrubs;
 use subscriptions::Subscriptions;
 use upload_ahead::Uploads;
 use write::Writer;
@@ -81,6 +87,7 @@ pub(crate) struct Service {
     pub(crate) reader: Arc<Reader>,
     pub(crate) forks: Arc<Forks>,
     pub(crate) quotas: Arc<Quotas>,
+    pub(crate) scrubs: Arc<Scrubs>,
 }
 
 /// What a [`Service`] is built on.
@@ -119,6 +126,11 @@ impl Service {
         let reader = Arc::new(Reader::new(leaders.clone(), writer.clone()));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
         let quotas = Arc::new(Quotas::new(leaders.clone()));
+        let scrubs = Arc::new(Scrubs::new(
+            base.groups.clone(),
+            base.peers.clone(),
+            base.shutdown.clone(),
+        ));
         Self {
             config,
             access: base.access,
@@ -136,6 +148,7 @@ impl Service {
             reader,
             forks,
             quotas,
+            scrubs,
         }
     }
 

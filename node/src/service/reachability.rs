@@ -16,11 +16,11 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use net::rt::{self, Instant, Mutex, MutexGuard};
 
 use super::leaders::Leaders;
-use crate::{peer::PeerState, replication::Leader};
+use crate::{cluster::roster::quorum::has_quorum, peer::PeerState, replication::Leader};
 
 /// The pause between two rounds of probes.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
@@ -36,6 +36,10 @@ const OUTAGE_ELECTIONS: u32 = 3;
 
 /// How long each request may try, however long the outage lasts: it may just have ended.
 const ATTEMPT: Duration = Duration::from_secs(1);
+
+/// What an operator can do about the loss of a quorum.
+pub(crate) const RECOVERY_HINT: &str = "Start or reconnect the missing nodes. If they are permanently lost, the last resort is \
+                                        `holdfast recover`: see docs/operations.md#loss-of-a-quorum";
 
 /// The groups that are unreachable.
 #[derive(Default)]
@@ -192,6 +196,22 @@ impl Leaders {
         outages.into_iter().filter(is_cut_off).map(reason).collect()
     }
 
+    /// Adds the remedy to the reason for a failure, if this node reaches no quorum of the group.
+    pub(super) fn explain(&self, group: u32, because: String) -> String {
+        let voters = self.groups.voter_sets(group);
+        if voters.is_empty() || has_quorum(&voters, &self.reachable()) {
+            return because;
+        }
+        format!("{because}; no quorum of group {group} is reachable. {RECOVERY_HINT}")
+    }
+
+    /// The members that this node is connected to, and itself.
+    pub(crate) fn reachable(&self) -> BTreeSet<u64> {
+        let mut members = self.connected();
+        members.insert(self.groups.member_id());
+        members
+    }
+
     /// The nodes that this one is connected to.
     fn connected(&self) -> BTreeSet<u64> {
         let peers = self.peers.status().into_iter();
@@ -234,8 +254,12 @@ impl Leaders {
     }
 }
 
-/// Watches the reachability of all groups until it is dropped.
+/// Watches the reachability of all groups, and the lag of this node's replicas, until it is dropped.
 pub(crate) async fn watch(leaders: Arc<Leaders>) {
+    join(probe_groups(&leaders), leaders.monitor_lag()).await;
+}
+
+async fn probe_groups(leaders: &Leaders) {
     let since = Instant::now();
     for group in 0..leaders.groups.count() {
         let mut outage = Outage::new(since, "this node has just started");

@@ -34,7 +34,7 @@ const LOST: u8 = 1;
 const OVERLOADED: u8 = 2;
 /// Not stored: the journal is full of bytes that the object store does not take.
 const COLD_BEHIND: u8 = 3;
-/// Not stored: the leader's disk is nearly full.
+/// Not stored: too few voters have free space.
 const DISK_FULL: u8 = 4;
 
 /// How long a producer's append is repeated while its predecessor is missing. The leader lets it wait (see
@@ -124,9 +124,23 @@ impl Writer {
     pub(crate) async fn write_to(
         &self,
         group: u32,
-        mut command: Command,
+        command: Command,
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
+        let explain = |because| self.leaders.explain(group, because);
+        self.retry(group, command, deadline).await.map_err(|error| match error {
+            WriteError::NoLeader { because } => WriteError::NoLeader {
+                because: explain(because),
+            },
+            WriteError::Unknown { because } => WriteError::Unknown {
+                because: explain(because),
+            },
+            error => error,
+        })
+    }
+
+    /// Makes attempts until one ends the write.
+    async fn retry(&self, group: u32, mut command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
         let leaders = &self.leaders;
         let is_numbered = matches!(
             &command.op,
@@ -211,7 +225,11 @@ impl Writer {
             None => None,
         };
         let command = ahead.as_ref().map_or(command, |ahead| ahead.command.clone());
-        let answer = match groups.submit(group, command).await {
+        let submitted = match self.leaders.check_space(group, &command, deadline).await {
+            Ok(()) => groups.submit(group, command).await,
+            Err(error) => Err(error),
+        };
+        let answer = match submitted {
             Ok(proposal) => {
                 if let Some(numbered) = &numbered {
                     numbered.handed_over();

@@ -58,7 +58,7 @@ pub(crate) async fn three_in(environment: impl Fn() -> Environment, change: impl
     servers
 }
 
-async fn until_status(server: &Server, path: &str, status: u16) {
+pub(crate) async fn until_status(server: &Server, path: &str, status: u16) {
     while server.call_at("GET", path, &[], b"").await.status() != status {
         rt::sleep(Duration::from_millis(50)).await;
     }

@@ -14,6 +14,7 @@
 //! | `cold_data` | data in an object store |
 //! | `access`, `quotas` | rights and limits |
 //! | `cluster` | three nodes that answer alike |
+//! | `full_disk` | a cluster in which some disks are full |
 //! | `admin` | health, metrics, shutdown |
 //! | `ports` | listeners on addresses that other nodes must know beforehand |
 
@@ -29,6 +30,7 @@ mod content_encoding;
 mod expiry;
 mod forks;
 mod framing;
+mod full_disk;
 mod invalid_requests;
 mod live;
 mod methods;

@@ -1,5 +1,6 @@
 //! `holdfast stream …` against a node in this process, and against another server (`reference`).
 
+mod cluster;
 mod reference;
 mod tls;
 
@@ -61,18 +62,22 @@ struct Finished {
     err: String,
 }
 
+fn environment() -> Environment {
+    Environment {
+        disk: Arc::new(MemoryDisk::default()),
+        index: Arc::new(MemoryIndex::default()),
+        cold: None,
+        clock: Arc::new(SystemClock),
+        rng: RngSource::from_seed(1),
+        access: Arc::default(),
+        encryption: None,
+        traces: None,
+    }
+}
+
 impl TestServer {
     async fn start() -> Self {
-        let environment = Environment {
-            disk: Arc::new(MemoryDisk::default()),
-            index: Arc::new(MemoryIndex::default()),
-            cold: None,
-            clock: Arc::new(SystemClock),
-            rng: RngSource::from_seed(1),
-            access: Arc::default(),
-            encryption: None,
-            traces: None,
-        };
+        let environment = environment();
         let mut config = Config::default();
         config.server.listen = "127.0.0.1:0".to_owned();
         config.http.long_poll_timeout = Duration::from_millis(500);

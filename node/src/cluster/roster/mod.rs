@@ -9,9 +9,11 @@
 //! | file | holds |
 //! |---|---|
 //! | `operation` | orders, operations, and why an order is refused |
+//! | `quorum` | quorum arithmetic |
 //! | `restart` | the turns in which nodes are restarted |
 
 mod operation;
+pub(crate) mod quorum;
 mod restart;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -317,10 +319,10 @@ impl Roster {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    pub(super) fn roster(nodes: u64) -> Roster {
+    pub(crate) fn roster(nodes: u64) -> Roster {
         let member = |number| {
             let data = UniqueId(u128::from(number) * 11);
             let address = format!("n{number}:1");

@@ -33,21 +33,27 @@ function health(cluster, node, ready, storage) {
     cluster.error && `the list of nodes can't be read: ${cluster.error.message}`,
     ...(cluster.problems ?? []),
     ...(ready.reasons ?? []),
-    storage.backpressure?.disk_full && "the disk of this node is nearly full: appends to groups that it leads are refused",
+    storage.backpressure?.disk_full && "the disk of this node is nearly full: it transfers leadership, or rejects appends",
     storage.backpressure?.cold_behind && "the cold store does not keep up: appends wait for it",
   ].filter(Boolean));
   if (problems.size) {
     return element("section", { class: "card bad", role: "status" },
       element("h2", {}, "What is wrong now"),
-      element("ul", {}, [...problems].map((problem) => element("li", {}, capital(problem)))));
+      element("ul", {}, [...problems].map((problem) => element("li", {}, capital(problem)))),
+      cluster.writes_available && element("p", {}, tolerance(cluster)));
   }
   const groups = counted(node.groups.length, "group");
   return element("section", { class: "card good", role: "status" },
     element("h2", {}, "Everything works"),
     element("p", {}, node.members.length > 1
       ? `All ${node.members.length} nodes answer, and each of the ${groups} has a leader.`
-      : `This node works on its own, with ${groups}.`));
+      : `This node works on its own, with ${groups}.`),
+    node.members.length > 1 && element("p", {}, tolerance(cluster)),
+    (cluster.warnings ?? []).map((warning) => element("p", { class: "note" }, capital(warning))));
 }
+
+const tolerance = ({ tolerated_failures: failures }) =>
+  `The cluster tolerates ${failures ? counted(failures, "failure") : "no failure"}.`;
 
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
@@ -56,10 +62,11 @@ const ROLES = { active: "active", drained: "drained, only keeps copies", leaving
 
 function nodes(cluster, node) {
   const peers = new Map(node.peers.map((peer) => [peer.node_id, peer]));
-  const known = cluster.nodes ?? [
+  const known = (value, format) => (typeof value === "number" ? format(value) : "");
+  const all = cluster.nodes ?? [
     { node: node.node_id, address: node.advertise }, ...node.peers.map((peer) => ({ node: peer.node_id, address: peer.address })),
   ];
-  const rows = known.map(({ node: number, address, role }) => {
+  const rows = all.map(({ node: number, address, role, lag, free_bytes, corrupt_records }) => {
     const peer = peers.get(number);
     const isHere = number === node.node_id;
     const state = isHere ? "this node" : PEER_STATES[peer?.state] ?? "unknown";
@@ -71,12 +78,24 @@ function nodes(cluster, node) {
         peer?.reason && peer.last_answer_ms && element("small", {}, `last answer ${duration(peer.last_answer_ms / 1000)} ago`)],
       peer?.state === "connected" && peer.round_trip_us !== undefined ? `${rounded(peer.round_trip_us / 1000)} ms` : "",
       peer?.queued_bytes ? size(peer.queued_bytes) : "",
+      known(lag, count),
+      known(free_bytes, size),
+      known(corrupt_records, count),
     ];
   });
   return element("section", {},
     element("h2", {}, "Nodes"),
     element("p", { class: "note" }, `As node ${node.node_id} sees them. It runs version ${node.version}.`),
-    table("Nodes", ["Node", "Role", "Connection", ["Round trip", "number"], ["Unsent", "number"]], rows, true));
+    table("Nodes", [
+      "Node", "Role", "Connection",
+      ...["Round trip", "Unsent", "Lag", "Free space", "Corrupt records"].map((title) => [title, "number"]),
+    ], rows, true));
+}
+
+/** The voters of a group. One that was replaced or removed is marked. */
+function voters({ voters, members }) {
+  const names = members?.filter(({ voter }) => voter).map(({ node, former }) => (former ? `${node} (old)` : node));
+  return (names ?? voters).join(", ");
 }
 
 function groups(cluster, node) {
@@ -88,7 +107,7 @@ function groups(cluster, node) {
     return [
       `Group ${here.group}`,
       group.leader ? `node ${group.leader}` : element("span", { class: "state" }, "none"),
-      [group.voters.join(", "), group.learners?.length > 0 && element("small", {}, `copies only: ${group.learners.join(", ")}`)],
+      [voters(group), group.learners?.length > 0 && element("small", {}, `copies only: ${group.learners.join(", ")}`)],
       count(here.committed?.index ?? 0),
       behind ? `${count(behind)} ${behind === 1 ? "entry" : "entries"}` : "none",
       isChanging && `changing${group.waits_for ? `: ${group.waits_for}` : ""}`,

@@ -22,8 +22,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Unavailable {
     /// They are shutting down, have ended, or their disks take no writes: they lead no group.
     pub gone: BTreeSet<u64>,
-    /// Their disks took no writes for a while, not long ago: they lead only if there is no other node.
+    /// Their disks were stalled or nearly full not long ago, or have corrupt records: they lead only if there is no other node.
     pub recovering: BTreeSet<u64>,
+    /// Their disks are nearly full: they lead only if a node that cannot lead at all has no other successor.
+    pub full: BTreeSet<u64>,
 }
 
 impl Group {
@@ -79,7 +81,7 @@ impl Groups {
             *node != group.node_id && !unavailable.gone.contains(node) && group.is_up_to_date(*node, answer_age_max)
         });
         // `false` is less than `true`, and of equal ones the first is taken.
-        candidates.min_by_key(|node| unavailable.recovering.contains(node))
+        candidates.min_by_key(|node| (unavailable.full.contains(node), unavailable.recovering.contains(node)))
     }
 
     fn led_here(&self) -> impl Iterator<Item = &Arc<Group>> {
@@ -138,6 +140,15 @@ impl Groups {
         }
     }
 
+    /// Transfers a group that this node leads to a member with free space, if there is one, without waiting.
+    pub(crate) fn transfer_to_free_space(&self, group: u32, unavailable: &Unavailable) {
+        let group = self.group(group);
+        let successor = self.successor(group, unavailable);
+        if let Some(successor) = successor.filter(|node| !unavailable.full.contains(node)) {
+            group.transfer(successor).now_or_never();
+        }
+    }
+
     /// One step towards every member leading as many groups as the others: transfers at most one group to its preferred leader. Returns
     /// whether it did.
     pub async fn balance(&self, unavailable: &Unavailable) -> bool {
@@ -146,7 +157,9 @@ impl Groups {
             let Some(preferred) = group.voters_in_turn().first().copied() else {
                 continue;
             };
-            let is_available = !unavailable.gone.contains(&preferred) && !unavailable.recovering.contains(&preferred);
+            let is_available = [&unavailable.gone, &unavailable.recovering, &unavailable.full]
+                .iter()
+                .all(|nodes| !nodes.contains(&preferred));
             if preferred != group.node_id && is_available && group.is_up_to_date(preferred, answer_age_max) {
                 group.transfer(preferred).await;
                 return true;

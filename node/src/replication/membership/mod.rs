@@ -63,6 +63,18 @@ impl Groups {
         wanted.are_met_by(&voters, &all)
     }
 
+    /// The id of this node as a member of the groups.
+    pub(crate) fn member_id(&self) -> u64 {
+        self.shared.settings.node_id
+    }
+
+    /// The voters of a group by the last membership entry in this node's log: one set, or two in a joint configuration.
+    pub(crate) fn voter_sets(&self, group: u32) -> Vec<BTreeSet<u64>> {
+        let metrics = self.group(group).raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().get_joint_config().clone()
+    }
+
     /// The members of a group as this node has applied them: sets of voters, and all.
     #[must_use]
     pub fn applied_members(&self, group: u32) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {

@@ -64,9 +64,14 @@ fn wanted_voters(present: &BTreeSet<u64>, wanted: &WantedMembers) -> BTreeSet<u6
 
 impl WantedMembers {
     /// Whether a group with these sets of voters and members has what is wanted.
-    pub(super) fn are_met_by(&self, voters: &[BTreeSet<u64>], all: &BTreeSet<u64>) -> bool {
+    pub(crate) fn are_met_by(&self, voters: &[BTreeSet<u64>], all: &BTreeSet<u64>) -> bool {
         let [voters] = voters else { return false };
         wanted_voters(voters, self) == *voters && self.all.keys().eq(all)
+    }
+
+    /// The voters that a group ends up with that has these now.
+    pub(crate) fn voters_after(&self, present: &BTreeSet<u64>) -> BTreeSet<u64> {
+        wanted_voters(present, self)
     }
 }
 

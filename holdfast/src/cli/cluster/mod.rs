@@ -1,6 +1,20 @@
 //! `holdfast cluster …`: shows the nodes of a cluster, and orders changes.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `status` | nodes, groups and the verdict on their health |
+//! | `order` | warnings, confirmation and submission of orders |
+//! | `scrub` | verification of all journals |
 
-use std::{collections::VecDeque, fmt::Write as _, io::Write as _, time::Duration};
+mod order;
+mod scrub;
+mod status;
+
+use std::{
+    collections::VecDeque,
+    io::{self, IsTerminal, Write as _},
+    time::Duration,
+};
 
 use clap::{Args, Subcommand};
 use http::{Request, Uri};
@@ -9,6 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, finish, target};
+use order::Confirmation;
 
 /// The pause between two looks at an operation.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -24,8 +39,12 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Subcommand, Debug)]
 enum ClusterCommand {
-    /// Print nodes, groups and the open operation. The exit code is 1 if something is wrong.
+    /// Print nodes, groups and how many failures the cluster tolerates. The exit code is 0 only if all nodes are reachable, caught
+    /// up and healthy.
     Status,
+    /// Verify the journals of all nodes, and repair corrupt records. The exit code is 1 if corruption remains, or a node was not
+    /// verified.
+    Scrub,
     /// Let the empty data directory that a node has now take the place of the lost one.
     Replace {
         /// The node's `server.node_id`.
@@ -35,6 +54,8 @@ enum ClusterCommand {
     Drain {
         /// As in `replace`.
         node: u64,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Let a drained node vote and lead again.
     Activate {
@@ -48,6 +69,8 @@ enum ClusterCommand {
         /// The node is gone already: don't wait for it.
         #[arg(long)]
         lost: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Let a node lead a group, now and whenever it can.
     Transfer {
@@ -65,6 +88,8 @@ enum ClusterCommand {
         /// The version that they must run then: pause if another one comes back.
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// List operations, or control one.
     Operations {
@@ -92,38 +117,57 @@ struct Control {
 
 impl ClusterArgs {
     /// Runs the command and returns the exit code, as [`StreamArgs::run`](super::StreamArgs::run).
-    pub(crate) async fn run(self, variables: Variables, mut io: IoStreams) -> u8 {
+    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal();
+        self.run_with(is_interactive, variables, io).await
+    }
+
+    /// The same, given whether a person can be asked for confirmation.
+    pub(super) async fn run_with(self, is_interactive: bool, variables: Variables, mut io: IoStreams) -> u8 {
         let json = self.server.json;
         let result = match self.server.server(variables) {
-            Ok(server) => execute(&server, self.command, &mut io).await,
+            Ok(server) => execute(&server, self.command, is_interactive, &mut io).await,
             Err(failure) => Err(failure),
         };
         finish(result, json, &mut io)
     }
 }
 
-async fn execute(server: &Server, command: ClusterCommand, io: &mut IoStreams) -> Result<(), Failure> {
-    let order = match command {
-        ClusterCommand::Status => return status(server, io).await,
+async fn execute(
+    server: &Server,
+    command: ClusterCommand,
+    is_interactive: bool,
+    io: &mut IoStreams,
+) -> Result<(), Failure> {
+    let (order, confirmation) = match command {
+        ClusterCommand::Status => return status::run(server, io).await,
+        ClusterCommand::Scrub => return scrub::run(server, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
-        ClusterCommand::Replace { node } => json!({ "do": "replace", "node": node }),
-        ClusterCommand::Drain { node } => json!({ "do": "drain", "node": node }),
-        ClusterCommand::Activate { node } => json!({ "do": "activate", "node": node }),
-        ClusterCommand::Remove { node, lost } => json!({ "do": "remove", "node": node, "lost": lost }),
-        ClusterCommand::Transfer { group, to } => json!({ "do": "transfer", "group": group, "node": to }),
-        ClusterCommand::Restart { nodes, to: None } => json!({ "do": "restart", "nodes": nodes }),
-        ClusterCommand::Restart { nodes, to } => json!({ "do": "restart", "nodes": nodes, "version": to }),
+        ClusterCommand::Replace { node } => (json!({ "do": "replace", "node": node }), None),
+        ClusterCommand::Activate { node } => (json!({ "do": "activate", "node": node }), None),
+        ClusterCommand::Transfer { group, to } => (json!({ "do": "transfer", "group": group, "node": to }), None),
+        ClusterCommand::Drain { node, confirmation } => (json!({ "do": "drain", "node": node }), Some(confirmation)),
+        ClusterCommand::Remove {
+            node,
+            lost,
+            confirmation,
+        } => (
+            json!({ "do": "remove", "node": node, "lost": lost }),
+            Some(confirmation),
+        ),
+        ClusterCommand::Restart {
+            nodes,
+            to,
+            confirmation,
+        } => (
+            json!({ "do": "restart", "nodes": nodes, "version": to }),
+            Some(confirmation),
+        ),
     };
-    let request = Request::post(url(server, "operations")?).header("content-type", "application/json");
-    let response = server.call(request, order.to_string()).await?;
-    let answer: Value = parse(response.body())?;
-    if server.json {
-        return io.print(answer);
+    match confirmation {
+        Some(confirmation) => order::check_and_submit(server, &order, &confirmation, is_interactive, io).await,
+        None => order::submit(server, &order, io).await,
     }
-    let number = &answer["operation"];
-    io.print(format_args!(
-        "operation {number} is under way, and goes on without this command: holdfast cluster operations --wait {number}"
-    ))
 }
 
 fn url(server: &Server, path: &str) -> Result<Uri, Failure> {
@@ -139,20 +183,6 @@ async fn get(server: &Server, path: &str) -> Result<Value, Failure> {
     parse(server.call(Request::get(url(server, path)?), "").await?.body())
 }
 
-async fn status(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
-    let report = get(server, "nodes").await?;
-    if server.json {
-        io.print(&report)?;
-    } else {
-        io.print(describe(&report).trim_end())?;
-    }
-    let problems: Vec<&str> = array(&report["problems"]).iter().filter_map(Value::as_str).collect();
-    match problems[..] {
-        [] => Ok(()),
-        _ => Err(Failure::refused("unhealthy", problems.join("; "))),
-    }
-}
-
 fn array(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -161,40 +191,27 @@ fn list(value: &Value) -> String {
     array(value).iter().map(Value::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// The nodes, the groups, and the operation that is not finished.
-fn describe(report: &Value) -> String {
-    let mut text = String::new();
-    let text_of = |value: &Value| value.as_str().unwrap_or("unknown").to_owned();
-    for node in array(&report["nodes"]) {
-        let silent = if node["reachable"] == true {
-            ""
-        } else {
-            "   does not answer"
-        };
-        let (address, role) = (text_of(&node["address"]), text_of(&node["role"]));
-        let _ = writeln!(text, "node {:<3} {address:<22} {role}{silent}", node["node"]);
-    }
-    for group in array(&report["groups"]) {
-        let (voters, learners) = (list(&group["voters"]), list(&group["learners"]));
-        let learners = if learners.is_empty() {
-            learners
-        } else {
-            format!("   learners {learners}")
-        };
-        let waits = group["waits_for"]
-            .as_str()
-            .map_or(String::new(), |what| format!("   {what}"));
-        let _ = writeln!(
-            text,
-            "group {:<2} led by node {:<3} voters {voters}{learners}{waits}",
-            group["group"], group["leader"]
-        );
-    }
-    let operations = report["operations"].as_object().into_iter().flatten();
-    for (number, operation) in operations.filter(|(_, operation)| is_open(operation)) {
-        let _ = writeln!(text, "{}", describe_operation(number, operation));
-    }
-    text
+/// Aligns the cells of rows in columns. The last cell of a row does not widen its column.
+fn table(rows: Vec<Vec<String>>) -> Vec<String> {
+    let width = |column: usize| {
+        let cells = rows.iter().filter(|row| column + 1 < row.len());
+        cells.map(|row| row[column].len()).max().unwrap_or_default()
+    };
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().enumerate();
+        let cells: Vec<String> = cells
+            .map(|(column, cell)| format!("{cell:<0$}", width(column)))
+            .collect();
+        cells.join("   ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}
+
+/// A number of bytes, for people.
+fn size(bytes: u64) -> String {
+    let mut units = [("TiB", 1_u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20)].into_iter();
+    let (name, unit) = units.find(|(_, unit)| bytes >= *unit).unwrap_or(("KiB", 1 << 10));
+    format!("{:.1} {name}", bytes as f64 / unit as f64)
 }
 
 fn is_open(operation: &Value) -> bool {

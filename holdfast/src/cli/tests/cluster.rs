@@ -1,0 +1,148 @@
+//! `holdfast cluster …` against three nodes in this process.
+
+use std::{io::Cursor, time::Duration};
+
+use clap::Parser;
+use net::rt;
+use node::{
+    Node,
+    config::{Cluster, Config},
+};
+
+use super::{Finished, Output, environment};
+use crate::cli::{ClusterArgs, IoStreams, Variables};
+
+#[path = "../../../../storage/tests/ports/mod.rs"]
+mod ports;
+
+#[derive(Parser)]
+struct CommandLine {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// Runs a command. With `typed`, it has a terminal on which that is typed.
+async fn run(node: &Node, line: &str, typed: Option<&str>) -> Finished {
+    let parsed = CommandLine::parse_from(["holdfast"].into_iter().chain(line.split_whitespace()));
+    let out = Output::default();
+    let err = Output::default();
+    let io = IoStreams {
+        stdin: Box::new(Cursor::new(typed.unwrap_or_default().to_owned())),
+        stdout: Box::new(out.clone()),
+        stderr: Box::new(err.clone()),
+        show_progress: false,
+    };
+    let variables = Variables {
+        url: Some(format!("http://{}", node.address())),
+        token: None,
+    };
+    let code = parsed.cluster.run_with(typed.is_some(), variables, io).await;
+    Finished {
+        code,
+        out: out.bytes(),
+        err: err.text(),
+    }
+}
+
+fn text(finished: &Finished) -> String {
+    String::from_utf8_lossy(&finished.out).into_owned() + &finished.err
+}
+
+/// Runs `status` until it prints this, and returns the result.
+async fn until_status(node: &Node, expected: &str) -> Finished {
+    loop {
+        let status = run(node, "status", None).await;
+        if text(&status).lines().any(|line| line.trim().starts_with(expected)) {
+            return status;
+        }
+        rt::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Runs a test against a healthy cluster of three nodes.
+fn with_cluster(test: impl AsyncFnOnce(&[Node])) {
+    let whole = async {
+        let addresses = ports::free_authorities::<3>();
+        let mut nodes = Vec::new();
+        for (number, address) in (1..).zip(&addresses) {
+            let mut config = Config::default();
+            config.server.node_id = number;
+            config.server.listen = address.clone();
+            config.server.advertise = Some(address.clone());
+            config.raft.heartbeat = Duration::from_millis(100);
+            config.cluster = Some(Cluster {
+                name: "three".to_owned(),
+                bootstrap_node_id: 1,
+                routes: addresses.iter().filter(|other| *other != address).cloned().collect(),
+                ..Cluster::default()
+            });
+            nodes.push(Node::start(config, environment()).await.expect("the node starts"));
+        }
+        let status = until_status(&nodes[0], "healthy: tolerates 1 failure").await;
+        assert_eq!(status.code, 0, "{}", text(&status));
+        test(&nodes).await;
+        for node in nodes {
+            node.shutdown(Duration::ZERO).await;
+        }
+    };
+    let finished = rt::block_on(async { rt::timeout(Duration::from_secs(90), whole).await });
+    finished.expect("a runtime").expect("the test ends");
+}
+
+#[test]
+fn status_and_scrub_report_each_failure() {
+    with_cluster(async |nodes| {
+        let scrub = run(&nodes[1], "scrub", None).await;
+        assert_eq!(scrub.code, 0, "{}", text(&scrub));
+        assert_eq!(text(&scrub).matches("corrupt 0").count(), 3, "{}", text(&scrub));
+
+        nodes[2].shutdown(Duration::from_secs(5)).await;
+        for node in &nodes[..2] {
+            let status = until_status(node, "unhealthy: tolerates no failure").await;
+            assert_eq!(status.code, 1);
+            assert!(status.err.contains("node 3 does not answer"), "{}", status.err);
+        }
+        let scrub = run(&nodes[0], "scrub", None).await;
+        assert_eq!(scrub.code, 1);
+        assert!(scrub.err.contains("node 3 was not verified"), "{}", scrub.err);
+        for line in ["restart", "transfer --group 0 --to 3"] {
+            let rejected = run(&nodes[0], line, None).await;
+            assert_eq!(rejected.code, 1, "{line}");
+            assert!(rejected.err.contains("is unreachable"), "{}", rejected.err);
+        }
+
+        nodes[1].shutdown(Duration::ZERO).await;
+        let status = until_status(&nodes[0], "writes are unavailable: no quorum in all groups").await;
+        assert_eq!(status.code, 1);
+        let order = run(&nodes[0], "remove 3 --lost", None).await;
+        for finished in [status, order] {
+            assert!(finished.err.contains("holdfast recover"), "{}", finished.err);
+        }
+    });
+}
+
+#[test]
+fn a_drain_down_to_two_voters_warns_before_it_acts() {
+    with_cluster(async |nodes| {
+        let warning = "warning: `drain 3` reduces the voters from 3 to 2";
+        for (line, typed, code) in [("drain 3 --dry-run", None, 0), ("drain 3", Some("n\n"), 1)] {
+            let finished = run(&nodes[0], line, typed).await;
+            assert_eq!(finished.code, code, "{line}: {}", finished.err);
+            assert!(finished.err.starts_with(warning), "{}", finished.err);
+            assert_eq!(text(&run(&nodes[0], "operations", None).await), "");
+        }
+        // A script is not asked.
+        let drained = run(&nodes[0], "drain 3", None).await;
+        assert!(drained.code == 0 && drained.err.starts_with(warning), "{}", drained.err);
+        assert_eq!(run(&nodes[0], "operations --wait 1", None).await.code, 0);
+        let status = until_status(&nodes[2], "healthy: tolerates no failure").await;
+        assert!(text(&status).contains("warning: fewer than three nodes vote"));
+
+        let confirmed = run(&nodes[0], "drain 2", Some("y\n")).await;
+        assert!(
+            confirmed.code == 0 && confirmed.err.contains("from 2 to 1"),
+            "{}",
+            confirmed.err
+        );
+    });
+}

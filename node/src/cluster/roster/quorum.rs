@@ -1,0 +1,43 @@
+//! Quorum arithmetic. A group has one set of voters, or two in a joint configuration, and needs a majority of each.
+
+use std::collections::BTreeSet;
+
+/// How many more of the `available` members may fail before the quorum is lost. `None`: they are no quorum.
+pub(crate) fn tolerated_failures(voters: &[BTreeSet<u64>], available: &BTreeSet<u64>) -> Option<usize> {
+    let spare = |set: &BTreeSet<u64>| set.intersection(available).count().checked_sub(set.len() / 2 + 1);
+    voters.iter().map(spare).min().flatten()
+}
+
+/// Whether these members are a quorum.
+pub(crate) fn has_quorum(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+    tolerated_failures(voters, members).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_set_of_voters_needs_a_majority() {
+        let set = |members: &[u64]| members.iter().copied().collect::<BTreeSet<u64>>();
+        let table = [
+            (vec![], set(&[1]), None),
+            (vec![set(&[1])], set(&[1]), Some(0)),
+            (vec![set(&[1, 2])], set(&[1, 2]), Some(0)),
+            (vec![set(&[1, 2])], set(&[1]), None),
+            (vec![set(&[1, 2, 3])], set(&[1, 2, 3, 4, 5]), Some(1)),
+            (vec![set(&[1, 2, 3])], set(&[1, 4, 5]), None),
+            (vec![set(&[1, 2, 3, 4])], set(&[1, 2, 3, 4]), Some(1)),
+            (vec![set(&[1, 2, 3, 4, 5])], set(&[1, 2, 3, 4, 5]), Some(2)),
+            (vec![set(&[1, 2, 3]), set(&[1, 2, 13])], set(&[1, 2, 13]), Some(0)),
+            (vec![set(&[1, 2, 3]), set(&[1, 2, 13])], set(&[1, 13]), None),
+        ];
+        for (voters, available, expected) in table {
+            assert_eq!(
+                tolerated_failures(&voters, &available),
+                expected,
+                "{voters:?} {available:?}"
+            );
+        }
+    }
+}

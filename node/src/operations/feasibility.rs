@@ -1,0 +1,255 @@
+//! Feasibility of an order: whether its operation can finish, and what it does to fault tolerance. Pure.
+//!
+//! Only one operation runs at a time, so one that cannot finish would block all others.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    cluster::roster::{
+        Order, Roster,
+        quorum::{has_quorum, tolerated_failures},
+    },
+    identity::node_number,
+    replication::WantedMembers,
+};
+
+/// The state of the cluster when an order arrives.
+#[derive(Debug, Clone)]
+pub(super) struct Conditions {
+    /// The voters of each group. Empty where this node does not know them.
+    pub(super) voters: Vec<BTreeSet<u64>>,
+    /// The members that this node reaches, itself among them.
+    pub(super) reachable: BTreeSet<u64>,
+    /// The members whose disks are nearly full.
+    pub(super) full: BTreeSet<u64>,
+}
+
+/// Returns the warnings about an order. `roster` and `wanted` are as they would be once it is accepted.
+///
+/// # Errors
+/// Why its operation could not finish, and the remedy.
+pub(super) fn assess(
+    order: &Order,
+    roster: &Roster,
+    wanted: &WantedMembers,
+    conditions: &Conditions,
+) -> Result<Vec<String>, String> {
+    let member_of = |node: &u64| roster.nodes.get(node).map(|node| node.member);
+    let mut warnings = Vec::new();
+    match order {
+        Order::Transfer { group, node } => {
+            let Some(member) = member_of(node) else {
+                return Ok(warnings);
+            };
+            let voters = &conditions.voters[*group as usize];
+            if !voters.is_empty() && !voters.contains(&member) {
+                let voters = list(voters);
+                return Err(format!(
+                    "node {node} is a learner of group {group}, and only a voter can lead: choose one of {voters}"
+                ));
+            }
+            conditions.check_available(member, "lead")?;
+        }
+        Order::Restart { .. } => {
+            let mut nodes = roster.nodes.iter();
+            if let Some((node, _)) = nodes.find(|(_, node)| !conditions.reachable.contains(&node.member)) {
+                return Err(format!(
+                    "node {node} is unreachable, and a rolling restart waits for all nodes: start, replace or remove it first"
+                ));
+            }
+            let with_space = &conditions.reachable - &conditions.full;
+            let is_at_risk = |voters: &BTreeSet<u64>| voters.len() > 1 && tolerance(voters, &with_space) == 0;
+            if conditions.voters.iter().any(is_at_risk) {
+                warnings.push("the cluster tolerates no failure: writes are unavailable while a voter restarts".into());
+            }
+        }
+        Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. } => {
+            if wanted.may_vote.is_empty() {
+                return Err("no active node would remain: activate or add another node first".into());
+            }
+            for voters in conditions.voters.iter().filter(|voters| !voters.is_empty()) {
+                let target = wanted.voters_after(voters);
+                conditions.check_change(voters, &target)?;
+                warnings.extend(reduced_tolerance(order, voters, &target));
+            }
+            warnings.sort_unstable();
+            warnings.dedup();
+        }
+        // The new member is not connected yet, and the number of voters does not fall.
+        Order::Add { .. } | Order::Replace { .. } => {}
+    }
+    Ok(warnings)
+}
+
+impl Conditions {
+    /// Checks that a member can take on a duty.
+    fn check_available(&self, member: u64, duty: &str) -> Result<(), String> {
+        let node = node_number(member);
+        if !self.reachable.contains(&member) {
+            return Err(format!(
+                "node {node} would have to {duty}, but is unreachable: start it first"
+            ));
+        }
+        if self.full.contains(&member) {
+            return Err(format!(
+                "node {node} would have to {duty}, but its disk is nearly full: free space there first"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that a group can get from one set of voters to another.
+    fn check_change(&self, voters: &BTreeSet<u64>, target: &BTreeSet<u64>) -> Result<(), String> {
+        if voters == target {
+            return Ok(());
+        }
+        // The leader must vote before and after the change.
+        if (voters & target).is_disjoint(&self.reachable) {
+            return Err(format!(
+                "no voter would remain to take over leadership (the voters are {}): add or activate nodes until three vote",
+                list(voters)
+            ));
+        }
+        for member in target.difference(voters) {
+            self.check_available(*member, "become a voter")?;
+        }
+        if !has_quorum(std::slice::from_ref(target), &self.reachable) {
+            return Err(format!(
+                "the remaining voters ({}) would have no quorum: start the unreachable ones first",
+                list(target)
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn tolerance(voters: &BTreeSet<u64>, available: &BTreeSet<u64>) -> usize {
+    tolerated_failures(std::slice::from_ref(voters), available).unwrap_or_default()
+}
+
+/// The warning about a change of voters that lowers fault tolerance, or leaves fewer copies in a cluster that has none.
+fn reduced_tolerance(order: &Order, voters: &BTreeSet<u64>, target: &BTreeSet<u64>) -> Option<String> {
+    let before = tolerance(voters, voters);
+    let after = tolerance(target, target);
+    let consequence = match after {
+        _ if target.len() >= voters.len() => return None,
+        0 => "the cluster will tolerate no failure: writes stop if a voter fails or restarts. Add a node first to avoid that"
+            .to_owned(),
+        _ if after < before => format!("the number of failures that the cluster tolerates falls from {before} to {after}"),
+        _ => return None,
+    };
+    Some(format!(
+        "`{order}` reduces the voters from {} to {}, so {consequence}",
+        voters.len(),
+        target.len()
+    ))
+}
+
+fn list(members: &BTreeSet<u64>) -> String {
+    let numbers: Vec<String> = members.iter().map(|member| node_number(*member).to_string()).collect();
+    numbers.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::roster::{Role, tests::roster};
+
+    /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is
+    /// unreachable, or by `!` if its disk is full.
+    fn assess_in(cluster: &str, order: &Order) -> Result<Vec<String>, String> {
+        let nodes: Vec<(u64, &str)> = (1..).zip(cluster.split(' ')).collect();
+        let having = |mark: char| -> BTreeSet<u64> {
+            let marked = nodes.iter().filter(|(_, marks)| marks.contains(mark));
+            marked.map(|(node, _)| *node).collect()
+        };
+        let mut roster = roster(nodes.len() as u64);
+        roster.voters = having('v').len().max(3);
+        for node in having('d') {
+            roster.nodes.get_mut(&node).unwrap().role = Role::Drained;
+        }
+        let conditions = Conditions {
+            voters: vec![having('v'); 2],
+            reachable: &roster.nodes.keys().copied().collect::<BTreeSet<u64>>() - &having('-'),
+            full: having('!'),
+        };
+        roster.order(order.clone(), None, 1).unwrap();
+        let wanted = crate::operations::wanted_members(&roster, false, &conditions.reachable);
+        assess(order, &roster, &wanted, &conditions)
+    }
+
+    const RESTART: Order = Order::Restart {
+        nodes: Vec::new(),
+        version: None,
+    };
+
+    fn remove(node: u64, lost: bool) -> Order {
+        Order::Remove { node, lost }
+    }
+
+    fn transfer(node: u64) -> Order {
+        Order::Transfer { group: 1, node }
+    }
+
+    #[test]
+    fn an_operation_that_cannot_finish_is_rejected() {
+        let table = [
+            ("v v v l", transfer(4), "only a voter can lead: choose one of 1, 2, 3"),
+            ("v v v-", transfer(3), "node 3 would have to lead, but is unreachable"),
+            ("v v v!", transfer(3), "its disk is nearly full"),
+            ("v v v l-", RESTART, "node 4 is unreachable"),
+            ("v d", remove(1, false), "no active node would remain"),
+            ("v l", remove(1, false), "no voter would remain"),
+            ("v l", Order::Drain { node: 1 }, "no voter would remain"),
+            (
+                "v v v l!",
+                Order::Drain { node: 1 },
+                "node 4 would have to become a voter",
+            ),
+            (
+                "v v d-",
+                Order::Activate { node: 3 },
+                "become a voter, but is unreachable",
+            ),
+            ("v v- v", Order::Drain { node: 3 }, "(1, 2) would have no quorum"),
+        ];
+        for (cluster, order, expected) in table {
+            let error = assess_in(cluster, &order).expect_err(cluster);
+            assert!(error.contains(expected), "{cluster}, {order}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_operation_that_reduces_fault_tolerance_has_a_warning() {
+        let table = [
+            (
+                "v v v",
+                Order::Drain { node: 3 },
+                Some("from 3 to 2, so the cluster will tolerate no failure"),
+            ),
+            ("v v v", remove(3, false), Some("from 3 to 2")),
+            ("v v v-", remove(3, true), Some("from 3 to 2")),
+            ("v v v l-", remove(3, false), Some("from 3 to 2")),
+            ("v v d", remove(2, false), Some("from 2 to 1")),
+            ("v v v v v", Order::Drain { node: 5 }, Some("falls from 2 to 1")),
+            ("v v d", RESTART, Some("writes are unavailable while a voter restarts")),
+            ("v v v!", RESTART, Some("writes are unavailable while a voter restarts")),
+            ("v v v l", Order::Drain { node: 3 }, None),
+            ("v v v l", remove(4, false), None),
+            ("v v v v", remove(4, false), None),
+            ("v v d", remove(3, false), None),
+            ("v v d", Order::Activate { node: 3 }, None),
+            ("v v v", transfer(3), None),
+            ("v v v", RESTART, None),
+            ("v", RESTART, None),
+        ];
+        for (cluster, order, expected) in table {
+            let warnings = assess_in(cluster, &order).expect(cluster);
+            match (&warnings[..], expected) {
+                ([], None) => {}
+                ([warning], Some(expected)) if warning.contains(expected) => {}
+                _ => panic!("{cluster}, {order}: {warnings:?}"),
+            }
+        }
+    }
+}

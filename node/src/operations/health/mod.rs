@@ -1,0 +1,42 @@
+//! Health of the cluster: whether every group has all its voters reachable, caught up and healthy.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `survey` | collects a fresh report from every member |
+//! | `verdict` | judges the reports: pure |
+//! | `report` | the body of `/cluster/nodes` |
+//!
+//! Nothing here touches the object store, and the result does not depend on which node is asked.
+
+mod report;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+pub(crate) use survey::{HEALTH, answer_health};
+pub use verdict::ClusterHealth;
+
+use super::Operations;
+
+impl Operations {
+    /// The health of the cluster, from fresh reports of its members.
+    pub(crate) async fn health(&self) -> ClusterHealth {
+        match self.report().await {
+            Ok(report) => report.health,
+            Err(error) => ClusterHealth {
+                problems: vec![error.to_string()],
+                ..ClusterHealth::default()
+            },
+        }
+    }
+
+    /// Confirms, from fresh reports, that every group has a quorum without `member` whose voters are reachable, caught up and free of
+    /// known corruption.
+    ///
+    /// # Errors
+    /// The first group that has none, and why.
+    pub(crate) async fn confirm_quorum_without(&self, member: u64) -> Result<(), String> {
+        verdict::quorum_without(&survey::survey(&self.service).await, member)
+    }
+}

@@ -1,0 +1,286 @@
+//! Survey of the cluster: a fresh report from every member.
+//!
+//! The node that is asked gets a read index for every group, and sends them to all members. Each waits a moment until it has applied
+//! them, probes its links to the others, and reports. So a member is caught up if it has everything that was committed when the survey
+//! began, however busy the cluster is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use net::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    peer::{NotExecuted, PeerErrorKind},
+    replication::Leader,
+    service::{Service, error::is_unknown_kind},
+};
+
+/// Kind of the peer request for a [`MemberReport`]. Both are JSON, so that fields can be added. An empty request probes the link, and
+/// has an empty response.
+pub(crate) const HEALTH: u8 = 0x48;
+
+/// How long the leaders have to confirm their leadership. Longer than a transfer takes.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long a member has to apply the read indexes.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a member waits for the response to a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long a member has to report.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The pause between two queries for the log of a member of an earlier version.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Request {
+    /// For each group, how many entries are committed. `None`: no leader has confirmed that.
+    committed: Vec<Option<u64>>,
+}
+
+/// The condition of a member's disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum DiskCondition {
+    Ok,
+    /// Less than `journal.reserve` is free.
+    NearlyFull,
+    /// It stores no replicated appends.
+    Full,
+    /// It does not complete writes.
+    Stalled,
+    /// The member runs another version.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// What a member reports of itself.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MemberReport {
+    /// `None`: its version is too old to report, and only [`ReplicaReport::applied`] is known.
+    pub(super) version: Option<String>,
+    pub(super) disk: DiskCondition,
+    pub(super) free_bytes: Option<u64>,
+    /// Corrupt records that are not repaired yet.
+    pub(super) corrupt_records: Option<u64>,
+    pub(super) is_shutting_down: bool,
+    /// The members that did not respond to its probes.
+    pub(super) unreachable: BTreeSet<u64>,
+    /// The members that reached another state than this one by the same entries.
+    pub(super) diverged: BTreeSet<u64>,
+    /// By group.
+    pub(super) replicas: Vec<ReplicaReport>,
+}
+
+/// What a member reports of one group.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ReplicaReport {
+    /// How many entries it has applied.
+    pub(super) applied: u64,
+    /// How many entries are committed, if the request lacked that and a quorum confirms this member as the leader.
+    pub(super) committed: Option<u64>,
+    pub(super) voters: Vec<BTreeSet<u64>>,
+    pub(super) members: BTreeSet<u64>,
+}
+
+/// The result of a survey.
+#[derive(Debug, Clone)]
+pub(super) struct Survey {
+    /// By group.
+    pub(super) groups: Vec<GroupSurvey>,
+    /// The members that responded.
+    pub(super) reports: BTreeMap<u64, MemberReport>,
+}
+
+/// One group, as its leader knows it, or else the most advanced member.
+#[derive(Debug, Clone)]
+pub(super) struct GroupSurvey {
+    pub(super) leader: Option<u64>,
+    /// How many entries were committed when the survey began. `None`: no quorum has confirmed a leader.
+    pub(super) committed: Option<u64>,
+    /// The sets of voters of which it needs a majority: more than one while they change.
+    pub(super) voters: Vec<BTreeSet<u64>>,
+    /// Voters and learners.
+    pub(super) members: BTreeSet<u64>,
+}
+
+impl Survey {
+    /// How many committed entries of a group a member has not applied, if that is known.
+    pub(super) fn lag(&self, member: u64, group: usize) -> Option<u64> {
+        let replica = self.reports.get(&member)?.replicas.get(group)?;
+        Some(self.groups[group].committed?.saturating_sub(replica.applied))
+    }
+}
+
+/// Surveys the cluster. Takes a few seconds at most.
+pub(super) async fn survey(service: &Service) -> Survey {
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    let indexes = (0..service.groups.count()).map(|group| service.leaders.commit_index(group, deadline));
+    let indexes = join_all(indexes).await.into_iter();
+    let request = Request {
+        committed: indexes.map(|index| Some(index.ok()? + 1)).collect(),
+    };
+    let peers = service.peers.known().into_keys();
+    let theirs = peers.map(async |member| Some((member, fetch_report(service, member, &request).await?)));
+    let (own, theirs) = join(own_report(service, &request), join_all(theirs)).await;
+    let mut reports: BTreeMap<u64, MemberReport> = theirs.into_iter().flatten().collect();
+    let own_id = service.membership.member_id();
+    reports.insert(own_id, own);
+    let groups = (0..).zip(request.committed).map(|(group, committed)| {
+        let leader = match service.groups.leader(group) {
+            Leader::ThisNode => Some(own_id),
+            Leader::Other { node } => Some(node),
+            Leader::Unknown => None,
+        };
+        merge(&reports, group as usize, leader, committed)
+    });
+    let groups = groups.collect();
+    Survey { groups, reports }
+}
+
+/// Combines what the members report of a group with the leader and the commit index that this node knows.
+fn merge(
+    reports: &BTreeMap<u64, MemberReport>,
+    group: usize,
+    leader: Option<u64>,
+    committed: Option<u64>,
+) -> GroupSurvey {
+    let replicas = || {
+        let reports = reports.iter().filter(|(_, report)| report.version.is_some());
+        reports.filter_map(|(member, report)| Some((*member, report.replicas.get(group)?)))
+    };
+    // A node that is not a member of the group, or not yet, does not know its leader.
+    let confirmed = replicas().find(|(_, replica)| replica.committed.is_some());
+    let committed = committed.or(confirmed.and_then(|(_, replica)| replica.committed));
+    let leader = confirmed.map(|(member, _)| member).or(leader);
+    let leader = leader.filter(|_| committed.is_some());
+    let best = replicas().max_by_key(|(member, replica)| (Some(*member) == leader, replica.applied));
+    let best = best.map(|(_, replica)| replica.clone()).unwrap_or_default();
+    GroupSurvey {
+        leader,
+        committed,
+        voters: best.voters,
+        members: best.members,
+    }
+}
+
+/// The report of another member. `None`: it is unreachable.
+async fn fetch_report(service: &Service, member: u64, request: &Request) -> Option<MemberReport> {
+    let payload = vec![serde_json::to_vec(request).ok()?.into()];
+    let response = service.peers.call_urgent(member, HEALTH, 0, payload, REPORT_TIMEOUT);
+    match response.await {
+        Ok(report) => serde_json::from_slice(&report).ok(),
+        Err(error) if is_unknown_kind(&error) => Some(report_of_earlier_version(service, member, request).await),
+        Err(_) => None,
+    }
+}
+
+/// What can be learned of a member that does not know [`HEALTH`]: where its logs end.
+async fn report_of_earlier_version(service: &Service, member: u64, request: &Request) -> MemberReport {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let replica = async |group: u32, committed: Option<u64>| loop {
+        let entries = service.groups.log_entries_of(group, member, PROBE_TIMEOUT).await;
+        if entries >= committed || Instant::now() >= deadline {
+            return ReplicaReport {
+                applied: entries.unwrap_or_default(),
+                ..ReplicaReport::default()
+            };
+        }
+        rt::sleep(POLL_INTERVAL).await;
+    };
+    let replicas = (0..service.groups.count()).map(|group| replica(group, request.committed[group as usize]));
+    MemberReport {
+        replicas: join_all(replicas).await,
+        ..MemberReport::default()
+    }
+}
+
+/// Responds to [`HEALTH`].
+///
+/// # Errors
+/// If the request is malformed.
+pub(crate) async fn answer_health(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+    if payload.is_empty() {
+        return Ok(Vec::new());
+    }
+    let malformed = |error: serde_json::Error| NotExecuted(format!("malformed health request: {error}"));
+    let request = serde_json::from_slice(payload).map_err(malformed)?;
+    let report = serde_json::to_vec(&own_report(service, &request).await).map_err(malformed)?;
+    Ok(vec![report.into()])
+}
+
+async fn own_report(service: &Service, request: &Request) -> MemberReport {
+    let groups = &service.groups;
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let replicas = (0..groups.count()).map(|group| {
+        let committed = request.committed.get(group as usize).copied().flatten();
+        own_replica(service, group, committed, deadline)
+    });
+    let (replicas, unreachable) = join(join_all(replicas), unreachable_peers(service)).await;
+    let journal = groups.journal();
+    let disk = if journal.is_out_of_space() || journal.is_full() {
+        DiskCondition::Full
+    } else if journal.stalled_for() >= service.config.raft.election_min.max(CATCH_UP_TIMEOUT) {
+        DiskCondition::Stalled
+    } else if journal.is_short_of_space() {
+        DiskCondition::NearlyFull
+    } else {
+        DiskCondition::Ok
+    };
+    MemberReport {
+        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        disk,
+        free_bytes: journal.space().map(|space| space.free),
+        corrupt_records: Some(groups.integrity().corrupt),
+        is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
+        unreachable,
+        diverged: groups.diverged_replicas().iter().map(|replica| replica.node).collect(),
+        replicas,
+    }
+}
+
+async fn own_replica(service: &Service, group: u32, committed: Option<u64>, deadline: Instant) -> ReplicaReport {
+    let groups = &service.groups;
+    let confirmed = match committed {
+        None if groups.leader(group) == Leader::ThisNode => groups.read_index(group, deadline).await.ok(),
+        _ => None,
+    };
+    if let Some(index) = committed.map(|entries| entries.saturating_sub(1)).or(confirmed) {
+        // If this fails, the report shows the lag.
+        let _applied = rt::timeout_at(deadline, groups.wait_applied(group, index)).await;
+    }
+    // Until a change of voters is committed, the next leader may use the sets before or after it.
+    let (mut voters, mut members) = groups.applied_members(group);
+    for set in groups.voter_sets(group) {
+        if !voters.contains(&set) {
+            members.extend(&set);
+            voters.push(set);
+        }
+    }
+    ReplicaReport {
+        applied: groups.view(group).applied_next(),
+        committed: confirmed.map(|index| index + 1),
+        voters,
+        members,
+    }
+}
+
+/// Probes all peers. The state of a connection would not do: a partition takes a while to close it.
+async fn unreachable_peers(service: &Service) -> BTreeSet<u64> {
+    let probe = async |member: u64| {
+        let response = service.peers.call_urgent(member, HEALTH, 0, Vec::new(), PROBE_TIMEOUT);
+        let error = response.await.err()?;
+        // A rejection, as by an earlier version, is a response too.
+        (!matches!(error.kind, PeerErrorKind::NotExecuted(_))).then_some(member)
+    };
+    let probes = join_all(service.peers.known().into_keys().map(probe)).await;
+    probes.into_iter().flatten().collect()
+}

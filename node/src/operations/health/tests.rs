@@ -1,0 +1,242 @@
+//! Verdicts on surveys.
+
+use std::collections::BTreeSet;
+
+use super::{
+    survey::{DiskCondition, GroupSurvey, MemberReport, ReplicaReport, Survey},
+    verdict::{ClusterHealth, quorum_without, verdict},
+};
+use crate::cluster::roster::{Order, Role, Roster, tests::roster};
+
+type Change = fn(&mut Cluster);
+
+const GROUPS: usize = 3;
+const COMMITTED: u64 = 100;
+const NEW_THREE: u64 = 1 << 32 | 3;
+
+struct Cluster {
+    survey: Survey,
+    roster: Roster,
+    as_wanted: [bool; GROUPS],
+}
+
+impl Cluster {
+    /// A healthy cluster in which the first `voters` nodes vote.
+    fn new(nodes: u64, voters: u64) -> Self {
+        let group = GroupSurvey {
+            leader: Some(1),
+            committed: Some(COMMITTED),
+            voters: vec![(1..=voters).collect()],
+            members: (1..=nodes).collect(),
+        };
+        let replica = ReplicaReport {
+            applied: COMMITTED,
+            ..ReplicaReport::default()
+        };
+        let report = MemberReport {
+            version: Some("1".into()),
+            disk: DiskCondition::Ok,
+            corrupt_records: Some(0),
+            replicas: vec![replica; GROUPS],
+            ..MemberReport::default()
+        };
+        let survey = Survey {
+            groups: vec![group; GROUPS],
+            reports: (1..=nodes).map(|member| (member, report.clone())).collect(),
+        };
+        Self {
+            survey,
+            roster: roster(nodes),
+            as_wanted: [true; GROUPS],
+        }
+    }
+
+    fn report(&mut self, member: u64) -> &mut MemberReport {
+        self.survey.reports.get_mut(&member).expect("it responded")
+    }
+
+    fn stop(&mut self, member: u64) {
+        self.survey.reports.remove(&member);
+        for report in self.survey.reports.values_mut() {
+            report.unreachable.insert(member);
+        }
+    }
+
+    fn lose_leader(&mut self, group: usize) {
+        self.survey.groups[group].leader = None;
+        self.survey.groups[group].committed = None;
+    }
+
+    /// Node 3 has a new member, which has caught up and is a learner.
+    fn replace_three(&mut self) {
+        let report = self.report(3).clone();
+        self.stop(3);
+        self.survey.reports.insert(NEW_THREE, report);
+        self.roster.nodes.get_mut(&3).expect("three nodes").member = NEW_THREE;
+        self.as_wanted = [false; GROUPS];
+        for group in &mut self.survey.groups {
+            group.members.insert(NEW_THREE);
+        }
+    }
+
+    fn health(&self) -> ClusterHealth {
+        verdict(&self.survey, &self.roster, &self.as_wanted)
+    }
+}
+
+#[test]
+fn a_healthy_cluster_tolerates_what_its_voters_allow() {
+    // nodes, voters, tolerated failures, warnings
+    for (nodes, voters, tolerated, warnings) in [(1, 1, 0, 0), (3, 2, 0, 1), (3, 3, 1, 0), (5, 3, 1, 0), (5, 5, 2, 0)] {
+        let health = Cluster::new(nodes, voters).health();
+        assert!(health.is_healthy && health.writes_available, "{health:?}");
+        assert_eq!(health.tolerated_failures, tolerated, "{voters} of {nodes}");
+        assert_eq!(health.warnings.len(), warnings, "{health:?}");
+    }
+}
+
+#[test]
+fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
+    let table: [(Change, &str); 9] = [
+        (|it| it.stop(3), "node 3 does not answer"),
+        (
+            |it| it.report(3).replicas[1].applied -= 1,
+            "node 3 has not caught up in group 1 (lag 1)",
+        ),
+        (
+            |it| it.report(3).disk = DiskCondition::NearlyFull,
+            "node 3 has a nearly full disk",
+        ),
+        (|it| it.report(1).disk = DiskCondition::Full, "node 1 has a full disk"),
+        (
+            |it| it.report(2).disk = DiskCondition::Stalled,
+            "node 2 has a stalled disk",
+        ),
+        (
+            |it| it.report(3).corrupt_records = Some(2),
+            "node 3 has corrupt records that are not repaired: 2",
+        ),
+        (|it| it.report(3).is_shutting_down = true, "node 3 is shutting down"),
+        (|it| it.report(2).unreachable = [3].into(), "node 2 cannot reach node 3"),
+        (
+            Cluster::replace_three,
+            "the old member of node 3 is gone, but is still a voter of all groups",
+        ),
+    ];
+    for (defect, problem) in table {
+        for (nodes, tolerated) in [(3, 0), (5, 1)] {
+            let mut cluster = Cluster::new(nodes, nodes);
+            defect(&mut cluster);
+            let health = cluster.health();
+            assert!(!health.is_healthy && health.writes_available, "{health:?}");
+            assert_eq!(health.problems[0], problem);
+            assert_eq!(health.tolerated_failures, tolerated, "{problem}");
+        }
+    }
+}
+
+#[test]
+fn other_problems_leave_the_tolerance_unchanged() {
+    let restart = |it: &mut Cluster| {
+        let order = Order::Restart {
+            nodes: Vec::new(),
+            version: None,
+        };
+        it.roster.order(order, None, 1).unwrap();
+    };
+    let table: [(Change, &str); 5] = [
+        (|it| it.stop(4), "node 4 does not answer"),
+        (|it| it.report(4).replicas[0].applied = 0, "node 4 has not caught up"),
+        (|it| it.as_wanted[2] = false, "the membership change of group 2"),
+        (
+            |it| it.report(1).diverged = [4].into(),
+            "node 1 has diverged from node 4",
+        ),
+        (restart, "operation 1 is restarting nodes"),
+    ];
+    for (change, problem) in table {
+        let mut cluster = Cluster::new(4, 3);
+        change(&mut cluster);
+        let health = cluster.health();
+        assert!(
+            !health.is_healthy && health.problems[0].starts_with(problem),
+            "{health:?}"
+        );
+        assert_eq!(health.tolerated_failures, 1, "{problem}");
+    }
+}
+
+#[test]
+fn an_outage_is_reported_first_with_its_cause() {
+    let lose_quorum = |it: &mut Cluster| {
+        it.stop(2);
+        it.stop(3);
+        (0..GROUPS).for_each(|group| it.lose_leader(group));
+    };
+    let fill_two = |it: &mut Cluster| {
+        it.report(2).disk = DiskCondition::Full;
+        it.report(3).disk = DiskCondition::NearlyFull;
+    };
+    let table: [(Change, &str, bool); 3] = [
+        // the change, the cause, whether forced recovery is mentioned
+        (lose_quorum, "no quorum in all groups", true),
+        (|it| it.lose_leader(1), "no leader in group 1", false),
+        (fill_two, "too few voters of all groups have a working disk", false),
+    ];
+    for (change, cause, mentions_recovery) in table {
+        let mut cluster = Cluster::new(3, 3);
+        change(&mut cluster);
+        let health = cluster.health();
+        assert!(!health.is_healthy && !health.writes_available, "{health:?}");
+        assert_eq!(health.tolerated_failures, 0);
+        let first = &health.problems[0];
+        assert!(
+            first.starts_with(&format!("writes are unavailable: {cause}")),
+            "{first}"
+        );
+        assert_eq!(first.contains("holdfast recover"), mentions_recovery, "{first}");
+    }
+}
+
+#[test]
+fn a_member_of_an_earlier_version_is_judged_by_its_log() {
+    let mut cluster = Cluster::new(3, 3);
+    *cluster.report(2) = MemberReport {
+        replicas: cluster.report(2).replicas.clone(),
+        ..MemberReport::default()
+    };
+    let health = cluster.health();
+    assert!(health.is_healthy && health.tolerated_failures == 1, "{health:?}");
+    assert!(health.warnings[0].starts_with("node 2 runs an earlier version"));
+    cluster.report(2).replicas[0].applied = 7;
+    assert!(!cluster.health().is_healthy);
+}
+
+#[test]
+fn a_leaving_node_does_not_lag_in_groups_that_it_has_left() {
+    let mut cluster = Cluster::new(4, 3);
+    cluster.roster.nodes.get_mut(&4).unwrap().role = Role::Leaving;
+    cluster.survey.groups[0].members.remove(&4);
+    cluster.report(4).replicas[0].applied = 7;
+    assert_eq!(cluster.health().problems, [""; 0]);
+}
+
+#[test]
+fn a_quorum_without_a_member_consists_of_intact_replicas() {
+    let table: [(Change, bool); 8] = [
+        (|_| {}, true),
+        (|it| it.stop(3), true),
+        (|it| it.report(2).disk = DiskCondition::NearlyFull, true),
+        (|it| it.stop(2), false),
+        (|it| it.report(2).corrupt_records = Some(1), false),
+        (|it| it.report(1).replicas[2].applied -= 1, false),
+        (|it| it.lose_leader(0), false),
+        (|it| it.survey.groups[0].voters.push(BTreeSet::from([1, 3])), false),
+    ];
+    for (row, (change, expected)) in table.into_iter().enumerate() {
+        let mut cluster = Cluster::new(4, 3);
+        change(&mut cluster);
+        let result = quorum_without(&cluster.survey, 3);
+        assert_eq!(result.is_ok(), expected, "row {row}: {result:?}");
+    }
+}

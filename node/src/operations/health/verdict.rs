@@ -1,0 +1,239 @@
+//! The verdict on a survey. Pure.
+//!
+//! A cluster is healthy if it has no problem. Then each group tolerates as many failures as its number of voters allows.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::survey::{DiskCondition, MemberReport, Survey};
+use crate::{
+    cluster::roster::{
+        Role, Roster,
+        quorum::{has_quorum, tolerated_failures},
+    },
+    identity::node_number,
+    service::reachability::RECOVERY_HINT,
+};
+
+/// The health of a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct ClusterHealth {
+    /// Whether there is no problem.
+    #[serde(rename = "healthy")]
+    pub is_healthy: bool,
+    /// How many more nodes, whichever they are, may fail before a group loses its quorum.
+    pub tolerated_failures: usize,
+    /// Whether every group has a leader, and a quorum that can store appends.
+    pub writes_available: bool,
+    /// What is wrong, the most severe first.
+    pub problems: Vec<String>,
+    /// What an operator should know, although nothing has failed.
+    pub warnings: Vec<String>,
+}
+
+/// Judges a survey. `as_wanted` says for each group whether it has the members that the roster names.
+pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> ClusterHealth {
+    let mut problems = outages(survey);
+    let writes_available = problems.is_empty();
+    problems.extend(former_voters(survey, roster));
+    for (number, node) in &roster.nodes {
+        let defects = defects(survey, node.member, node.role);
+        problems.extend(defects.iter().map(|defect| format!("node {number} {defect}")));
+    }
+    let broken_links = broken_links(survey).into_iter();
+    problems.extend(
+        broken_links.map(|(from, to)| format!("node {} cannot reach node {}", node_number(from), node_number(to))),
+    );
+    if let Some(groups) = groups_where(survey, |group| !as_wanted[group]) {
+        let operation = roster
+            .open()
+            .map(|(number, operation)| format!(": operation {number} ({})", operation.order));
+        let operation = operation.unwrap_or_default();
+        problems.push(format!("the membership change of {groups} is not finished{operation}"));
+    }
+    if let Some((number, _)) = roster.restart() {
+        problems.push(format!("operation {number} is restarting nodes"));
+    }
+    let tolerances = (0..survey.groups.len()).map(|group| group_tolerance(survey, group));
+    ClusterHealth {
+        is_healthy: problems.is_empty(),
+        tolerated_failures: tolerances.min().unwrap_or_default(),
+        writes_available,
+        problems,
+        warnings: warnings(survey, roster),
+    }
+}
+
+/// How many more failures a group tolerates.
+pub(super) fn group_tolerance(survey: &Survey, group: usize) -> usize {
+    let can_store = |report: &MemberReport| has_working_disk(report) && !report.is_shutting_down;
+    let mut healthy = &intact_members(survey, group) & &members_where(survey, can_store);
+    for (from, to) in broken_links(survey) {
+        // The two cannot be in one quorum after an election.
+        if healthy.contains(&from) && healthy.contains(&to) {
+            healthy.remove(&from.max(to));
+        }
+    }
+    tolerated_failures(&survey.groups[group].voters, &healthy).unwrap_or_default()
+}
+
+/// Checks that every group has a quorum of intact replicas without `member`.
+///
+/// # Errors
+/// The first group that has none, and why.
+pub(super) fn quorum_without(survey: &Survey, member: u64) -> Result<(), String> {
+    for (number, group) in survey.groups.iter().enumerate() {
+        if group.committed.is_none() {
+            return Err(format!("group {number} has no leader"));
+        }
+        let mut intact = intact_members(survey, number);
+        intact.remove(&member);
+        if !has_quorum(&group.voters, &intact) {
+            let voters: BTreeSet<u64> = group.voters.iter().flatten().copied().collect();
+            return Err(format!(
+                "group {number} has no healthy quorum without node {}: only {} of its {} voters would be reachable, caught up \
+                 and free of corruption",
+                node_number(member),
+                voters.intersection(&intact).count(),
+                voters.len()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the roster has replaced or removed a member.
+pub(super) fn is_former(roster: &Roster, member: u64) -> bool {
+    let node = roster.nodes.get(&node_number(member));
+    node.is_none_or(|node| node.member != member)
+}
+
+/// How many committed entries a node has not applied, over all groups; `None` if that is known of none.
+pub(super) fn total_lag(survey: &Survey, member: u64, role: Role) -> Option<u64> {
+    let lags = (0..survey.groups.len()).filter_map(|group| lag_of_node(survey, member, role, group));
+    lags.reduce(u64::saturating_add)
+}
+
+fn lag_of_node(survey: &Survey, member: u64, role: Role, group: usize) -> Option<u64> {
+    let has_left = role == Role::Leaving && !survey.groups[group].members.contains(&member);
+    survey.lag(member, group).filter(|_| !has_left)
+}
+
+/// The members that have every committed entry of a group, and no known corruption.
+fn intact_members(survey: &Survey, group: usize) -> BTreeSet<u64> {
+    let mut members = members_where(survey, |report| report.corrupt_records.unwrap_or_default() == 0);
+    members.retain(|member| survey.lag(*member, group) == Some(0));
+    members
+}
+
+fn has_working_disk(report: &MemberReport) -> bool {
+    matches!(report.disk, DiskCondition::Ok | DiskCondition::Unknown)
+}
+
+fn members_where(survey: &Survey, holds: impl Fn(&MemberReport) -> bool) -> BTreeSet<u64> {
+    let reports = survey.reports.iter().filter(|(_, report)| holds(report));
+    reports.map(|(member, _)| *member).collect()
+}
+
+/// "group 2" or "groups 0, 2". `None`: there is none.
+fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Option<String> {
+    let groups = (0..survey.groups.len()).filter(|group| holds(*group));
+    let groups: Vec<String> = groups.map(|group| group.to_string()).collect();
+    match groups.len() {
+        0 => None,
+        1 => Some(format!("group {}", groups[0])),
+        count if count == survey.groups.len() => Some("all groups".to_owned()),
+        _ => Some(format!("groups {}", groups.join(", "))),
+    }
+}
+
+/// Why writes are unavailable.
+fn outages(survey: &Survey) -> Vec<String> {
+    let is_quorum = |group: usize, members: &BTreeSet<u64>| has_quorum(&survey.groups[group].voters, members);
+    let is_led = |group: usize| survey.groups[group].committed.is_some();
+    let reachable = members_where(survey, |_| true);
+    let storing = members_where(survey, has_working_disk);
+    let without_quorum = groups_where(survey, |group| !is_led(group) && !is_quorum(group, &reachable));
+    let without_leader = groups_where(survey, |group| !is_led(group) && is_quorum(group, &reachable));
+    let without_disks = groups_where(survey, |group| {
+        is_led(group) && is_quorum(group, &reachable) && !is_quorum(group, &storing)
+    });
+    let outages = [
+        without_quorum.map(|groups| format!("writes are unavailable: no quorum in {groups}. {RECOVERY_HINT}")),
+        without_leader.map(|groups| format!("writes are unavailable: no leader in {groups}")),
+        without_disks.map(|groups| {
+            format!("writes are unavailable: too few voters of {groups} have a working disk with free space")
+        }),
+    ];
+    outages.into_iter().flatten().collect()
+}
+
+/// The members that still vote, although they were replaced or removed.
+fn former_voters(survey: &Survey, roster: &Roster) -> Vec<String> {
+    let voters = survey.groups.iter().flat_map(|group| group.voters.iter().flatten());
+    let former: BTreeSet<u64> = voters.copied().filter(|voter| is_former(roster, *voter)).collect();
+    let problem = |member: u64| {
+        let groups = groups_where(survey, |group| {
+            survey.groups[group].voters.iter().any(|set| set.contains(&member))
+        })?;
+        let number = node_number(member);
+        Some(format!(
+            "the old member of node {number} is gone, but is still a voter of {groups}"
+        ))
+    };
+    former.into_iter().filter_map(problem).collect()
+}
+
+/// What is wrong with a node, each as the predicate of a sentence.
+fn defects(survey: &Survey, member: u64, role: Role) -> Vec<String> {
+    let Some(report) = survey.reports.get(&member) else {
+        return vec!["does not answer".to_owned()];
+    };
+    let disk = match report.disk {
+        DiskCondition::Ok | DiskCondition::Unknown => None,
+        DiskCondition::NearlyFull => Some("has a nearly full disk"),
+        DiskCondition::Full => Some("has a full disk"),
+        DiskCondition::Stalled => Some("has a stalled disk"),
+    };
+    let behind = groups_where(survey, |group| lag_of_node(survey, member, role, group) > Some(0));
+    let lag = total_lag(survey, member, role).unwrap_or_default();
+    let corrupt = report.corrupt_records.filter(|records| *records > 0);
+    let diverged = report
+        .diverged
+        .iter()
+        .filter(|other| survey.reports.contains_key(other));
+    let diverged = diverged.map(|other| {
+        let other = node_number(*other);
+        format!("has diverged from node {other}: see docs/operations.md#two-histories")
+    });
+    let defects = [
+        report.is_shutting_down.then(|| "is shutting down".to_owned()),
+        disk.map(str::to_owned),
+        corrupt.map(|records| format!("has corrupt records that are not repaired: {records}")),
+        behind.map(|groups| format!("has not caught up in {groups} (lag {lag})")),
+    ];
+    defects.into_iter().flatten().chain(diverged).collect()
+}
+
+/// Pairs of members that both responded, of which the first cannot reach the second.
+fn broken_links(survey: &Survey) -> Vec<(u64, u64)> {
+    let links = survey
+        .reports
+        .iter()
+        .flat_map(|(from, report)| report.unreachable.iter().map(|to| (*from, *to)));
+    links.filter(|(_, to)| survey.reports.contains_key(to)).collect()
+}
+
+fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
+    let earlier = members_where(survey, |report| report.version.is_none()).into_iter();
+    let earlier = earlier.map(|member| {
+        let number = node_number(member);
+        format!("node {number} runs an earlier version, which reports neither free space nor corruption")
+    });
+    let has_few_voters = |group: usize| matches!(&survey.groups[group].voters[..], [voters] if voters.len() < 3);
+    let few_voters = groups_where(survey, has_few_voters).filter(|_| roster.nodes.len() > 1);
+    let few_voters =
+        few_voters.map(|groups| format!("fewer than three nodes vote in {groups}: writes stop if one of them fails"));
+    few_voters.into_iter().chain(earlier).collect()
+}

@@ -1,0 +1,161 @@
+//! Scrubs that an operator requests: every node verifies its whole journal at once, in the background, and keeps the result.
+
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use net::{
+    rt::{self, Mutex, MutexGuard},
+    serve::Shutdown,
+};
+use serde::{Deserialize, Serialize};
+
+use super::error::is_unknown_kind;
+use crate::{
+    identity::node_number,
+    peer::{NotExecuted, Peers},
+    replication::{Groups, ScrubReport},
+};
+
+/// Kind of the peer request for the state of a scrub. The payload is one byte: 1 starts a scrub first, 0 does not. The response is a
+/// [`ScrubState`] as JSON.
+pub(crate) const SCRUB: u8 = 0x49;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The state of the last requested scrub of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+enum ScrubState {
+    /// None was requested since the node started.
+    #[default]
+    Idle,
+    Running,
+    Finished(ScrubReport),
+    Failed {
+        error: String,
+    },
+    /// The node did not respond.
+    Unreachable {
+        error: String,
+    },
+    /// The node runs a version that cannot scrub.
+    Unsupported,
+}
+
+/// A node, and the state of its scrub.
+#[derive(Debug, Serialize)]
+pub(crate) struct NodeScrub {
+    node: u64,
+    #[serde(flatten)]
+    state: ScrubState,
+}
+
+#[derive(Default)]
+struct Progress {
+    state: ScrubState,
+    /// A request came during the pass, which may have passed what that request is about.
+    repeat: bool,
+}
+
+/// Starts scrubs on all nodes, and collects their states.
+pub(crate) struct Scrubs {
+    groups: Groups,
+    peers: Peers,
+    shutdown: Shutdown,
+    progress: Mutex<Progress>,
+}
+
+impl Scrubs {
+    pub(super) fn new(groups: Groups, peers: Peers, shutdown: Shutdown) -> Self {
+        Self {
+            groups,
+            peers,
+            shutdown,
+            progress: Mutex::default(),
+        }
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The states of all nodes, after starting a scrub on each if `start` is set.
+    pub(crate) async fn of_cluster(self: &Arc<Self>, start: bool) -> Vec<NodeScrub> {
+        let own = (self.groups.member_id(), self.of_this_node(start));
+        let peers = self.peers.known().into_keys();
+        let mut states = join_all(peers.map(async |member| (member, self.of_peer(member, start).await))).await;
+        states.push(own);
+        states.sort_by_key(|(member, _)| node_number(*member));
+        let node_scrub = |(member, state)| NodeScrub {
+            node: node_number(member),
+            state,
+        };
+        states.into_iter().map(node_scrub).collect()
+    }
+
+    /// Responds to [`SCRUB`].
+    pub(crate) fn answer(self: &Arc<Self>, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+        let state = self.of_this_node(payload.first() == Some(&1));
+        let state = serde_json::to_vec(&state).map_err(|error| NotExecuted(error.to_string()))?;
+        Ok(vec![state.into()])
+    }
+
+    async fn of_peer(&self, member: u64, start: bool) -> ScrubState {
+        let payload = vec![Bytes::copy_from_slice(&[u8::from(start)])];
+        match self.peers.call(member, SCRUB, 0, payload, RESPONSE_TIMEOUT).await {
+            Ok(state) => serde_json::from_slice(&state).unwrap_or_else(|error| ScrubState::Failed {
+                error: format!("malformed response: {error}"),
+            }),
+            Err(error) if is_unknown_kind(&error) => ScrubState::Unsupported,
+            Err(error) => ScrubState::Unreachable {
+                error: error.to_string(),
+            },
+        }
+    }
+
+    fn of_this_node(self: &Arc<Self>, start: bool) -> ScrubState {
+        let mut progress = self.progress();
+        if !start {
+            return progress.state.clone();
+        }
+        progress.repeat = std::mem::replace(&mut progress.state, ScrubState::Running) == ScrubState::Running;
+        let is_running = progress.repeat;
+        drop(progress);
+        if !is_running {
+            let scrubs = self.clone();
+            drop(rt::spawn("requested scrub", async move {
+                rt::race(scrubs.shutdown.begun(), scrubs.run()).await;
+            }));
+        }
+        ScrubState::Running
+    }
+
+    async fn run(&self) {
+        let (mut found, mut repaired) = (0, 0);
+        loop {
+            let state = match self.groups.scrub().await {
+                Ok(pass) => {
+                    found += pass.found;
+                    repaired += pass.repaired;
+                    ScrubState::Finished(ScrubReport {
+                        found,
+                        repaired,
+                        ..pass
+                    })
+                }
+                Err(error) => ScrubState::Failed {
+                    error: error.to_string(),
+                },
+            };
+            let mut progress = self.progress();
+            if !std::mem::take(&mut progress.repeat) {
+                progress.state = state;
+                return;
+            }
+        }
+    }
+}
