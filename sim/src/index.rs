@@ -32,6 +32,12 @@ mod tests;
 /// even without flushes.
 const UNFLUSHED_MAX: usize = 20_000;
 
+/// Bytes written on a full disk from which [`Index::is_full`] is true. Far less than for RocksDB, so that short runs reach it.
+const BUFFER_FULL_BYTES: usize = 4 << 10;
+
+/// Bytes written on a full disk from which writes fail.
+const BUFFER_BYTES_MAX: usize = 64 * BUFFER_FULL_BYTES;
+
 /// What a crash keeps of unflushed batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Keep {
@@ -55,6 +61,8 @@ pub struct IndexFaults {
     pub fail_write_chance: f64,
     /// How likely a read fails, 0 to 1.
     pub fail_read_chance: f64,
+    /// Whether the disk is full: flushes fail with [`io::ErrorKind::StorageFull`], and so do writes once the buffer is exhausted.
+    pub is_disk_full: bool,
 }
 
 /// A simulated index. Clones are the same index.
@@ -79,6 +87,8 @@ struct State {
     unflushed: VecDeque<Batch>,
     /// How many batches were ever flushed.
     batches_flushed: u64,
+    /// Bytes written while the disk was full, since the last flush.
+    buffered_bytes: usize,
     faults: IndexFaults,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
     incarnation: u64,
@@ -103,6 +113,7 @@ impl SimulatedIndex {
             flushed: BTreeMap::new(),
             unflushed: VecDeque::new(),
             batches_flushed: 0,
+            buffered_bytes: 0,
             faults: IndexFaults::default(),
             incarnation: 0,
             rng: rng.stream("index"),
@@ -159,6 +170,7 @@ impl SimulatedIndex {
         state.unflushed.clear();
         state.rows.clear();
         state.batches_flushed = 0;
+        state.buffered_bytes = 0;
         #[cfg(feature = "rocks")]
         state.reference_wipe();
         state.incarnation += 1;
@@ -236,12 +248,18 @@ impl State {
             memory::apply(&mut self.flushed, &batch);
         }
         self.batches_flushed += batches as u64;
+        self.buffered_bytes = 0;
     }
 
     /// Makes the first `written` batches durable.
     fn flush_upto(&mut self, written: u64) -> io::Result<()> {
         let due = usize::try_from(written.saturating_sub(self.batches_flushed)).unwrap_or(usize::MAX);
         let due = due.min(self.unflushed.len());
+        if self.faults.is_disk_full && due > 0 {
+            self.events
+                .record(0xFA13, format_args!("index flush finds the disk full"));
+            return Err(disk_full("flush"));
+        }
         #[cfg(feature = "rocks")]
         self.reference_flush();
         if self.sample(self.faults.fail_flush_chance) {
@@ -316,6 +334,15 @@ impl Index for Mounted {
             state.events.record(0xFA12, format_args!("index write fails"));
             return Err(io::Error::other("could not write to the index"));
         }
+        if state.faults.is_disk_full {
+            if state.buffered_bytes >= BUFFER_BYTES_MAX {
+                state
+                    .events
+                    .record(0xFA14, format_args!("index write finds the disk full"));
+                return Err(disk_full("write to"));
+            }
+            state.buffered_bytes += parts(&batch).map(<[u8]>::len).sum::<usize>();
+        }
         if !batch.is_empty() {
             state.events.record(
                 batch_hash(&batch),
@@ -325,13 +352,18 @@ impl Index for Mounted {
             state.reference_write(&batch);
             memory::apply(&mut state.rows, &batch);
             state.unflushed.push_back(batch);
-            if state.unflushed.len() > UNFLUSHED_MAX {
+            if state.unflushed.len() > UNFLUSHED_MAX && !state.faults.is_disk_full {
                 #[cfg(feature = "rocks")]
                 state.reference_flush();
                 state.flush(UNFLUSHED_MAX / 2);
             }
         }
         Ok(())
+    }
+
+    fn is_full(&self) -> bool {
+        let state = self.index.lock();
+        state.faults.is_disk_full && state.buffered_bytes >= BUFFER_FULL_BYTES
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
@@ -350,7 +382,7 @@ impl Index for Mounted {
         Ok(found)
     }
 
-    fn view(&self) -> io::Result<Box<dyn View + '_>> {
+    fn view(&self) -> io::Result<Box<dyn View>> {
         let state = self.readable()?;
         #[cfg(feature = "rocks")]
         state.compared(state.all_rows(), reference::Reference::rows);
@@ -403,10 +435,20 @@ impl fmt::Debug for SimulatedIndex {
     }
 }
 
+fn disk_full(doing: &str) -> io::Error {
+    let message = format!("could not {doing} the index: the disk is full");
+    io::Error::new(io::ErrorKind::StorageFull, message)
+}
+
 fn batch_hash(batch: &Batch) -> u64 {
-    word_of(batch.changes.iter().flat_map(|change| match change {
+    word_of(parts(batch))
+}
+
+/// The keys and values of a batch, and the kind of each change.
+fn parts(batch: &Batch) -> impl Iterator<Item = &[u8]> {
+    batch.changes.iter().flat_map(|change| match change {
         Change::Put(key, value) => [&key[..], &value[..], &[0]],
         Change::Delete(key) => [&key[..], &[], &[1]],
         Change::DeleteRange(from, to) => [&from[..], &to[..], &[2]],
-    }))
+    })
 }

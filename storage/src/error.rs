@@ -1,4 +1,4 @@
-//! Errors of the cold store.
+//! Errors of the cold store, and the classification of disk errors.
 
 use std::io;
 
@@ -14,4 +14,9 @@ pub enum ColdError {
     /// The request failed. Whether a write took effect is unknown.
     #[error("cold store: {0}")]
     Io(#[from] io::Error),
+}
+
+/// Whether an operation failed because the disk is full or a file system quota is exhausted. It may succeed once there is space.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

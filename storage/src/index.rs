@@ -54,7 +54,7 @@ impl Batch {
 pub type Page = Vec<(Bytes, Bytes)>;
 
 /// A consistent snapshot of all rows, for long scans during writes.
-pub trait View {
+pub trait View: Send + Sync {
     /// See [`Index::scan`].
     ///
     /// # Errors
@@ -64,11 +64,17 @@ pub trait View {
 
 /// Ordered key-values with lazy durability.
 pub trait Index: Send + Sync + 'static {
-    /// Applies a batch atomically. It is visible to every later call, and durable at some later time, in order.
+    /// Applies a batch atomically. It is visible to every later call, and durable at some later time, in order. On a full disk, batches
+    /// of any size are buffered in memory until some time after [`Index::is_full`] has become true.
     ///
     /// # Errors
     /// Those of the disk. The batch is then applied completely or not at all.
     fn write(&self, batch: Batch) -> io::Result<()>;
+
+    /// Whether the disk is full and so much is buffered in memory that writers must wait until a flush succeeds.
+    fn is_full(&self) -> bool {
+        false
+    }
 
     /// The value of a key.
     ///
@@ -86,7 +92,7 @@ pub trait Index: Send + Sync + 'static {
     ///
     /// # Errors
     /// Those of [`Index::get`].
-    fn view(&self) -> io::Result<Box<dyn View + '_>>;
+    fn view(&self) -> io::Result<Box<dyn View>>;
 
     /// The last pair with a key in `from..to`.
     ///

@@ -26,6 +26,7 @@ mod null;
 mod ports;
 mod processes;
 mod replace;
+mod scaling;
 mod sink;
 
 use std::io::Write as _;
@@ -44,7 +45,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 17] = [
+const ALL: [&str; 18] = [
     "null",
     "append-one",
     "append-three",
@@ -56,6 +57,7 @@ const ALL: [&str; 17] = [
     "fan-out",
     "catch-up",
     "idle-streams",
+    "scaling",
     "flush",
     "flush-three",
     "flush-hot-three",
@@ -83,6 +85,7 @@ fn main() {
                 "fan-out" => fan_out(1000).await,
                 "catch-up" => catch_up(64).await,
                 "idle-streams" => idle_streams(100_000).await,
+                "scaling" => scaling::scaling(10_000, 100_000).await,
                 "flush" => cold::flush(name, 1, &spread).await,
                 "flush-three" => cold::flush(name, 3, &spread).await,
                 "flush-hot-three" => cold::flush(name, 3, &hot).await,

@@ -235,8 +235,8 @@ settings! {
         snapshot_entries: u64 = 50_000, Number(10..=10_000_000);
         /// Log entries kept behind a snapshot, so that a follower that lags a little needs none. At most `raft.snapshot_entries`.
         keep_entries: u64 = 10_000, Number(0..=10_000_000);
-        /// Most journal bytes, of all groups together, that `raft.keep_entries` may retain. Fewer are retained while the disk is short of
-        /// free space.
+        /// Most bytes of deleted or tiered data, of all groups together, that `raft.keep_entries` may retain in the journal; and up to
+        /// one segment more. Fewer are retained while the disk is low on free space.
         keep_bytes: u64 = 16 * MIB, Size(0..=TIB);
         /// Most journal bytes, of all groups together, kept beyond `raft.keep_entries` for slow followers and for the backup. A
         /// follower that falls behind further gets a snapshot. The default is what a disk can spare for some minutes.

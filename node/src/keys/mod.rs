@@ -170,7 +170,7 @@ key_layout! {
     /// A [`number`]: how many buckets there are, in group 0. Absent: 0.
     0x23 Buckets {};
     /// A [`number`]: the seal of the group. Absent: 0.
-    0x24 Sealed {};
+    0x24 Sealed {} seal;
 }
 
 impl<'a> Key<'a> {
@@ -338,6 +338,12 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
+    /// Whether a key is in the range.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        (&self.from[..]..&self.to[..]).contains(&key)
+    }
+
     /// All rows of all generations of a group.
     #[must_use]
     pub fn group(group: u32) -> Self {

@@ -40,6 +40,17 @@ pub enum Location {
     Cold(ObjectLocation),
 }
 
+impl Location {
+    /// The position in the journal, if the bytes are there.
+    #[must_use]
+    pub fn in_journal(self) -> Option<Position> {
+        match self {
+            Self::Journal(position) => Some(position),
+            Self::Cold(_) => None,
+        }
+    }
+}
+
 /// A location in an object of the object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectLocation {

@@ -16,6 +16,7 @@ use crate::replication::{
         pieces::Pieces,
         view::{LocatedChunk, SnapshotView},
     },
+    state_machine::rows::PAGE,
     status::{EntryId, entry_id},
     transport::wire,
 };
@@ -102,18 +103,28 @@ impl Groups {
     /// # Errors
     /// If the index fails.
     pub async fn inventory(&self, group: u32) -> io::Result<Inventory> {
-        let view = SnapshotView::take(self.group(group).machine.clone()).await?;
-        let streams = view.rows.iter().filter_map(|row| match row {
-            ImageRow::Stream { name, row } => Some((name.clone(), row.clone())),
-            _ => None,
-        });
-        let mut runs: Vec<ColdRunLocation> = view.cold.iter().filter_map(ColdRunLocation::of).collect();
-        runs.sort_by_key(|run| (run.location.object, run.location.offset));
-        Ok(Inventory {
-            streams: streams.collect(),
-            runs,
-            hot_bytes: view.chunks.iter().map(|located| u64::from(located.chunk.len)).sum(),
-        })
+        let view = SnapshotView::take(self.group(group).machine.clone(), PAGE)?;
+        let mut inventory = Inventory {
+            streams: Vec::new(),
+            runs: Vec::new(),
+            hot_bytes: 0,
+        };
+        let (mut rows, mut hot, mut cold) = (view.rows(), view.hot_chunks(), view.cold_chunks());
+        while let Some(row) = rows.next().await? {
+            if let ImageRow::Stream { name, row } = row {
+                inventory.streams.push((name, row));
+            }
+        }
+        while let Some(located) = hot.next().await? {
+            inventory.hot_bytes += u64::from(located.chunk.len);
+        }
+        while let Some(located) = cold.next().await? {
+            inventory.runs.extend(ColdRunLocation::of(&located));
+        }
+        inventory
+            .runs
+            .sort_by_key(|run| (run.location.object, run.location.offset));
+        Ok(inventory)
     }
 
     /// The state of a group as it is now, in pieces of about `piece_bytes`. `None`: nothing was ever applied. The segments of the journal
@@ -122,9 +133,7 @@ impl Groups {
     /// # Errors
     /// If the index fails.
     pub async fn back_up_state(&self, group: u32, piece_bytes: usize) -> io::Result<Option<StateBackup>> {
-        let machine = self.group(group).machine.clone();
-        let journal = machine.journal.clone();
-        let pieces = Pieces::new(SnapshotView::take(machine).await?, journal, piece_bytes);
+        let pieces = Pieces::new(self.group(group).machine.clone(), piece_bytes)?;
         let at = pieces.position().applied.map(entry_id);
         Ok(at.map(|at| StateBackup { pieces, at }))
     }

@@ -24,6 +24,7 @@ use crate::replication::{
     fatal::FatalLatch,
     leadership::election::{LastHeard, Timeouts},
     log::codec::body_len,
+    maintenance::stalled::StalledFollowers,
     read::read_index::ReadIndexBatcher,
     snapshot::receive::SnapshotReceiver,
     state_machine::{StateMachine, applier::Applier},
@@ -74,6 +75,11 @@ pub(super) struct Group {
     pub(super) history: HistoryCheck,
     /// Entries that openraft leaves in the log when it purges it.
     pub(super) keep_entries: u64,
+    /// Dead bytes of the journal beyond which fewer are left.
+    pub(super) keep_bytes: u64,
+    /// One past the last entry that openraft was told to purge. It waits while a follower is sent such entries.
+    pub(super) purge_requested: AtomicU64,
+    pub(super) stalled: StalledFollowers,
 }
 
 impl Group {
@@ -145,6 +151,9 @@ impl Group {
             snapshots: SnapshotReceiver::default(),
             history: HistoryCheck::default(),
             keep_entries: raft_settings.keep_entries,
+            keep_bytes: raft_settings.keep_bytes,
+            purge_requested: AtomicU64::new(0),
+            stalled: StalledFollowers::new(raft_settings.election_max),
         });
         if had_voted && is_alone {
             // No other node could lead: there is no reason to wait.

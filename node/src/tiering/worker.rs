@@ -112,6 +112,7 @@ impl GroupRound<'_> {
         loop {
             let now_ms = self.service.groups.now_ms(self.group);
             let due = view.streams_to_tier(now_ms, bounds, STREAMS);
+            let due = due.map_err(|error| error.to_string())?;
             if due.is_empty() {
                 return Ok(false);
             }

@@ -3,7 +3,9 @@
 //! Every node applies retention with the leader's time. Critical are a new leader with another clock, a node that applies entries again,
 //! and a reader in the range that is dropped.
 
-use jepsen::workload::{appenders, retention};
+use jepsen::workload::{Workload, appenders, forkers, producers, readers, recreators, retention};
+use net::rng::RngSource;
+use rand::RngExt;
 
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
@@ -31,4 +33,60 @@ pub(super) fn streams_forget() -> Scenario {
         clock_error: Some(millis(100)),
         ..Scenario::new("streams-forget")
     }
+}
+
+/// A few bytes that stay are scattered among many that are deleted, in small segments, so that nodes compact their journals all the time.
+///
+/// Critical are a power loss between a copy and its sync, a reader or a snapshot that has looked up the old location, and a chunk that is
+/// deleted or tiered during its copy. Snapshots are read in pages of a few rows, while the state changes.
+pub(super) fn journal_compaction(source: &RngSource) -> Scenario {
+    let rng = &mut source.stream("journal compaction");
+    let outages = faults([
+        "power-loss anyone",
+        "power-loss everyone",
+        "crash anyone",
+        "cut-off follower-of-0",
+        "cut-off follower-of-1",
+    ]);
+    let delays = faults([
+        "slow-disk everyone by 100ms",
+        "slow-link follower-of-0 by 100ms jitter 50ms",
+        "slow-link follower-of-1 by 100ms jitter 50ms",
+    ]);
+    let sized = |workload: Workload, len_max| Workload {
+        len: workload.len.start..len_max,
+        long_one_in: 0,
+        ..workload.thinking(millis(10)..millis(200))
+    };
+    let mut scenario = Scenario {
+        clients: vec![
+            sized(appenders(1), 200),
+            sized(producers(1), 200),
+            sized(retention(3), 8000),
+            sized(recreators(2), 8000),
+            sized(forkers(1), 200),
+            readers(2),
+        ],
+        nemeses: vec![
+            inject_and_heal(outages, 1000..3000, 300..3000),
+            inject_and_heal(delays, 200..1500, 1000..4000),
+        ],
+        ..Scenario::new("journal-compaction")
+    };
+    if rng.random_bool(0.3) {
+        scenario.shape = scenario.shape.with_cold();
+    }
+    if rng.random_bool(0.3) {
+        (scenario.engine.suspend, scenario.engine.stall_max) = (0.1, millis(100));
+    }
+    let config = &mut scenario.shape.config;
+    config.http.max_body = 32 << 10;
+    // Forks must be abandoned within the run.
+    config.http.request_deadline = millis(3000);
+    config.journal.segment = 96 << 10;
+    config.index.flush_interval = millis(rng.random_range(150..700));
+    config.cache.tail = 0;
+    config.raft.keep_bytes = rng.random_range(0..128 << 10);
+    config.raft.snapshot_chunk = 4 << 10;
+    scenario
 }

@@ -120,6 +120,25 @@ fn a_slow_flush_covers_nothing_before_it_ends() {
 }
 
 #[test]
+fn a_full_disk_fails_flushes_then_asks_writers_to_wait_then_fails_writes() {
+    let index = index(1);
+    let mounted = index.mount();
+    index.change(|faults| faults.is_disk_full = true);
+    let write = |bytes| {
+        let mut batch = Batch::default();
+        batch.put("row", vec![0; bytes]);
+        mounted.write(batch).map_err(|error| error.kind())
+    };
+    assert_eq!((write(1), mounted.is_full()), (Ok(()), false));
+    assert_eq!(mounted.flush().unwrap_err().kind(), io::ErrorKind::StorageFull);
+    assert_eq!((write(BUFFER_BYTES_MAX), mounted.is_full()), (Ok(()), true));
+    assert_eq!(write(1), Err(io::ErrorKind::StorageFull));
+    index.repair();
+    mounted.flush().unwrap();
+    assert_eq!(index.durable_row(b"row").map(|row| row.len()), Some(BUFFER_BYTES_MAX));
+}
+
+#[test]
 fn a_wiped_index_is_empty() {
     let index = index(1);
     row(&*index.mount(), 1);

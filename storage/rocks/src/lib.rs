@@ -4,23 +4,36 @@
 //! - There is one column family, so memtables reach the disk in the order of the writes, and a crash leaves an exact prefix of them.
 //!   (Another one would cost memory and 70 ms at its creation; `atomic_flush` would keep the prefix.)
 //! - The settings keep an idle index small, because it holds positions and not the data of streams.
+//! - On a full disk RocksDB rejects writes, and they are buffered in memory (`recent`). It resumes by itself when there is space, but
+//!   not after an exhausted quota: then it is reopened, and the writes that it lost are repeated (`replay`).
 
 mod recent;
+mod replay;
+mod view;
 
 use std::{
     io,
-    path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
+    ops::Deref,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard},
 };
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBRawIterator, ErrorKind, FlushOptions, LogLevel, ReadOptions, Snapshot, WriteBatch,
+    BlockBasedOptions, Cache, DB, DBRawIterator, ErrorKind, FlushOptions, LogLevel, ReadOptions, WriteBatch,
     WriteOptions, properties,
 };
-use storage::index::{Batch, Change, Index, Page, View};
+use storage::{
+    error::is_disk_full,
+    index::{Batch, Index, Page, View},
+};
 
-use self::recent::Recent;
+use self::{recent::Recent, replay::ReplayBuffer, view::SnapshotView};
+
+/// A file is compacted at once if so many of [`TOMBSTONE_WINDOW`] consecutive entries are tombstones. Otherwise deleted rows would keep
+/// their space, and slow down scans, until unrelated writes cause a compaction.
+const TOMBSTONES_MAX: usize = 2048;
+const TOMBSTONE_WINDOW: usize = 4096;
 
 /// Limits for memory, files and threads of the index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +83,7 @@ impl Options {
         native.set_max_file_opening_threads(1);
         native.set_target_file_size_base(16 << 20);
         native.set_max_bytes_for_level_base(64 << 20);
+        native.add_compact_on_deletion_collector_factory(TOMBSTONE_WINDOW, TOMBSTONES_MAX, 0.0);
         // Written back continuously, so that the sync at the end of a file doesn't delay those of the journal.
         native.set_bytes_per_sync(1 << 20);
         native.set_skip_stats_update_on_db_open(true);
@@ -85,9 +99,31 @@ impl Options {
 
 /// An [`Index`] in a folder of this machine.
 pub struct RocksIndex {
-    db: DB,
-    /// Writes that `db` doesn't have yet. They are written to it before each scan.
-    recent: Mutex<Recent>,
+    folder: PathBuf,
+    options: Options,
+    /// Shared with views. `None`: it could not be reopened.
+    db: RwLock<Option<Arc<DB>>>,
+    /// Locked before `db`.
+    writes: Mutex<Writes>,
+}
+
+/// Writes that aren't durable.
+struct Writes {
+    /// Those that RocksDB doesn't have yet. They are written to it before each scan.
+    recent: Recent,
+    /// Those that it may have only in memory.
+    replay: ReplayBuffer,
+}
+
+/// Keeps RocksDB from being reopened.
+struct OpenDb<'a>(RwLockReadGuard<'a, Option<Arc<DB>>>);
+
+impl Deref for OpenDb<'_> {
+    type Target = Arc<DB>;
+
+    fn deref(&self) -> &Arc<DB> {
+        self.0.as_ref().expect("`RocksIndex::db` has checked it")
+    }
 }
 
 impl RocksIndex {
@@ -98,122 +134,123 @@ impl RocksIndex {
     /// those of the disk. A damaged index must not be deleted: the journal has the log only since the last purge, and earlier state
     /// is only here.
     pub fn open(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
-        let opening = format!("open the index in {}", folder.display());
-        let db = DB::open(&options.native(), folder).map_err(io_error(&opening))?;
-        let recent = Mutex::default();
-        Ok(RocksIndex { db, recent })
+        let db = open_db(folder, options)?;
+        // Each write buffer may exceed its size by a batch.
+        let unflushed_max = options.write_buffer_bytes * (usize::from(options.write_buffers.max(2)) + 1);
+        let writes = Writes {
+            recent: Recent::default(),
+            replay: ReplayBuffer::new(unflushed_max),
+        };
+        Ok(RocksIndex {
+            folder: folder.to_owned(),
+            options: options.clone(),
+            db: RwLock::new(Some(db)),
+            writes: Mutex::new(writes),
+        })
+    }
+
+    fn db(&self) -> io::Result<OpenDb<'_>> {
+        let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        match *db {
+            Some(_) => Ok(OpenDb(db)),
+            None => Err(io::Error::other("the index could not be reopened: restart the node")),
+        }
+    }
+
+    fn writes(&self) -> MutexGuard<'_, Writes> {
+        self.writes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes the recent changes to RocksDB before a scan. While the disk is full it takes none: then they are returned, to be laid over its rows.
-    fn unwritten(&self, recent: &mut Recent) -> io::Result<Recent> {
-        match self.write_recent(recent) {
+    fn unwritten(&self, writes: &mut Writes) -> io::Result<Recent> {
+        match self.write_recent(writes) {
             Ok(()) => Ok(Recent::default()),
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(recent.clone()),
+            Err(error) if is_disk_full(&error) => Ok(writes.recent.clone()),
             Err(error) => Err(error),
         }
     }
 
-    /// An iterator over a range, and the changes that it lacks.
-    fn iterate(&self, range: ReadOptions) -> io::Result<(DBRawIterator<'_>, Recent)> {
-        let mut recent = self.recent();
-        let unwritten = self.unwritten(&mut recent)?;
-        Ok((self.db.raw_iterator_opt(range), unwritten))
-    }
-
-    /// Writes a batch that removes a range, after the earlier changes.
-    fn write_with_ranges(&self, recent: &mut Recent, changes: &[Change]) -> io::Result<()> {
-        self.write_recent(recent)?;
-        let mut native = WriteBatch::default();
-        for change in changes {
-            match change {
-                Change::Put(key, value) => native.put(key, value),
-                Change::Delete(key) => native.delete(key),
-                Change::DeleteRange(from, to) if from < to => native.delete_range(from, to),
-                // RocksDB would refuse the whole batch because of an empty range.
-                Change::DeleteRange(..) => {}
-            }
-        }
-        self.write_now(native)
-    }
-
-    /// The recent changes with such a batch, each range as single rows; `None` if they are too many to wait in memory.
-    fn with_single_rows(&self, mut recent: Recent, changes: Vec<Change>) -> io::Result<Option<Recent>> {
-        for change in changes {
-            let Change::DeleteRange(from, to) = &change else {
-                recent.add(change);
-                continue;
-            };
-            recent.remove_within(from, to);
-            let Some(range) = within(from, to) else { continue };
-            let mut rows = self.db.raw_iterator_opt(range);
-            rows.seek_to_first();
-            while let Some(key) = rows.key().filter(|_| recent.has_room_on_full_disk()) {
-                recent.add(Change::Delete(Bytes::copy_from_slice(key)));
-                rows.next();
-            }
-            rows.status().map_err(io_error("scan the index"))?;
-        }
-        Ok(recent.has_room_on_full_disk().then_some(recent))
-    }
-
-    fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Writes the recent changes to RocksDB. If that fails they are kept, so that reads still see them.
-    fn write_recent(&self, recent: &mut Recent) -> io::Result<()> {
-        if recent.is_empty() {
+    fn write_recent(&self, writes: &mut Writes) -> io::Result<()> {
+        if writes.recent.is_empty() {
             return Ok(());
         }
-        let mut native = WriteBatch::default();
-        for (key, value) in recent.rows() {
-            match value {
-                Some(value) => native.put(key, value),
-                None => native.delete(key),
-            }
+        let db = self.db()?;
+        if writes.recent.is_large() {
+            // Finds out whether RocksDB still rejects writes, without encoding megabytes for each attempt.
+            write_without_log(&db, WriteBatch::default())?;
         }
-        self.write_now(native)?;
-        recent.clear();
+        let batch = writes.recent.batch();
+        let encoded = batch.data().to_vec();
+        write_without_log(&db, batch)?;
+        writes.replay.push(encoded);
+        writes.recent = Recent::default();
         Ok(())
     }
 
-    fn write_now(&self, batch: WriteBatch) -> io::Result<()> {
-        let mut lazily = WriteOptions::default();
-        lazily.disable_wal(true);
-        self.db
-            .write_opt(batch, &lazily)
-            .map_err(io_error("write to the index"))
+    fn flush_once(&self) -> io::Result<()> {
+        let written = {
+            let mut writes = self.writes();
+            self.write_recent(&mut writes)?;
+            writes.replay.written()
+        };
+        let mut waiting = FlushOptions::default();
+        waiting.set_wait(true);
+        let flushed = self.db()?.flush_opt(&waiting);
+        flushed.map_err(io_error("flush the index"))?;
+        self.writes().replay.forget(written);
+        Ok(())
     }
+
+    /// Reopens RocksDB, and repeats the writes that it had only in memory. Returns `false`, and changes nothing, while the disk has no
+    /// space for them or a view is in use.
+    fn reopen(&self) -> io::Result<bool> {
+        let needed = self.writes().replay.bytes();
+        if !replay::has_space(&self.folder, needed)? {
+            return Ok(false);
+        }
+        let writes = self.writes();
+        let mut db = self.db.write().unwrap_or_else(PoisonError::into_inner);
+        if db.as_mut().and_then(Arc::get_mut).is_none() {
+            return Ok(false);
+        }
+        // It holds the lock of the folder.
+        *db = None;
+        let reopened = open_db(&self.folder, &self.options)?;
+        write_without_log(&reopened, writes.replay.batch())?;
+        *db = Some(reopened);
+        tracing::info!("reopened the index after its disk quota was exhausted");
+        Ok(true)
+    }
+}
+
+fn open_db(folder: &Path, options: &Options) -> io::Result<Arc<DB>> {
+    let opening = format!("open the index in {}", folder.display());
+    let db = DB::open(&options.native(), folder).map_err(io_error(&opening))?;
+    Ok(Arc::new(db))
+}
+
+fn write_without_log(db: &DB, batch: WriteBatch) -> io::Result<()> {
+    let mut lazily = WriteOptions::default();
+    lazily.disable_wal(true);
+    db.write_opt(batch, &lazily).map_err(io_error("write to the index"))
 }
 
 /// RocksDB flushes its memtables when it is closed.
 impl Drop for RocksIndex {
     fn drop(&mut self) {
-        if let Err(error) = self.write_recent(&mut self.recent()) {
+        if let Err(error) = self.write_recent(&mut self.writes()) {
             tracing::warn!(%error, "cannot write the last rows of the index: the next start replays them from the journal");
         }
     }
 }
 
-/// A consistent snapshot of all rows: those of RocksDB, and the changes that it has not taken.
-struct SnapshotView<'a>(Snapshot<'a>, Recent);
-
-impl View for SnapshotView<'_> {
-    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        let Some(range) = within(from, to) else {
-            return Ok(Vec::new());
-        };
-        self.1
-            .laid_over(from, to, limit, |limit| page(self.0.raw_iterator_opt(range), limit))
-    }
-}
-
-/// The bounds of an iterator; `None` if the range is empty.
-fn within(from: &[u8], to: &[u8]) -> Option<ReadOptions> {
+/// The bounds of an iterator.
+fn within(from: &[u8], to: &[u8]) -> ReadOptions {
     let mut bounds = ReadOptions::default();
     bounds.set_iterate_lower_bound(from);
     bounds.set_iterate_upper_bound(to);
-    (from < to).then_some(bounds)
+    bounds
 }
 
 /// The first `limit` pairs of an iterator.
@@ -246,73 +283,98 @@ fn page(mut iterator: DBRawIterator<'_>, limit: usize) -> io::Result<Page> {
 
 impl Index for RocksIndex {
     fn write(&self, batch: Batch) -> io::Result<()> {
-        let mut recent = self.recent();
-        let Err(changes) = recent.take(batch.changes) else {
-            if !recent.is_full() {
-                return Ok(());
-            }
-            return match self.write_recent(&mut recent) {
-                // RocksDB continues when there is space. Until then the changes stay in memory.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull && recent.has_room_on_full_disk() => Ok(()),
-                result => result,
-            };
-        };
-        match self.write_with_ranges(&mut recent, &changes) {
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                *recent = self.with_single_rows(recent.clone(), changes)?.ok_or(error)?;
-                Ok(())
-            }
+        let mut writes = self.writes();
+        if writes.recent.is_exhausted() {
+            self.write_recent(&mut writes)?;
+        }
+        batch.changes.into_iter().for_each(|change| writes.recent.add(change));
+        if !writes.recent.is_due() {
+            return Ok(());
+        }
+        match self.write_recent(&mut writes) {
+            // The changes stay in memory until there is space.
+            Err(error) if is_disk_full(&error) => Ok(()),
             result => result,
         }
     }
 
+    fn is_full(&self) -> bool {
+        self.writes().recent.is_full()
+    }
+
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        if let Some(row) = self.recent().get(key) {
+        if let Some(row) = self.writes().recent.get(key) {
             return Ok(row);
         }
-        let found = self.db.get_pinned(key).map_err(io_error("read the index"))?;
+        let db = self.db()?;
+        let found = db.get_pinned(key).map_err(io_error("read the index"))?;
         Ok(found.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        let Some(range) = within(from, to) else {
+        if from >= to {
             return Ok(Vec::new());
-        };
-        let (iterator, unwritten) = self.iterate(range)?;
-        unwritten.laid_over(from, to, limit, |limit| page(iterator, limit))
+        }
+        let mut writes = self.writes();
+        let unwritten = self.unwritten(&mut writes)?;
+        let db = self.db()?;
+        if unwritten.is_empty() {
+            let iterator = db.raw_iterator_opt(within(from, to));
+            drop(writes);
+            return page(iterator, limit);
+        }
+        let snapshot = db.snapshot();
+        drop(writes);
+        unwritten.laid_over(from, to, limit, |from, to, limit| {
+            page(snapshot.raw_iterator_opt(within(from, to)), limit)
+        })
     }
 
-    fn view(&self) -> io::Result<Box<dyn View + '_>> {
-        let mut recent = self.recent();
-        let unwritten = self.unwritten(&mut recent)?;
-        Ok(Box::new(SnapshotView(self.db.snapshot(), unwritten)))
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        let mut writes = self.writes();
+        let unwritten = self.unwritten(&mut writes)?;
+        Ok(Box::new(SnapshotView::new(Arc::clone(&*self.db()?), unwritten)))
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
-        let Some(range) = within(from, to) else { return Ok(None) };
-        let (mut iterator, unwritten) = self.iterate(range)?;
-        iterator.seek_to_last();
-        while iterator.key().is_some_and(|key| unwritten.get(key).is_some()) {
-            iterator.prev();
+        if from >= to {
+            return Ok(None);
         }
-        let row = iterator.item().map(owned);
-        iterator.status().map_err(io_error("scan the index"))?;
-        Ok(row.max(unwritten.last(from, to)))
+        let mut writes = self.writes();
+        let unwritten = self.unwritten(&mut writes)?;
+        let db = self.db()?;
+        let snapshot = db.snapshot();
+        drop(writes);
+        let mut stored = None;
+        for (from, to) in unwritten.uncovered(from, to).into_iter().rev() {
+            let mut iterator = snapshot.raw_iterator_opt(within(from, to));
+            iterator.seek_to_last();
+            while iterator.key().is_some_and(|key| unwritten.get(key).is_some()) {
+                iterator.prev();
+            }
+            stored = iterator.item().map(owned);
+            iterator.status().map_err(io_error("scan the index"))?;
+            if stored.is_some() {
+                break;
+            }
+        }
+        Ok(stored.max(unwritten.last(from, to)))
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.write_recent(&mut self.recent())?;
-        let mut waiting = FlushOptions::default();
-        waiting.set_wait(true);
-        self.db.flush_opt(&waiting).map_err(io_error("flush the index"))
+        match self.flush_once() {
+            Err(error) if error.kind() == io::ErrorKind::QuotaExceeded && self.reopen()? => self.flush_once(),
+            flushed => flushed,
+        }
     }
 
     fn approximate_bytes(&self) -> u64 {
+        let Ok(db) = self.db() else { return 0 };
         let properties = [properties::CUR_SIZE_ALL_MEM_TABLES, properties::LIVE_SST_FILES_SIZE];
         // An unavailable property counts as 0, because this is only for metrics.
         properties
             .into_iter()
-            .filter_map(|name| self.db.property_int_value(name).ok().flatten())
+            .filter_map(|name| db.property_int_value(name).ok().flatten())
             .sum()
     }
 }
@@ -325,14 +387,26 @@ fn owned((key, value): (&[u8], &[u8])) -> (Bytes, Bytes) {
 fn io_error(doing: &str) -> impl Fn(rocksdb::Error) -> io::Error {
     move |error| {
         let text = error.as_ref();
-        let (kind, why) = match error.kind() {
-            ErrorKind::Corruption => (io::ErrorKind::InvalidData, "its files are damaged"),
-            ErrorKind::IOError if text.contains("No space left") => (io::ErrorKind::StorageFull, "the disk is full"),
-            ErrorKind::IOError if text.contains("lock") && text.contains("LOCK") => {
-                (io::ErrorKind::ResourceBusy, "another process has it open")
-            }
-            _ => (io::ErrorKind::Other, "RocksDB refused"),
-        };
+        let (kind, why) = classify(&error.kind(), text);
         io::Error::new(kind, format!("could not {doing}: {why} ({text})"))
     }
 }
+
+/// The standard kind of an error of RocksDB, and its cause. RocksDB reports `errno` only as text.
+fn classify(kind: &ErrorKind, text: &str) -> (io::ErrorKind, &'static str) {
+    match kind {
+        ErrorKind::Corruption => (io::ErrorKind::InvalidData, "its files are damaged"),
+        ErrorKind::IOError if text.contains("No space left") => (io::ErrorKind::StorageFull, "the disk is full"),
+        // The C libraries differ in the beginning of the text.
+        ErrorKind::IOError if text.contains("uota exceeded") => {
+            (io::ErrorKind::QuotaExceeded, "the disk quota is exhausted")
+        }
+        ErrorKind::IOError if text.contains("lock") && text.contains("LOCK") => {
+            (io::ErrorKind::ResourceBusy, "another process has it open")
+        }
+        _ => (io::ErrorKind::Other, "RocksDB refused"),
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests;

@@ -8,10 +8,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Bound::{Excluded, Included};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rocksdb::WriteBatch;
 use storage::index::{Change, Page};
 
 /// The most rows before they are written.
@@ -20,44 +21,62 @@ const ROWS_MAX: usize = 1024;
 /// The most bytes before they are written, approximately.
 const BYTES_MAX: usize = 256 << 10;
 
-/// The same while RocksDB accepts no writes because the disk is full.
-const BYTES_MAX_ON_FULL_DISK: usize = 16 << 20;
+/// While RocksDB accepts no writes because the disk is full: the bytes from which writers are asked to wait,
+const BYTES_WAIT_ON_FULL_DISK: usize = 16 << 20;
 
-/// The last value of each key; `None` if the key was removed.
+/// and from which writes fail.
+const BYTES_MAX_ON_FULL_DISK: usize = 64 << 20;
+
+/// Changes that RocksDB doesn't have yet.
 #[derive(Clone, Default)]
 pub(crate) struct Recent {
-    /// Shared with scans while the disk is full, each of which would else copy them under the lock.
+    /// The last value of each key; `None` if the key was removed. Shared with scans while the disk is full, each of which would else
+    /// copy them under the lock.
     rows: Arc<BTreeMap<Bytes, Option<Bytes>>>,
+    /// Removed ranges, from their first key to their end, disjoint. `rows` within them were written later.
+    ranges: Arc<BTreeMap<Bytes, Bytes>>,
     bytes: usize,
 }
 
 impl Recent {
-    /// Adds a batch, or returns it if it removes a range, which only RocksDB can do.
-    pub(crate) fn take(&mut self, changes: Vec<Change>) -> Result<(), Vec<Change>> {
-        if changes.iter().any(|change| matches!(change, Change::DeleteRange(..))) {
-            return Err(changes);
-        }
-        changes.into_iter().for_each(|change| self.add(change));
-        Ok(())
-    }
-
-    /// Adds the change of a single row.
+    /// Adds a change.
     pub(crate) fn add(&mut self, change: Change) {
         let (key, value) = match change {
             Change::Put(key, value) => (key, Some(value)),
             Change::Delete(key) => (key, None),
+            Change::DeleteRange(from, to) if from < to => return self.remove_range(from, to),
+            // RocksDB would reject the whole batch because of an empty range.
             Change::DeleteRange(..) => return,
         };
         self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
         Arc::make_mut(&mut self.rows).insert(key, value);
     }
 
-    /// Removes the rows of a range that are in this buffer.
-    pub(crate) fn remove_within(&mut self, from: &[u8], to: &[u8]) {
-        if from < to {
-            let rows = Arc::make_mut(&mut self.rows).range_mut::<[u8], _>((Included(from), Excluded(to)));
-            rows.for_each(|(_, value)| *value = None);
+    fn remove_range(&mut self, mut from: Bytes, mut to: Bytes) {
+        self.bytes += from.len() + to.len();
+        let rows = Arc::make_mut(&mut self.rows);
+        rows.extract_if(from.clone()..to.clone(), |_, _| true).for_each(drop);
+        let ranges = Arc::make_mut(&mut self.ranges);
+        for (other_from, other_to) in ranges.extract_if(..=to.clone(), {
+            let from = from.clone();
+            move |_, other_to| *other_to >= from
+        }) {
+            from = from.min(other_from);
+            to = to.max(other_to);
         }
+        ranges.insert(from, to);
+    }
+
+    /// The parts of `from..to` that no removed range covers, in order.
+    pub(crate) fn uncovered<'a>(&'a self, mut from: &'a [u8], to: &'a [u8]) -> Vec<(&'a [u8], &'a [u8])> {
+        let mut parts = Vec::new();
+        for (removed_from, removed_to) in self.ranges.iter() {
+            parts.push((from, to.min(removed_from)));
+            from = from.max(removed_to);
+        }
+        parts.push((from, to));
+        parts.retain(|(from, to)| from < to);
+        parts
     }
 
     /// The changes within a range, which must not be empty.
@@ -65,21 +84,26 @@ impl Recent {
         self.rows.range::<[u8], _>((Included(from), Excluded(to)))
     }
 
-    /// The first `limit` rows of a range with these changes. `stored` returns so many rows without them.
+    /// The first `limit` rows of a range with these changes. `stored` returns so many rows of a range without them.
     pub(crate) fn laid_over(
         &self,
         from: &[u8],
         to: &[u8],
         limit: usize,
-        stored: impl FnOnce(usize) -> io::Result<Page>,
+        stored: impl Fn(&[u8], &[u8], usize) -> io::Result<Page>,
     ) -> io::Result<Page> {
-        let changes = self.within(from, to).count();
-        // Each change may remove a row.
-        let stored = stored(limit.saturating_add(changes))?;
-        if changes == 0 {
-            return Ok(stored);
+        if from >= to {
+            return Ok(Vec::new());
         }
-        let mut rows: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
+        if self.is_empty() {
+            return stored(from, to, limit);
+        }
+        // Each change may remove a row.
+        let wanted = limit.saturating_add(self.within(from, to).count());
+        let mut rows = BTreeMap::new();
+        for (from, to) in self.uncovered(from, to) {
+            rows.extend(stored(from, to, wanted - rows.len())?);
+        }
         for (key, value) in self.within(from, to) {
             match value {
                 Some(value) => rows.insert(key.clone(), value.clone()),
@@ -95,30 +119,51 @@ impl Recent {
         rows.find_map(|(key, value)| Some((key.clone(), value.clone()?)))
     }
 
-    /// The last value of a key, if it is in this buffer.
+    /// The value of a key, if these changes determine it.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.rows.get(key).cloned()
+        if let Some(row) = self.rows.get(key) {
+            return Some(row.clone());
+        }
+        let (_, to) = self.ranges.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
+        (key < &to[..]).then_some(None)
     }
 
     /// Whether the changes should be written to RocksDB.
-    pub(crate) fn is_full(&self) -> bool {
-        self.rows.len() >= ROWS_MAX || self.bytes >= BYTES_MAX
+    pub(crate) fn is_due(&self) -> bool {
+        self.rows.len() >= ROWS_MAX || self.bytes >= BYTES_MAX || !self.ranges.is_empty()
     }
 
-    /// Whether more changes may be added while the disk is full.
-    pub(crate) fn has_room_on_full_disk(&self) -> bool {
-        self.bytes < BYTES_MAX_ON_FULL_DISK
+    /// Whether the changes are more than are gathered while RocksDB accepts writes.
+    pub(crate) fn is_large(&self) -> bool {
+        self.bytes >= 2 * BYTES_MAX
+    }
+
+    /// Whether writers should wait until RocksDB has taken the changes.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= BYTES_WAIT_ON_FULL_DISK
+    }
+
+    /// Whether no more changes may be added.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.bytes >= BYTES_MAX_ON_FULL_DISK
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.rows.is_empty() && self.ranges.is_empty()
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
-        self.rows.iter().map(|(key, value)| (key, value.as_ref()))
-    }
-
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+    /// The changes as one batch of RocksDB.
+    pub(crate) fn batch(&self) -> WriteBatch {
+        let mut batch = WriteBatch::default();
+        for (from, to) in self.ranges.iter() {
+            batch.delete_range(from, to);
+        }
+        for (key, value) in self.rows.iter() {
+            match value {
+                Some(value) => batch.put(key, value),
+                None => batch.delete(key),
+            }
+        }
+        batch
     }
 }

@@ -56,6 +56,16 @@ fn rows_are_written_and_scanned_while_the_disk_is_full() {
     with_range.delete_range("bb", "e");
     with_range.put("d", "again");
     write(with_range);
+    let mut overlapping = batch(&["ee"], &[]);
+    overlapping.delete_range("f", "g");
+    overlapping.delete_range("a", "c");
+    write(overlapping);
+
+    assert!(!index.is_full());
+    let mut large = Batch::default();
+    large.put("zz", vec![0; 20 << 20]);
+    write(large);
+    assert!(index.is_full(), "writers are asked to wait");
 
     for link in links.iter().filter(|link| link.is_symlink()) {
         // RocksDB removes some of them, too.
@@ -66,6 +76,7 @@ fn rows_are_written_and_scanned_while_the_disk_is_full() {
         index.flush().is_ok()
     });
     assert!(recovers, "RocksDB goes on when there is room");
+    assert!(!index.is_full());
     drop(index);
     assert_same(&RocksIndex::open(folder.path(), &Options::default()).unwrap(), &model);
 }

@@ -89,7 +89,7 @@ impl Index for MemoryIndex {
         Ok(scan(&self.rows(), from, to, limit))
     }
 
-    fn view(&self) -> io::Result<Box<dyn View + '_>> {
+    fn view(&self) -> io::Result<Box<dyn View>> {
         Ok(Box::new(CopiedRows(self.rows().clone())))
     }
 

@@ -5,7 +5,8 @@
 //! - **The backup worker** comes every half minute, and a busy group has more entries by then than a log keeps. Were they purged, it would
 //!   have to store the whole state each time.
 //!
-//! Neither may fill the disk of this node: the log is kept for a bounded time, and while it is not too large.
+//! Neither may fill the disk of this node: the log is kept for a bounded time, and while it is not too large for
+//! `raft.hold_bytes` and the free space (`maintenance::usage`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
@@ -72,6 +73,11 @@ impl LogRetention {
         self.first_sent.fetch_max(entry, Ordering::Relaxed);
     }
 
+    /// `raft.hold_bytes`.
+    pub(crate) fn hold_bytes(&self) -> u64 {
+        self.bytes_max
+    }
+
     /// Sets the first entry that the backup lacks.
     pub(crate) fn set_backup_from(&self, entry: u64) {
         self.backup_from.store(entry, Ordering::Relaxed);
@@ -131,15 +137,15 @@ impl StateMachine {
         kept.map(|segment| segment.bytes).sum()
     }
 
-    /// The last entry in segments beyond the limit. The few entries of a quiet group may be as old as millions of a busy one, and keep all
-    /// the segments in between.
-    pub(crate) fn last_over_limit(&self) -> Option<u64> {
-        let segments = self.journal.segments();
-        let mut kept = 0;
-        let oldest = segments.iter().rev().find(|segment| {
-            kept += segment.bytes;
-            kept > self.retention.bytes_max
-        })?;
-        self.log.last_before(oldest.id)
+    /// The last entry up to `upto` that may be purged without overtaking a snapshot transfer or the backup.
+    pub(crate) fn last_not_retained(&self, upto: u64) -> Option<u64> {
+        if self.is_log_kept() {
+            return None;
+        }
+        if !self.needs_backup_below(upto + 1) {
+            return Some(upto);
+        }
+        let backed_up = self.retention.backup_from.load(Ordering::Relaxed).checked_sub(1)?;
+        (backed_up >= self.log.state().first).then_some(backed_up)
     }
 }

@@ -93,13 +93,18 @@ impl StateMachine {
     ///
     /// # Errors
     /// If the index fails.
-    fn due_streams(&self, after: Option<&Bytes>, now_ms: u64, limit: usize) -> io::Result<Vec<(Bytes, StreamName)>> {
-        let generation = self.state().generation;
-        let KeyRange { mut from, to } = KeyRange::deadlines(self.group, generation, now_ms);
+    pub(crate) fn due_streams(
+        &self,
+        after: Option<&Bytes>,
+        now_ms: u64,
+        limit: usize,
+    ) -> io::Result<Vec<(Bytes, StreamName)>> {
+        let mut state = self.state();
+        let mut range = KeyRange::deadlines(self.group, state.generation, now_ms);
         if let Some(after) = after {
-            from = from.max(next_key(after));
+            range.from = range.from.max(next_key(after));
         }
-        let page = self.index.scan(&from, &to, limit)?.into_iter();
+        let page = state.backlog.deadlines.scan(&*self.index, &range, limit)?.into_iter();
         let streams = page.map(|(key, _)| match Key::decode(&key)? {
             Key::Deadline { bucket, name, .. } => {
                 let stream = StreamName::from_parts(bucket, name);

@@ -5,10 +5,14 @@
 //! 3. Let openraft purge the log below it (`purge`), except what a snapshot or the backup still needs.
 //! 4. Free the segments of the journal that no log, row or transfer needs.
 //!
-//! Nothing is purged or freed before what replaces it is durable. `expiry` proposes what time makes due in streams.
+//! Nothing is purged or freed before what replaces it is durable. Beside these rounds, `compaction` empties segments that are mostly
+//! dead, and `expiry` proposes what time makes due in streams. `usage` decides what is purged and compacted.
 
+pub(super) mod compaction;
 pub(super) mod expiry;
 mod purge;
+pub(super) mod stalled;
+mod usage;
 
 use std::io;
 use std::sync::Arc;
@@ -16,14 +20,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use net::rt;
+use storage::error::is_disk_full;
 use storage::index::Index;
 use storage::journal::Journal;
 use tokio::sync::Notify;
 
 use crate::replication::{fatal::FatalLatch, group::Group};
-
-/// How long openraft may take to note what is flushed.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+use compaction::Compactor;
+use usage::JournalUsage;
 
 /// The maintenance of all groups of a node.
 pub(super) struct Maintenance {
@@ -42,6 +46,30 @@ pub(super) struct Maintenance {
 impl Maintenance {
     /// Runs until it is aborted, or something fails.
     pub(super) async fn run(self) {
+        let round_ended = Notify::new();
+        let failed = rt::race(self.run_rounds(&round_ended), self.run_compaction(&round_ended));
+        let error = failed.await.into_inner();
+        self.fatal.fail(format!("the index or the journal failed: {error}"));
+    }
+
+    /// Compacts the journal after rounds, without delaying the next ones.
+    async fn run_compaction(&self, round_ended: &Notify) -> io::Error {
+        let mut compactor = Compactor::new(self.journal.clone(), self.groups.clone());
+        loop {
+            round_ended.notified().await;
+            match compactor.pass_if_due().await {
+                Ok(false) => {}
+                // The next round frees the segments.
+                Ok(true) => {
+                    self.asked.store(true, Ordering::Relaxed);
+                    self.due.notify_one();
+                }
+                Err(error) => return error,
+            }
+        }
+    }
+
+    async fn run_rounds(&self, round_ended: &Notify) -> io::Error {
         let mut next_flush = rt::Instant::now() + self.interval;
         loop {
             let _either = rt::timeout_at(next_flush, self.due.notified()).await;
@@ -58,22 +86,14 @@ impl Maintenance {
                 self.sweep().await
             } else {
                 next_flush = rt::Instant::now() + self.interval;
-                // A flush that finds no space stops the index.
-                if self.journal.is_full() {
-                    Ok(())
-                } else {
-                    self.round().await
-                }
+                self.round().await.inspect(|()| round_ended.notify_one())
             };
             match done {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                Err(error) if is_disk_full(&error) => {
                     tracing::warn!(event = "index_not_flushed", %error, "no space on the disk to flush the index, retrying");
                 }
-                Err(error) => {
-                    self.fatal.fail(format!("the index or the journal failed: {error}"));
-                    return;
-                }
+                Err(error) => return error,
             }
         }
     }
@@ -95,24 +115,33 @@ impl Maintenance {
     /// Does all steps once.
     pub(super) async fn round(&self) -> io::Result<()> {
         self.sweep().await?;
-        // What had to wait for its backup. After the next flush there may again be more than is backed up by then.
-        for group in &self.groups {
-            if group.machine.last_over_limit().is_none() && group.may_purge() {
-                match group.raft.trigger().snapshot().await {
-                    // openraft must read the present position, and not the one that the flush below sets.
-                    Ok(()) => group.wait_flush_reported(REPORT_TIMEOUT).await,
-                    Err(error) => drop(group.failed(error)),
-                }
-            }
+        let usage = JournalUsage::measure(&self.journal, &self.groups);
+        if usage.should_roll() && !self.journal.is_full() {
+            self.journal.roll();
         }
         let unused = self.unused_segments();
+        let has_due_purge = self.groups.iter().any(|group| group.due_purge(&usage).is_some());
+        // A flush that finds no space stops the index. That is worth the risk only if it frees segments.
+        if self.journal.is_full() && unused.is_empty() && !has_due_purge {
+            return Ok(());
+        }
+        // What had to wait for its backup. After the next flush there may again be more than is backed up by then.
+        for group in &self.groups {
+            // openraft must read the present position, and not the one that the flush below sets.
+            if group.due_purge(&usage).is_none()
+                && group.may_purge()
+                && let Err(error) = group.report_flush().await
+            {
+                group.failed(error);
+            }
+        }
         let points: Vec<_> = self.groups.iter().map(|group| group.machine.flush_point()).collect();
-        let has_work = self.groups.iter().zip(&points).any(|(group, point)| {
-            group.machine.state().flushed.applied != point.applied
-                || group.may_purge()
-                || group.machine.last_over_limit().is_some()
-        });
-        if unused.is_empty() && !has_work {
+        let has_work = self
+            .groups
+            .iter()
+            .zip(&points)
+            .any(|(group, point)| group.machine.state().flushed.applied != point.applied || group.may_purge());
+        if unused.is_empty() && !has_work && !has_due_purge && !self.index.is_full() {
             return Ok(());
         }
         let index = self.index.clone();
@@ -122,19 +151,7 @@ impl Maintenance {
             group.machine.set_flushed(point);
             group.machine.log.note_committed();
             group.machine.log.forget_flushed();
-            let over_limit = group.machine.last_over_limit();
-            // Where a purge has to wait for a follower, a new report would make openraft forget the purge, and keep again what is shortly
-            // before the report. So what the last report allows is purged first.
-            let needs_report = match over_limit {
-                Some(_) => !group.can_purge_now() && group.has_unreported_flush(),
-                None => group.may_purge(),
-            };
-            let purged = match over_limit {
-                _ if needs_report => group.raft.trigger().snapshot().await,
-                Some(upto) => group.purge_now(upto).await,
-                None => Ok(()),
-            };
-            if let Err(error) = purged {
+            if let Err(error) = group.purge(group.due_purge(&usage)).await {
                 group.failed(error);
             }
         }

@@ -12,12 +12,13 @@ use net::rt;
 use storage::index::Batch;
 use storage::journal::{JournalError, Position, Record, RecordKind, RecordLocation};
 
+use super::admission::TransferSize;
 use super::resumable::FoundRun;
 use super::runs::{ColdRun, Run};
 use crate::keys::{Key, KeyRange, ObjectRow, number};
 use crate::replication::{
-    log::codec::damaged,
-    state_machine::{StateMachine, applier::RaftSnapshotMeta, position::AppliedPosition},
+    log::codec::{damaged, next_index},
+    state_machine::{StateMachine, applier::RaftSnapshotMeta, backlog::Backlog, position::AppliedPosition},
 };
 use crate::stream::{ImageRow, ObjectId, Offset, decode_rows};
 
@@ -29,6 +30,7 @@ pub(crate) struct IncomingSnapshot {
     /// The number of the next piece.
     pub(crate) next: u64,
     pub(crate) last_received: rt::Instant,
+    pub(super) size: TransferSize,
     generation: u64,
     pub(crate) position: AppliedPosition,
     live: BTreeMap<u64, u64>,
@@ -61,6 +63,10 @@ impl IncomingSnapshot {
             id,
             next: 1,
             last_received: rt::Instant::now(),
+            size: TransferSize {
+                replaced: machine.state().hot_bytes(),
+                ..TransferSize::default()
+            },
             generation,
             position,
             live: BTreeMap::new(),
@@ -88,6 +94,8 @@ impl IncomingSnapshot {
             if self.pinned.contains(&position.segment) {
                 self.refer(&mut batch, &run, position);
                 places.push(place);
+                self.size.missing = self.size.missing.saturating_sub(run.len.into());
+                self.size.replaced = self.size.replaced.saturating_sub(run.len.into());
             }
         }
         self.machine.index.write(batch)?;
@@ -202,8 +210,11 @@ impl IncomingSnapshot {
     /// Adds runs that are in the cold store.
     ///
     /// # Errors
-    /// If the index fails.
+    /// If this node has no cold store, or the index fails.
     pub(crate) fn add_cold(&mut self, runs: Vec<ColdRun>) -> io::Result<()> {
+        if let Some(run) = runs.first() {
+            self.machine.require_cold_store(run.location.object)?;
+        }
         let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
         for run in runs {
@@ -265,6 +276,7 @@ impl StateMachine {
             let (group, generation) = (self.group, incoming.generation);
             let rows = self.rows_of(generation);
             let uploads = rows.uploads()?;
+            let backlog = Backlog::load(rows)?;
             let mut batch = Batch::default();
             let old = KeyRange::generation(group, state.generation);
             batch.delete_range(old.from, old.to);
@@ -280,10 +292,12 @@ impl StateMachine {
                 .tiers
                 .replace(&mut batch, rows, &incoming.objects, &incoming.hot, since_ms);
             state.position = incoming.position.clone();
+            state.freed_next = next_index(state.position.applied);
             state.uploads = uploads;
             state.row_cache.clear();
             state.has_garbage = false;
-            state.has_unfinished_forks = true;
+            state.swept.clear();
+            state.backlog = backlog;
             incoming.is_installed = true;
             self.index.write(batch)?;
             self.publish_applied(state);

@@ -29,8 +29,12 @@ impl StateMachine {
     /// # Errors
     /// If the disk has too little space, or bytes cannot be read or written. Nothing has changed then.
     pub(crate) async fn recall(self: &Arc<Self>, store: &Arc<Store>, free: u64) -> io::Result<u64> {
-        let view = SnapshotView::take(self.clone()).await?;
-        let bytes = view.cold.iter().map(|located| u64::from(located.chunk.len)).sum();
+        let view = SnapshotView::take(self.clone(), ROWS)?;
+        let mut bytes = 0;
+        let mut cold = view.cold_chunks();
+        while let Some(located) = cold.next().await? {
+            bytes += u64::from(located.chunk.len);
+        }
         if free < bytes + SPARE_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
@@ -44,10 +48,12 @@ impl StateMachine {
             ));
         }
         let mut incoming = IncomingSnapshot::begin(self, 0, view.position.clone());
-        for rows in view.rows.chunks(ROWS) {
-            incoming.add_rows(&encode_rows(rows))?;
+        let mut rows = view.rows();
+        while let page @ [_, ..] = &rows.take(ROWS).await?[..] {
+            incoming.add_rows(&encode_rows(page))?;
         }
-        for chunks in view.chunks.chunks(ROWS) {
+        let mut hot = view.hot_chunks();
+        while let chunks @ [_, ..] = &hot.take(ROWS).await?[..] {
             let found = chunks.iter().filter_map(|located| match located.chunk.location {
                 Location::Journal(position) => Some(FoundRun {
                     place: 0,
@@ -58,14 +64,15 @@ impl StateMachine {
             });
             incoming.add_found(found.collect())?;
         }
-        for located in &view.cold {
+        let mut cold = view.cold_chunks();
+        while let Some(located) = cold.next().await? {
             let Location::Cold(location) = located.chunk.location else {
                 continue;
             };
             let (len, crc32c) = (located.chunk.len, located.chunk.crc32c);
             let bytes = store.read(self.group, location, len, crc32c).await;
             let bytes = bytes.map_err(|error| io::Error::other(error.to_string()))?;
-            incoming.add_bytes(&appends_in(located, &bytes), bytes).await?;
+            incoming.add_bytes(&appends_in(&located, &bytes), bytes).await?;
         }
         incoming.sync().await.map_err(io::Error::other)?;
         let meta = meta_of(&incoming.position);

@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::rt::{self, Mutex, MutexGuard};
 use openraft::storage::Snapshot;
+use storage::error::is_disk_full;
 
+use super::admission::{DiskSpace, TransferSize, admits};
 use super::incoming::IncomingSnapshot;
 use super::resumable;
 use crate::replication::{
@@ -23,12 +25,20 @@ use crate::replication::{
 /// How long an unfinished transfer is kept without another piece.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
+/// How long no transfer begins on a disk that is low on space, after one was aborted for that reason. A transfer pins the group's
+/// segments, and compaction needs them unpinned.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// The pause is at least so many times as long as the aborted transfer took: its offers read all bytes of the group.
+const RETRY_FACTOR: u32 = 10;
+
 /// The transfer that a group receives, and counters since the start.
 #[derive(Default)]
 pub(crate) struct SnapshotReceiver {
     incoming: Mutex<Option<IncomingSnapshot>>,
     /// Held while a piece is processed, so that the next ones wait.
     turn: tokio::sync::Mutex<()>,
+    pacing: Mutex<Pacing>,
     /// Transfers that began.
     pub(crate) begun: AtomicU64,
     /// Snapshots installed.
@@ -37,9 +47,21 @@ pub(crate) struct SnapshotReceiver {
     pub(crate) bytes: AtomicU64,
 }
 
+/// Limits how often a transfer is attempted on a disk that is low on space.
+#[derive(Default)]
+struct Pacing {
+    /// When the last transfer began.
+    began: Option<rt::Instant>,
+    paused_until: Option<rt::Instant>,
+}
+
 impl SnapshotReceiver {
     fn incoming(&self) -> MutexGuard<'_, Option<IncomingSnapshot>> {
         self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pacing(&self) -> MutexGuard<'_, Pacing> {
+        self.pacing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn keep(&self, incoming: IncomingSnapshot) {
@@ -57,6 +79,7 @@ impl Group {
         if !self.snapshots.incoming().as_ref().is_some_and(can_resume) {
             return Ok(OfferReply::Nothing);
         }
+        let offered: u64 = runs.iter().map(|run| u64::from(run.len)).sum();
         let found = rt::offload(self.machine.clone().find_runs(runs)).await;
         let mut incoming = self.snapshots.incoming();
         // The transfer may have expired meanwhile.
@@ -64,20 +87,17 @@ impl Group {
             return Ok(OfferReply::Nothing);
         };
         incoming.last_received = rt::Instant::now();
+        incoming.size.missing += offered;
         let found = found.map_err(io::Error::other).flatten();
         let added = found.and_then(|found| incoming.add_found(found));
-        added.map(OfferReply::Present).map_err(|error| self.fail(error))
+        added
+            .map(OfferReply::Present)
+            .map_err(|error| self.abort_transfer(error))
     }
 
     /// Receives a piece, after those that came before it.
     pub(crate) async fn receive_piece(&self, piece: Piece, tail: Bytes) -> Result<PieceReply, String> {
         let _turn = self.snapshots.turn.lock().await;
-        // Before the transfer is taken: it continues once there is space.
-        if matches!(piece.content, PieceContent::Begin(_) | PieceContent::Bytes { .. })
-            && self.machine.journal.is_out_of_space()
-        {
-            return Err(DISK_FULL.into());
-        }
         let vote = self.machine.log.state().vote;
         if let Some(vote) = vote
             && piece.vote.partial_cmp(&vote).is_none_or(Ordering::is_lt)
@@ -98,13 +118,19 @@ impl Group {
                 return Ok(PieceReply::Restart("this piece does not follow the one before".into()));
             }
         };
+        let len = tail.len() as u64;
+        // The last piece adds nothing, and frees the state that it replaces.
+        if piece.content != PieceContent::End && !admits(self.disk_space(), incoming.size, len) {
+            return Err(self.abort_transfer(io::ErrorKind::StorageFull.into()));
+        }
+        incoming.size.received += len;
         incoming.next += 1;
         incoming.last_received = rt::Instant::now();
         let added = match piece.content {
             PieceContent::Begin(_) => Err(damaged("snapshot", "it began twice").into()),
             PieceContent::Rows => incoming.add_rows(&tail),
             PieceContent::Bytes { runs } => {
-                let len = tail.len() as u64;
+                incoming.size.missing = incoming.size.missing.saturating_sub(len);
                 self.snapshots.bytes.fetch_add(len, atomic::Ordering::Relaxed);
                 incoming.add_bytes(&runs, tail).await
             }
@@ -121,8 +147,49 @@ impl Group {
                 Ok(PieceReply::Next)
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(PieceReply::Restart(error.to_string())),
-            Err(error) => Err(self.fail(error)),
+            Err(error) => Err(self.abort_transfer(error)),
         }
+    }
+
+    fn disk_space(&self) -> DiskSpace {
+        let journal = &self.machine.journal;
+        if journal.is_full() || self.machine.index.is_full() {
+            DiskSpace::Full
+        } else if journal.is_out_of_space() {
+            let free = journal.space().map_or(0, |space| space.free);
+            DiskSpace::Low { free }
+        } else {
+            DiskSpace::Sufficient
+        }
+    }
+
+    /// The response to a piece that could not be stored. After a full disk the leader starts over, and omits the bytes that have arrived.
+    /// Any other error is fatal.
+    fn abort_transfer(&self, error: io::Error) -> String {
+        if !is_disk_full(&error) {
+            return self.fail(error);
+        }
+        tracing::warn!(
+            event = "snapshot_postponed",
+            group = self.number,
+            "no disk space for a Raft snapshot; it is sent again when there is space"
+        );
+        let mut pacing = self.snapshots.pacing();
+        let took = pacing.began.map_or(Duration::ZERO, |began| began.elapsed());
+        pacing.paused_until = Some(rt::Instant::now() + RETRY_AFTER.max(took * RETRY_FACTOR));
+        DISK_FULL.into()
+    }
+
+    /// Whether the disk has space to begin a transfer.
+    fn admits_transfer(&self) -> bool {
+        let space = self.disk_space();
+        let size = TransferSize {
+            replaced: self.machine.state().hot_bytes(),
+            ..TransferSize::default()
+        };
+        let paused_until = self.snapshots.pacing().paused_until;
+        let is_paused = paused_until.is_some_and(|until| rt::Instant::now() < until);
+        admits(space, size, 0) && (space == DiskSpace::Sufficient || !is_paused)
     }
 
     async fn begin_snapshot(&self, piece: Piece) -> Result<PieceReply, String> {
@@ -132,6 +199,10 @@ impl Group {
         if position.applied <= self.machine.state().position.applied {
             return self.refuse_snapshot(piece.vote).await;
         }
+        if !self.admits_transfer() {
+            return Err(DISK_FULL.into());
+        }
+        self.snapshots.pacing().began = Some(rt::Instant::now());
         self.snapshots.begun.fetch_add(1, atomic::Ordering::Relaxed);
         tracing::info!(group = self.number, applied = ?position.applied, "receiving a snapshot");
         let incoming = IncomingSnapshot::begin(&self.machine, piece.id, position);

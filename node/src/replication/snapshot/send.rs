@@ -1,6 +1,5 @@
 //! Sending a snapshot: the leader sends the state as it is now, in pieces, without the bytes that the receiver has.
 
-use std::collections::BTreeSet;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::task::Poll;
@@ -14,7 +13,6 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::raft::SnapshotResponse;
 
 use super::pieces::Pieces;
-use super::view::SnapshotView;
 use crate::peer::PeerErrorKind;
 use crate::replication::{
     adapter::types::{Types, Vote},
@@ -44,16 +42,14 @@ impl PeerClient {
         let GroupSnapshot::Here(machine) = snapshot else {
             return Err(network_error("only this node's own state can be sent"));
         };
-        let journal = machine.journal.clone();
         let sending = async {
-            // A node that is down is tried again and again, and a view scans all rows. So an empty offer finds out first whether it
-            // answers.
+            // A node that is down is tried again and again, and a view pins segments. So an empty offer finds out first whether it
+            // responds.
             let (id, runs) = (rt::random_u64(), Vec::new());
             self.clone().send_offer(Offer { id, runs }).await?;
             // The entries after the snapshot stay in the log until the receiver has had the time to ask for them.
             let _guard = machine.keep_log();
-            let view = SnapshotView::take(machine).await.map_err(|error| unreachable(&error))?;
-            let pieces = Pieces::new(view, journal, self.network.piece_bytes);
+            let pieces = Pieces::new(machine, self.network.piece_bytes).map_err(|error| unreachable(&error))?;
             self.send_pieces(vote, pieces).await
         };
         match rt::race(cancel, sending).await {
@@ -141,31 +137,36 @@ impl PeerClient {
 
     /// Leaves out the runs that the receiver has, from this transfer or from before.
     async fn leave_out_known(&self, id: u64, pieces: &mut Pieces) -> Result<()> {
-        let mut offers = pieces.offers().into_iter();
-        let (mut known, mut under_way) = (BTreeSet::new(), FuturesOrdered::new());
+        let mut offers = pieces.offers();
+        let mut under_way = FuturesOrdered::new();
+        let mut bytes = 0;
         // The first goes alone: a new node has nothing, and says so.
         let mut at_once = 1;
         loop {
             while under_way.len() < at_once
-                && let Some(range) = offers.next()
+                && let Some((first, runs)) = offers.next().await.map_err(|error| unreachable(&error))?
             {
-                let from = range.start;
-                let runs = pieces.runs(range);
+                let lens: Vec<u32> = runs.iter().map(|run| run.len).collect();
                 let reply = self.clone().send_offer(Offer { id, runs });
-                under_way.push_back(reply.map(move |reply| (from, reply)).boxed());
+                under_way.push_back(reply.map(move |reply| (first, lens, reply)).boxed());
             }
-            let Some((from, reply)) = under_way.next().await else {
+            let Some((first, lens, reply)) = under_way.next().await else {
                 break;
             };
             match reply? {
-                OfferReply::Present(places) => known.extend(places.into_iter().map(|place| from + place as usize)),
+                OfferReply::Present(places) => {
+                    for place in places.into_iter().map(|place| place as usize) {
+                        let len = lens.get(place);
+                        bytes += u64::from(*len.ok_or_else(|| network_error("a run that was not offered is present"))?);
+                        pieces.leave_out(first + place);
+                    }
+                }
                 OfferReply::Nothing if at_once == 1 => return Ok(()),
                 OfferReply::Nothing => {}
             }
             at_once = UNDER_WAY;
         }
-        if !known.is_empty() {
-            let bytes = pieces.leave_out(&known, self.network.piece_bytes);
+        if bytes > 0 {
             let (group, target) = (self.network.group, self.target);
             tracing::info!(
                 group,

@@ -1,35 +1,34 @@
 //! Snapshot view: the state of a group at one moment, for a follower that fell behind, or for a backup.
 //!
-//! Rows are copied from a view of the index while the group goes on: some 200 bytes of memory for each stream, producer and chunk. Bytes
-//! are not copied: they never change where they are, and the segments that hold them are pinned until the view is dropped.
+//! Rows are read from a view of the index, page by page, while the group goes on. So memory doesn't grow with the state. Bytes never
+//! change where they are, and the segments that hold them are pinned until the view is dropped.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
 use net::rt;
+use storage::index::{Page, View};
 
-use crate::keys::{Chunk, Key, KeyRange, Location, number};
+use crate::keys::{Chunk, Key, KeyRange, Location, ObjectRow, number};
 use crate::replication::state_machine::{
     StateMachine,
     position::AppliedPosition,
-    rows::{PAGE, each_row},
+    rows::{PAGE, each_row, next_key},
 };
 use crate::stream::{
-    BucketRow, ForkIntent, ImageRow, ObjectId, Offset, ProducerState, Reference, StreamName, StreamRow,
+    BlobRow, BucketRow, ForkIntent, ImageRow, ObjectId, Offset, ProducerState, Reference, StreamName, StreamRow,
 };
 
 /// The state of a group at one moment.
 pub(crate) struct SnapshotView {
-    machine: Arc<StateMachine>,
+    pub(crate) machine: Arc<StateMachine>,
     pub(crate) position: AppliedPosition,
-    pub(crate) rows: Vec<ImageRow>,
-    /// Bytes in the journal.
-    pub(crate) chunks: Vec<LocatedChunk>,
-    /// Bytes in the cold store, which the receiver reaches, too.
-    pub(crate) cold: Vec<LocatedChunk>,
-    /// Objects of the cold store, and how many bytes were written to each.
-    pub(crate) objects: Vec<(ObjectId, u64)>,
+    index: Box<dyn View>,
+    generation: u64,
+    /// Rows that are read at once.
+    page_rows: usize,
+    has_objects: bool,
     pinned: BTreeSet<u64>,
 }
 
@@ -41,83 +40,142 @@ pub(crate) struct LocatedChunk {
     pub(crate) chunk: Chunk,
 }
 
+impl LocatedChunk {
+    /// Decodes a row of the range of all chunks.
+    pub(crate) fn decode(key: &[u8], value: &[u8]) -> io::Result<Self> {
+        match Key::decode(key)? {
+            Key::Chunk { incarnation, end, .. } => Ok(Self {
+                incarnation,
+                end,
+                chunk: Chunk::decode(value)?,
+            }),
+            other => Err(io::Error::other(format!("{other:?} is among the chunks of the index"))),
+        }
+    }
+}
+
+/// Turns a page of the index into items.
+type Decode<T> = fn(&SnapshotView, &Page) -> io::Result<Vec<T>>;
+
+/// Iterates over items of a view. Holds one page in memory.
+pub(crate) struct Cursor<T> {
+    view: Arc<SnapshotView>,
+    /// What has not been read yet.
+    ranges: VecDeque<KeyRange>,
+    decode: Decode<T>,
+    page: std::vec::IntoIter<T>,
+}
+
 impl SnapshotView {
-    /// Takes a view of the present state.
+    /// Takes a view of the present state, which is read `page_rows` rows at a time.
     ///
     /// # Errors
-    /// If the index fails or is damaged.
-    pub(crate) async fn take(machine: Arc<StateMachine>) -> io::Result<Self> {
-        let taking = rt::blocking(move || Self::scan(&machine)).await;
-        taking.map_err(io::Error::other).flatten()
-    }
-
-    /// Scans all rows of the group, so it must not run on a thread of the runtime.
-    fn scan(machine: &Arc<StateMachine>) -> io::Result<Self> {
+    /// If the index fails.
+    pub(crate) fn take(machine: Arc<StateMachine>, page_rows: usize) -> io::Result<Arc<Self>> {
         let mut state = machine.state();
-        let (group, generation) = (machine.group, state.generation);
-        let view = machine.index.view()?;
-        let (sealed, uploads) = (machine.rows(&state).sealed()?, state.uploads.clone());
-        let objects = state.tiers.objects().iter().map(|(object, row)| (*object, row.len));
-        let objects = objects.collect();
-        // Which segments are needed is known at the end. Until then all of the group's stay.
+        let index = machine.index.view()?;
         let pinned = state.live_segments().collect();
         state.pin(&pinned);
-        let mut taken = Self {
+        Ok(Arc::new(Self {
             machine: machine.clone(),
             position: state.position.clone(),
-            rows: Vec::new(),
-            chunks: Vec::new(),
-            cold: Vec::new(),
-            objects,
+            index,
+            generation: state.generation,
+            page_rows,
+            has_objects: !state.tiers.objects().is_empty(),
             pinned,
-        };
-        // Writers and readers wait for this lock, and there may be millions of rows.
-        drop(state);
-        let scan = |range: KeyRange, visit: &mut dyn FnMut(Key<'_>, &[u8]) -> io::Result<()>| {
-            each_row(&range, |from| view.scan(from, &range.to, PAGE), visit)
-        };
-        let copy = |rows: &mut Vec<ImageRow>, range: KeyRange| {
-            scan(range, &mut |key, value| {
-                rows.extend(image_row(key, value)?);
-                Ok(())
-            })
-        };
-        copy(&mut taken.rows, KeyRange::streams(group, generation))?;
-        copy(&mut taken.rows, KeyRange::all_producers(group, generation))?;
-        copy(&mut taken.rows, KeyRange::buckets(group, generation))?;
-        copy(&mut taken.rows, KeyRange::bucket_counts(group, generation))?;
-        if sealed > 0 {
-            taken.rows.push(ImageRow::Sealed { at: sealed });
-        }
-        let uploads = uploads.into_iter().map(|(blob, row)| ImageRow::Blob { blob, row });
-        taken.rows.extend(uploads);
-        copy(&mut taken.rows, KeyRange::fork_intents(group, generation))?;
-        copy(&mut taken.rows, KeyRange::references(group, generation))?;
+        }))
+    }
 
-        let earliest = first_bytes(&taken.rows);
-        let mut needed = BTreeSet::new();
-        scan(KeyRange::all_chunks(group, generation), &mut |key, value| {
-            if let Key::Chunk { incarnation, end, .. } = key
-                && earliest.get(&incarnation).is_some_and(|earliest| end > *earliest)
+    /// All rows that don't follow from others, except for chunks and objects.
+    pub(crate) fn rows(self: &Arc<Self>) -> Cursor<ImageRow> {
+        let kinds = [
+            KeyRange::streams,
+            KeyRange::all_producers,
+            KeyRange::buckets,
+            KeyRange::bucket_counts,
+            KeyRange::seal,
+            KeyRange::blobs,
+            KeyRange::fork_intents,
+            KeyRange::references,
+        ];
+        self.cursor(&kinds, |_, page| {
+            let rows = page.iter().map(|(key, value)| image_row(Key::decode(key)?, value));
+            rows.collect()
+        })
+    }
+
+    /// The chunks in the journal.
+    pub(crate) fn hot_chunks(self: &Arc<Self>) -> Cursor<LocatedChunk> {
+        self.cursor(&[KeyRange::all_chunks], |view, page| {
+            view.live_chunks(page, |location| matches!(location, Location::Journal(_)))
+        })
+    }
+
+    /// The chunks in the object store, which the receiver reaches, too.
+    pub(crate) fn cold_chunks(self: &Arc<Self>) -> Cursor<LocatedChunk> {
+        let mut cursor = self.cursor(&[KeyRange::all_chunks], |view, page| {
+            view.live_chunks(page, |location| matches!(location, Location::Cold(_)))
+        });
+        if !self.has_objects {
+            cursor.ranges.clear();
+        }
+        cursor
+    }
+
+    /// The objects that chunks refer to, and how many bytes were written to each.
+    pub(crate) fn objects(self: &Arc<Self>) -> Cursor<(ObjectId, u64)> {
+        self.cursor(&[KeyRange::objects], |_, page| {
+            let mut objects = Vec::with_capacity(page.len());
+            for (key, value) in page {
+                if let Key::Object { object, .. } = Key::decode(key)? {
+                    objects.push((object, ObjectRow::decode(value)?.len));
+                }
+            }
+            Ok(objects)
+        })
+    }
+
+    fn cursor<T>(self: &Arc<Self>, kinds: &[fn(u32, u64) -> KeyRange], decode: Decode<T>) -> Cursor<T> {
+        let ranges = kinds.iter().map(|kind| kind(self.machine.group, self.generation));
+        Cursor {
+            view: self.clone(),
+            ranges: ranges.collect(),
+            decode,
+            page: Vec::new().into_iter(),
+        }
+    }
+
+    /// The chunks of a page that are in one tier, without those that wait for garbage collection.
+    fn live_chunks(&self, page: &Page, is_in_tier: fn(Location) -> bool) -> io::Result<Vec<LocatedChunk>> {
+        let chunks = page.iter().map(|(key, value)| LocatedChunk::decode(key, value));
+        let mut chunks = chunks.collect::<io::Result<Vec<_>>>()?;
+        chunks.retain(|located| is_in_tier(located.chunk.location));
+        let Some((first, last)) = chunks.first().zip(chunks.last()) else {
+            return Ok(chunks);
+        };
+        let rows = self.machine.rows_of(self.generation);
+        let range = KeyRange {
+            from: rows.garbage_key(first.incarnation),
+            to: next_key(&rows.garbage_key(last.incarnation)),
+        };
+        // For each incarnation of the page, the offset up to which its chunks are garbage.
+        let mut garbage: BTreeMap<u64, u64> = chunks.iter().map(|located| (located.incarnation, 0)).collect();
+        let scan = |from: &[u8]| self.index.scan(from, &range.to, PAGE);
+        each_row(&range, scan, |key, below| {
+            if let Key::Garbage { incarnation, .. } = key
+                && let Some(upto) = garbage.get_mut(&incarnation)
             {
-                let chunk = Chunk::decode(value)?;
-                let chunks = match chunk.location {
-                    Location::Journal(position) => {
-                        needed.insert(position.segment);
-                        &mut taken.chunks
-                    }
-                    Location::Cold(_) => &mut taken.cold,
+                *upto = if below.is_empty() {
+                    u64::MAX
+                } else {
+                    number::decode(below)?
                 };
-                chunks.push(LocatedChunk {
-                    incarnation,
-                    end,
-                    chunk,
-                });
             }
             Ok(())
         })?;
-        machine.unpin(taken.pinned.extract_if(.., |segment| !needed.contains(segment)));
-        Ok(taken)
+        chunks.retain(|located| located.end.0 > garbage[&located.incarnation]);
+        Ok(chunks)
     }
 }
 
@@ -127,9 +185,69 @@ impl Drop for SnapshotView {
     }
 }
 
+impl<T: Send + 'static> Cursor<T> {
+    /// The next item, until there are no more.
+    ///
+    /// # Errors
+    /// If the index fails or is corrupt.
+    pub(crate) async fn next(&mut self) -> io::Result<Option<T>> {
+        loop {
+            if let Some(item) = self.page.next() {
+                return Ok(Some(item));
+            }
+            let Some(range) = self.ranges.front_mut() else {
+                return Ok(None);
+            };
+            let (view, decode, KeyRange { from, to }) = (self.view.clone(), self.decode, range.clone());
+            let reading = rt::blocking(move || {
+                let page = view.index.scan(&from, &to, view.page_rows)?;
+                let last = page.last().filter(|_| page.len() == view.page_rows);
+                io::Result::Ok((decode(&view, &page)?, last.map(|(key, _)| next_key(key))))
+            });
+            let (items, next_from) = reading.await.map_err(io::Error::other)??;
+            match next_from {
+                Some(from) => range.from = from,
+                None => drop(self.ranges.pop_front()),
+            }
+            self.page = items.into_iter();
+        }
+    }
+
+    /// Up to `count` items; none at the end.
+    ///
+    /// # Errors
+    /// As [`Cursor::next`].
+    pub(crate) async fn take(&mut self, count: usize) -> io::Result<Vec<T>> {
+        self.take_bytes(count, usize::MAX, |_| Some(0)).await
+    }
+
+    /// Up to `count` items of about `bytes` in all, and up to one item more; none at the end. Items without a size are skipped.
+    ///
+    /// # Errors
+    /// As [`Cursor::next`].
+    pub(crate) async fn take_bytes(
+        &mut self,
+        count: usize,
+        bytes: usize,
+        mut size: impl FnMut(&T) -> Option<usize>,
+    ) -> io::Result<Vec<T>> {
+        let (mut items, mut taken) = (Vec::new(), 0);
+        while items.len() < count
+            && taken < bytes
+            && let Some(item) = self.next().await?
+        {
+            if let Some(size) = size(&item) {
+                taken += size;
+                items.push(item);
+            }
+        }
+        Ok(items)
+    }
+}
+
 /// The row of the index as a row of a snapshot.
-fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<Option<ImageRow>> {
-    Ok(Some(match key {
+fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<ImageRow> {
+    Ok(match key {
         Key::Stream { bucket, name, .. } => ImageRow::Stream {
             name: StreamName::from_parts(bucket, name),
             row: StreamRow::decode(value)?,
@@ -147,6 +265,13 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<Option<ImageRow>> {
             name: name.to_owned(),
             streams: number::decode(value)?,
         },
+        Key::Sealed { .. } => ImageRow::Sealed {
+            at: number::decode(value)?,
+        },
+        Key::Blob { blob, .. } => ImageRow::Blob {
+            blob,
+            row: BlobRow::decode(value)?,
+        },
         Key::ForkIntent { token, .. } => ImageRow::ForkIntent {
             token,
             row: ForkIntent::decode(value)?,
@@ -156,24 +281,6 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<Option<ImageRow>> {
             token,
             row: Reference::decode(value)?,
         },
-        _ => return Ok(None),
-    }))
-}
-
-/// The first byte that is still needed of each incarnation and blob.
-fn first_bytes(rows: &[ImageRow]) -> BTreeMap<u64, Offset> {
-    let mut earliest = BTreeMap::new();
-    for row in rows {
-        match row {
-            ImageRow::Stream { row, .. } => {
-                // Forks may still need what the stream itself has trimmed.
-                let from = if row.refs > 0 { Offset(0) } else { row.earliest };
-                earliest.insert(row.incarnation, from);
-                earliest.extend(row.snapshot.as_ref().map(|snapshot| (snapshot.blob, Offset(0))));
-            }
-            ImageRow::Blob { blob, .. } => drop(earliest.insert(*blob, Offset(0))),
-            _ => {}
-        }
-    }
-    earliest
+        other => return Err(io::Error::other(format!("{other:?} is no row of a snapshot"))),
+    })
 }

@@ -11,6 +11,7 @@ use futures_util::{Stream, StreamExt};
 use net::rt;
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot, SnapshotMeta};
+use storage::error::is_disk_full;
 
 use crate::replication::{
     adapter::types::{LogId, Payload, StoredMembership, Types},
@@ -21,7 +22,7 @@ use crate::replication::{
     state_machine::{StateMachine, position::AppliedPosition},
 };
 
-/// The pause before a snapshot is flushed again that found no space.
+/// The pause before a flush is repeated that found no space.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Applies what openraft has committed.
@@ -140,6 +141,9 @@ impl Applier {
             let Some(last) = batch.last() else { break };
             // A quorum may have it while this node's disk has not, and a chunk row must never outlive its bytes.
             self.machine.log.wait_synced(last.log_id.index).await?;
+            if self.machine.index.is_full() {
+                self.flush_when_there_is_space().await?;
+            }
             let results = self.machine.apply(&batch)?;
             self.machine.note_digest();
             for (responder, result) in responders.into_iter().zip(results) {
@@ -162,10 +166,14 @@ impl Applier {
         self.sync_journal().await?;
         self.machine.install(*incoming, meta)?;
         self.machine.note_digest();
+        self.flush_when_there_is_space().await
+    }
+
+    async fn flush_when_there_is_space(&self) -> io::Result<()> {
         loop {
             match self.flush_index().await {
                 // The index refuses writes until some seconds after the disk has space again.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => rt::sleep(FULL_DISK_PAUSE).await,
+                Err(error) if is_disk_full(&error) => rt::sleep(FULL_DISK_PAUSE).await,
                 flushed => return flushed,
             }
             // It waits while the disk is full, and fails once the node has shut down.

@@ -94,6 +94,11 @@ impl StateMachine {
         id: LogId,
         command: Command,
     ) -> io::Result<Outcome> {
+        match (&command.op, &command.external_body) {
+            (_, Some(body)) => self.require_cold_store(body.object)?,
+            (Op::Tiered(tiered), _) if !tiered.runs.is_empty() => self.require_cold_store(tiered.object)?,
+            _ => {}
+        }
         let log_position = LogPosition {
             index: id.index,
             last_now_ms: state.position.last_now_ms,
@@ -203,7 +208,7 @@ impl StateMachine {
             changes.set_stream(&command.stream, old, new);
         }
         changes.count_stream(&command.stream, old.is_some(), new.is_some())?;
-        changes.set_forks(state, transition.forks);
+        changes.set_forks(transition.forks);
         if let Some(body) = &transition.stored {
             self.store(state, changes, index, body, &command)?;
         }
@@ -296,7 +301,14 @@ impl StateMachine {
         state
             .position
             .put(&mut changes.batch, self.group, changes.has_new_membership);
-        state.has_garbage |= changes.has_garbage;
+        for (incarnation, from) in changes.garbage {
+            state.has_garbage = true;
+            // Garbage that is pending begins earlier.
+            if !state.backlog.garbage.contains(&rows.garbage_key(incarnation)) {
+                state.swept.entry(incarnation).or_insert(from);
+            }
+        }
+        state.backlog.observe(&changes.batch);
         self.index.write(changes.batch)?;
         for (incarnation, offset, bytes) in changes.recent {
             self.tail.put(self.group, incarnation, offset, bytes);

@@ -7,7 +7,8 @@ use storage::index::Batch;
 
 use super::changes::Changes;
 use super::rows::Rows;
-use crate::keys::number;
+use crate::keys::{Key, number};
+use crate::replication::GroupView;
 use crate::stream::{
     BucketChange, BucketOp, BucketRow, BucketStateRead, Command, LogPosition, Outcome, StreamName, apply_bucket,
 };
@@ -106,5 +107,22 @@ impl Changes<'_> {
         }
         self.buckets.rows.insert(bucket.to_owned(), new);
         Ok((transition.outcome, transition.now_ms))
+    }
+}
+
+impl GroupView {
+    /// Up to `limit` buckets that are being deleted, each with its deletion, the oldest first. (In group 0.)
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn bucket_deletions(&self, limit: usize) -> io::Result<Vec<(u64, String)>> {
+        let state = self.machine.state();
+        let mut found = Vec::new();
+        for (key, name) in state.backlog.bucket_deletions.scan(&*self.machine.index, &[], limit)? {
+            if let Key::Deleting { begun, .. } = Key::decode(&key)? {
+                found.push((begun, String::from_utf8_lossy(&name).into_owned()));
+            }
+        }
+        Ok(found)
     }
 }

@@ -11,7 +11,7 @@ use storage::index::Batch;
 
 use super::buckets::BucketChanges;
 use super::forks::ForkRows;
-use super::rows::{Rows, SINGLE_DELETES_MAX};
+use super::rows::{PAGE, Rows};
 use super::tier_accounting::TierAccounting;
 use crate::keys::{Chunk, KeyRange, Location, number};
 use crate::stream::{Offset, ProducerState, StoredBody, StreamName, StreamPosition, StreamRow};
@@ -31,7 +31,8 @@ pub(crate) struct Changes<'a> {
     pub(super) segments: Vec<u64>,
     /// Bytes for the tail cache: incarnation, offset, bytes.
     pub(super) recent: Vec<(u64, u64, Bytes)>,
-    pub(super) has_garbage: bool,
+    /// Incarnations with new garbage, and the offset at which it begins.
+    pub(super) garbage: Vec<(u64, Offset)>,
 }
 
 /// A stream whose row has changed.
@@ -53,7 +54,7 @@ impl<'a> Changes<'a> {
             has_new_membership: false,
             segments: Vec::new(),
             recent: Vec::new(),
-            has_garbage: false,
+            garbage: Vec::new(),
         }
     }
 
@@ -81,13 +82,16 @@ impl<'a> Changes<'a> {
     /// Deletes the producers of an incarnation, also those that this batch has put.
     pub(super) fn delete_producers(&mut self, incarnation: u64) -> io::Result<()> {
         let range = KeyRange::producers(self.rows.group, self.rows.generation, incarnation);
-        let batch_has_some = self.producers.keys().any(|(of, _)| *of == incarnation);
-        let found = self.rows.index.scan(&range.from, &range.to, SINGLE_DELETES_MAX)?;
-        // Most streams have few or none.
-        if batch_has_some || found.len() == SINGLE_DELETES_MAX {
+        let found = self.rows.index.scan(&range.from, &range.to, PAGE)?;
+        // Each range tombstone slows down all reads of the index until it is flushed, so they must be rare.
+        if found.len() == PAGE {
             self.batch.delete_range(range.from, range.to);
-        } else {
-            found.into_iter().for_each(|(key, _)| self.batch.delete(key));
+            return Ok(());
+        }
+        found.into_iter().for_each(|(key, _)| self.batch.delete(key));
+        let in_batch = self.producers.range((incarnation, String::new())..);
+        for ((_, id), _) in in_batch.take_while(|((of, _), _)| *of == incarnation) {
+            self.batch.delete(self.rows.producer_key(incarnation, id));
         }
         Ok(())
     }
@@ -112,7 +116,8 @@ impl<'a> Changes<'a> {
         {
             let key = self.rows.garbage_key(new.incarnation);
             self.batch.put(key, number::encode(new.earliest.0));
-            self.has_garbage = true;
+            let from = if old.refs == 0 { old.earliest } else { Offset(0) };
+            self.garbage.push((new.incarnation, from));
         }
     }
 
@@ -120,7 +125,7 @@ impl<'a> Changes<'a> {
     pub(super) fn discard(&mut self, tiers: &mut TierAccounting, incarnation: u64) {
         tiers.remove_hot(&mut self.batch, self.rows, incarnation);
         self.batch.put(self.rows.garbage_key(incarnation), Bytes::new());
-        self.has_garbage = true;
+        self.garbage.push((incarnation, Offset(0)));
     }
 
     /// Puts the rows of the pieces of a body: the place, length and checksum of each.

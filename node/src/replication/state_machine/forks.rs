@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::GroupState;
 use super::changes::Changes;
 use super::rows::{Rows, next_key};
-use crate::keys::{Key, KeyRange};
+use crate::keys::Key;
 use crate::replication::GroupView;
 use crate::stream::{Command, ForkChange, ForkIntent, PendingRelease, Reference, Token};
 
@@ -60,7 +59,7 @@ impl Changes<'_> {
     }
 
     /// Puts and deletes intents and references.
-    pub(super) fn set_forks(&mut self, state: &mut GroupState, forks: Vec<ForkChange>) {
+    pub(super) fn set_forks(&mut self, forks: Vec<ForkChange>) {
         for change in forks {
             match change {
                 ForkChange::ForkIntent(token, intent) => {
@@ -69,7 +68,6 @@ impl Changes<'_> {
                         Some(intent) => self.batch.put(key, intent.encode()),
                         None => self.batch.delete(key),
                     }
-                    state.has_unfinished_forks |= intent.is_some();
                     self.forks.intents.insert(token, intent);
                 }
                 ForkChange::Reference(incarnation, token, reference) => {
@@ -81,7 +79,6 @@ impl Changes<'_> {
                             None => self.batch.delete(key),
                         }
                     }
-                    state.has_unfinished_forks |= reference.as_ref().is_some_and(|reference| !reference.confirmed);
                     self.forks.references.insert((incarnation, token), reference);
                 }
             }
@@ -98,8 +95,7 @@ impl GroupView {
         self.machine.rows(&self.machine.state()).intent(token)
     }
 
-    /// The next fork intents and unconfirmed references after these. If there are none at all, the next calls return at once until there
-    /// are some again.
+    /// The next fork intents and unconfirmed references after these.
     ///
     /// # Errors
     /// If the index fails.
@@ -107,25 +103,21 @@ impl GroupView {
         &self,
         after: (u64, Option<(u64, Token)>),
     ) -> io::Result<(Vec<PendingRelease>, Vec<UnconfirmedReference>)> {
-        let mut state = self.machine.state();
+        let state = self.machine.state();
         let (mut intents, mut references) = (Vec::new(), Vec::new());
-        if !state.has_unfinished_forks {
-            return Ok((intents, references));
-        }
         let rows = self.machine.rows(&state);
         let from = rows.intent_key(after.0.saturating_add(1));
-        let to = KeyRange::fork_intents(rows.group, rows.generation).to;
-        for (key, row) in rows.index.scan(&from, &to, PAGE)? {
+        for (key, row) in state.backlog.fork_intents.scan(rows.index, &from, PAGE)? {
             if let Key::ForkIntent { token, .. } = Key::decode(&key)? {
                 let intent = ForkIntent::decode(&row)?;
                 intents.push(PendingRelease { token, intent });
             }
         }
-        let KeyRange { mut from, to } = KeyRange::unconfirmed_references(rows.group, rows.generation);
-        if let Some((incarnation, token)) = after.1 {
-            from = next_key(&rows.reference_key(false, incarnation, token));
-        }
-        for (key, row) in rows.index.scan(&from, &to, PAGE)? {
+        let after = after
+            .1
+            .map(|(incarnation, token)| rows.reference_key(false, incarnation, token));
+        let from = after.map(|key| next_key(&key)).unwrap_or_default();
+        for (key, row) in state.backlog.unconfirmed_references.scan(rows.index, &from, PAGE)? {
             if let Key::Reference { incarnation, token, .. } = Key::decode(&key)? {
                 references.push(UnconfirmedReference {
                     token,
@@ -133,9 +125,6 @@ impl GroupView {
                     reference: Reference::decode(&row)?,
                 });
             }
-        }
-        if after == (0, None) && intents.is_empty() && references.is_empty() {
-            state.has_unfinished_forks = false;
         }
         Ok((intents, references))
     }

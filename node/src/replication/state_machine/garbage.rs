@@ -2,13 +2,15 @@
 
 use std::io;
 
-use bytes::Bytes;
 use storage::index::Batch;
 
-use super::StateMachine;
 use super::rows::PAGE;
+use super::{GroupState, StateMachine};
 use crate::keys::{Chunk, Key, KeyRange, number};
 use crate::stream::Offset;
+
+/// Streams that are swept under one lock.
+const STREAMS: usize = 128;
 
 impl StateMachine {
     /// Deletes up to a page of chunks. `true`: there may be more.
@@ -18,56 +20,68 @@ impl StateMachine {
     pub(crate) fn sweep(&self) -> io::Result<bool> {
         let mut guard = self.state();
         let state = &mut *guard;
-        if !state.has_garbage {
+        if !state.has_garbage || self.index.is_full() {
+            return Ok(false);
+        }
+        let streams = next_streams(state)?;
+        if streams.is_empty() {
+            state.has_garbage = false;
             return Ok(false);
         }
         let rows = self.rows(state);
-        let (group, generation) = (self.group, state.generation);
-        let all = KeyRange::garbage(group, generation);
-        let mut next = None;
-        for (trash, below) in self.index.scan(&all.from, &all.to, state.retained.len() + 1)? {
-            let Key::Garbage { incarnation, .. } = Key::decode(&trash)? else {
-                return Err(io::Error::other("a row of another kind is among the garbage"));
-            };
-            if !state.retained.contains_key(&incarnation) {
-                next = Some((trash, below, incarnation));
+        let (mut batch, mut segments, mut objects) = (Batch::default(), Vec::new(), Vec::new());
+        let mut budget = PAGE;
+        for incarnation in streams {
+            let garbage_key = rows.garbage_key(incarnation);
+            let below = self.index.get(&garbage_key)?;
+            let below =
+                below.ok_or_else(|| io::Error::other(format!("the garbage row of {incarnation} is missing")))?;
+            let swept = state.swept.remove(&incarnation).unwrap_or(Offset(0));
+            let KeyRange { from, mut to } = rows.chunks_from(incarnation, swept);
+            if !below.is_empty() {
+                to = rows.chunks_from(incarnation, Offset(number::decode(&below)?)).from;
+            }
+            let page = self.index.scan(&from, &to, budget)?;
+            budget -= page.len();
+            for (key, value) in &page {
+                state.release(&Chunk::decode(value)?, &mut segments, &mut objects);
+                // Not as a range, though there are many: see `SINGLE_DELETES_MAX`.
+                batch.delete(key.clone());
+            }
+            if let Some((last, _)) = page.last().filter(|_| budget == 0) {
+                if let Key::Chunk { end, .. } = Key::decode(last)? {
+                    state.swept.insert(incarnation, end);
+                }
                 break;
             }
-        }
-        let Some((trash, below, incarnation)) = next else {
-            state.has_garbage = false;
-            return Ok(false);
-        };
-        let chunks = if below.is_empty() {
-            KeyRange::chunks(group, generation, incarnation)
-        } else {
-            KeyRange::chunks_below(group, generation, incarnation, Offset(number::decode(&below)?))
-        };
-        // Not from the beginning each time: the index would pass over all that was deleted before.
-        let continues = (&chunks.from..&chunks.to).contains(&&state.swept);
-        let from = if continues { &state.swept } else { &chunks.from };
-        let page = self.index.scan(from, &chunks.to, PAGE)?;
-        let (mut batch, mut segments, mut objects) = (Batch::default(), Vec::new(), Vec::new());
-        for (_, value) in &page {
-            state.release(&Chunk::decode(value)?, &mut segments, &mut objects);
-        }
-        state.tiers.put_objects(&mut batch, rows, objects);
-        state.put_live(&mut batch, rows, segments);
-        if page.len() < PAGE {
-            batch.delete(trash);
+            batch.delete(garbage_key);
             // An object may have been made of its bytes after it was deleted.
             if below.is_empty() {
                 state.tiers.remove_hot(&mut batch, rows, incarnation);
             }
         }
-        if let Some((last, _)) = page.last() {
-            state.swept = Bytes::copy_from_slice(last);
-        }
-        // Not as a range, though there are many: see `SINGLE_DELETES_MAX`.
-        for (key, _) in page {
-            batch.delete(key);
-        }
+        objects.sort_unstable();
+        objects.dedup();
+        state.tiers.put_objects(&mut batch, rows, objects);
+        state.put_live(&mut batch, rows, segments);
+        state.backlog.observe(&batch);
         self.index.write(batch)?;
         Ok(true)
     }
+}
+
+/// The next incarnations with garbage that no reader retains.
+fn next_streams(state: &GroupState) -> io::Result<Vec<u64>> {
+    let mut streams = Vec::new();
+    for key in state.backlog.garbage.keys_from(&[]) {
+        if let Key::Garbage { incarnation, .. } = Key::decode(key)?
+            && !state.retained.contains_key(&incarnation)
+        {
+            streams.push(incarnation);
+        }
+        if streams.len() == STREAMS {
+            break;
+        }
+    }
+    Ok(streams)
 }

@@ -8,6 +8,7 @@
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
+//! | `backlog` | finding pending work without scanning finished work |
 //!
 //! Each group has one lock, held while a batch is written, so that a reader sees rows, bytes and applied index of one moment. The index
 //! is flushed now and then: after a crash it may be older than what was applied, never torn, and the log is applied again from there.
@@ -15,6 +16,7 @@
 
 pub(super) mod applier;
 pub(super) mod apply;
+pub(super) mod backlog;
 pub(super) mod buckets;
 pub(super) mod changes;
 pub(super) mod forks;
@@ -30,7 +32,6 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 
-use bytes::Bytes;
 use net::rt::{Mutex, MutexGuard};
 use storage::index::{Batch, Index};
 use storage::journal::Journal;
@@ -45,7 +46,8 @@ use crate::replication::{
     log::{GroupLog, codec::next_index, retention::LogRetention},
     read::tail_cache::TailCache,
 };
-use crate::stream::{BlobRow, ObjectId, StreamName, StreamRow};
+use crate::stream::{BlobRow, ObjectId, Offset, StreamName, StreamRow};
+use backlog::Backlog;
 use idle_producers::IdleProducers;
 use position::AppliedPosition;
 use rows::Rows;
@@ -90,15 +92,23 @@ pub(crate) struct Limits {
     pub(crate) hot_max: u64,
 }
 
+/// A row, entry or snapshot refers to an object, and the node has no object store.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "old bytes of group {group} are in the cold store (object {}-{}), and this node has none: set `cold.backend` to what it \
-     was when they moved there",
+    "group {group} has data in the cold store (object {}-{}), and this node has none: set `cold.backend` to the object store \
+     that the data was tiered to. If this cluster was grown from a single node, copy the directory `cold` of that node into \
+     this node's data directory instead, and restart",
     object.term, object.sequence
 )]
-struct NoColdStore {
-    group: u32,
-    object: ObjectId,
+pub(crate) struct NoColdStore {
+    pub(crate) group: u32,
+    pub(crate) object: ObjectId,
+}
+
+impl From<NoColdStore> for io::Error {
+    fn from(error: NoColdStore) -> Self {
+        Self::new(io::ErrorKind::InvalidInput, error)
+    }
 }
 
 /// The part of the state that the lock guards.
@@ -117,18 +127,19 @@ pub(crate) struct GroupState {
     pub(crate) live: BTreeMap<u64, u64>,
     /// Their sum. Read without the lock.
     hot_bytes: Arc<AtomicU64>,
+    /// One past the last entry that may have freed bytes of the journal.
+    pub(crate) freed_next: u64,
     /// The blobs that are being uploaded.
     pub(crate) uploads: BTreeMap<u64, BlobRow>,
-    /// Segments that snapshots need, and how many of them.
+    /// Segments that snapshots and compaction need, and how many of them.
     pub(crate) pins: BTreeMap<u64, usize>,
     /// Whether there may be chunks to delete.
     pub(crate) has_garbage: bool,
-    /// The last chunk that was deleted: its incarnation has none before it.
-    swept: Bytes,
+    /// For incarnations with garbage, where known: the offset up to which their chunks are deleted already.
+    pub(crate) swept: BTreeMap<u64, Offset>,
     /// Incarnations whose bytes are kept for readers, and for how many.
     pub(crate) retained: BTreeMap<u64, usize>,
-    /// Whether there may be fork intents or unconfirmed references.
-    pub(crate) has_unfinished_forks: bool,
+    pub(crate) backlog: Backlog,
     pub(crate) tiers: TierAccounting,
     pub(crate) idle: IdleProducers,
 }
@@ -166,8 +177,7 @@ impl StateMachine {
         if cold.is_none() {
             limits.hot_max = u64::MAX;
             if let Some(object) = tiers.objects().keys().next() {
-                let error = NoColdStore { group, object: *object };
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
+                return Err(NoColdStore { group, object: *object }.into());
             }
         }
         log.set_flushed(position.applied);
@@ -176,6 +186,7 @@ impl StateMachine {
         let state = GroupState {
             generation,
             generation_max: generation,
+            freed_next: next_index(position.applied),
             flushed: position.clone(),
             position,
             unflushed_bytes: 0,
@@ -185,9 +196,9 @@ impl StateMachine {
             uploads,
             pins: BTreeMap::new(),
             has_garbage: true,
-            swept: Bytes::new(),
+            swept: BTreeMap::new(),
             retained: BTreeMap::new(),
-            has_unfinished_forks: true,
+            backlog: Backlog::load(rows)?,
             tiers,
             idle: IdleProducers::default(),
         };
@@ -307,6 +318,17 @@ impl StateMachine {
         state.live.get(&segment).is_some_and(|bytes| *bytes > 0) || state.pins.contains_key(&segment)
     }
 
+    /// Whether the log, a snapshot or compaction needs the segment, so that it would stay even without chunks.
+    pub(crate) fn holds_segment(&self, segment: u64) -> bool {
+        self.log.uses_segment(segment) || self.state().pins.contains_key(&segment)
+    }
+
+    /// Fails unless this node can read objects. To be called before a row refers to one.
+    pub(crate) fn require_cold_store(&self, object: ObjectId) -> Result<(), NoColdStore> {
+        let group = self.group;
+        self.cold.as_ref().map(drop).ok_or(NoColdStore { group, object })
+    }
+
     /// Releases segments that [`GroupState::pin`] keeps.
     pub(crate) fn unpin(&self, segments: impl IntoIterator<Item = u64>) {
         let mut state = self.state();
@@ -369,13 +391,14 @@ impl GroupState {
     }
 
     /// Counts a chunk that is deleted. Adds its segment or its object to those whose rows have changed.
-    fn release(&mut self, chunk: &Chunk, segments: &mut Vec<u64>, objects: &mut Vec<ObjectId>) {
+    pub(crate) fn release(&mut self, chunk: &Chunk, segments: &mut Vec<u64>, objects: &mut Vec<ObjectId>) {
         match chunk.location {
             Location::Journal(position) => {
                 let live = self.live.entry(position.segment).or_default();
                 let removed = u64::from(chunk.len).min(*live);
                 *live -= removed;
                 self.hot_bytes.fetch_sub(removed, Ordering::Relaxed);
+                self.freed_next = next_index(self.position.applied);
                 segments.push(position.segment);
             }
             Location::Cold(location) => {

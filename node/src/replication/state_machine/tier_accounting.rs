@@ -247,16 +247,16 @@ impl TierAccounting {
         &self.objects
     }
 
-    /// Up to `limit` streams with bytes in the journal since `before_ms` or earlier, the oldest first.
-    pub(super) fn older(&self, before_ms: u64, limit: usize) -> Vec<u64> {
-        let older = self.by_age.range(..=(before_ms, u64::MAX)).take(limit);
-        older.map(|(_, incarnation)| *incarnation).collect()
+    /// Streams with bytes in the journal since `before_ms` or earlier, the oldest first.
+    pub(super) fn older(&self, before_ms: u64) -> impl Iterator<Item = u64> {
+        let older = self.by_age.range(..=(before_ms, u64::MAX));
+        older.map(|(_, incarnation)| *incarnation)
     }
 
-    /// Up to `limit` streams with more than `bytes` in the journal.
-    pub(super) fn larger(&self, bytes: u64, limit: usize) -> Vec<u64> {
-        let larger = self.hot.iter().filter(|(_, hot)| hot.bytes() > bytes).take(limit);
-        larger.map(|(incarnation, _)| *incarnation).collect()
+    /// Streams with more than `bytes` in the journal.
+    pub(super) fn larger(&self, bytes: u64) -> impl Iterator<Item = u64> {
+        let larger = self.hot.iter().filter(move |(_, hot)| hot.bytes() > bytes);
+        larger.map(|(incarnation, _)| *incarnation)
     }
 
     /// How many bytes these streams have in the journal.

@@ -15,7 +15,7 @@ use super::rows::{PAGE, Rows, SINGLE_DELETES_MAX, next_key};
 use super::tier_accounting::ChunkCounts;
 use crate::keys::{Chunk, HotRow, KeyRange, Location, ObjectLocation, ObjectRow};
 use crate::replication::GroupView;
-use crate::stream::{ObjectId, Offset, Tiered, TieredRun};
+use crate::stream::{ObjectId, Offset, StreamName, Tiered, TieredRun};
 
 /// How much may stay in the journal.
 #[derive(Debug, Clone, Copy)]
@@ -50,22 +50,32 @@ pub struct TierSizes {
 }
 
 impl GroupView {
-    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first.
-    #[must_use]
-    pub fn streams_to_tier(&self, now_ms: u64, limits: TieringLimits, count: usize) -> Vec<u64> {
+    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first. The roster is never among them: it must be
+    /// readable while the object store is not.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn streams_to_tier(&self, now_ms: u64, limits: TieringLimits, count: usize) -> io::Result<Vec<u64>> {
         let first = self.machine.state().live_segments().next();
         let kept = first.map_or(0, |segment| self.machine.journal_bytes_from(segment));
-        let state = self.machine.state();
+        let mut state = self.machine.state();
+        let roster = self
+            .machine
+            .row(&mut state, &StreamName::from_parts("__ds", "cluster"))?;
+        let roster = roster.map(|row| row.incarnation);
+        let may_move = |incarnation: &u64| Some(*incarnation) != roster;
+        let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
         if state.hot_bytes() > limits.group_bytes || kept > limits.journal_bytes {
-            return state.tiers.older(u64::MAX, count);
+            return Ok(older(u64::MAX).collect());
         }
-        let due = state.tiers.older(now_ms.saturating_sub(limits.age_ms), count);
+        let due: Vec<u64> = older(now_ms.saturating_sub(limits.age_ms)).collect();
         let waited_ms = limits.age_ms.saturating_add(limits.max_wait_ms);
         let fills_an_object = due.len() == count || state.tiers.bytes_of(&due) >= limits.object_bytes;
-        if !due.is_empty() && (fills_an_object || !state.tiers.older(now_ms.saturating_sub(waited_ms), 1).is_empty()) {
-            return due;
+        if !due.is_empty() && (fills_an_object || older(now_ms.saturating_sub(waited_ms)).next().is_some()) {
+            return Ok(due);
         }
-        state.tiers.larger(limits.stream_bytes, count)
+        let larger = state.tiers.larger(limits.stream_bytes);
+        Ok(larger.filter(may_move).take(count).collect())
     }
 
     /// The first chunks of a stream that are in the journal, about `bytes` of them, with their ends.

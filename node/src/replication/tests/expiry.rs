@@ -17,6 +17,7 @@ fn stuck_deadlines_do_not_delay_other_streams() {
             let stuck = name(&format!("stuck-{number}"));
             batch.put(Key::deadline(0, generation, number, &stuck).encode(), Bytes::new());
         }
+        groups.view(0).machine.state().backlog.observe(&batch);
         node.index.write(batch).unwrap();
         // It expires at the time that the clock of these tests shows.
         let over = create_for("over", Lifetime::ExpiresAt { ms: 1_000 }, b"x");

@@ -1,6 +1,7 @@
 //! Groups on one node, and on three, in one process, with a transport that can be partitioned and an index that can lose unflushed batches.
 
 mod batches;
+mod compaction;
 mod data_loss;
 mod expiry;
 mod one_node;
@@ -87,7 +88,7 @@ impl Index for LossyIndex {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<(Bytes, Bytes)>> {
         self.inner.lock().unwrap().0.scan(from, to, limit)
     }
-    fn view(&self) -> io::Result<Box<dyn View + '_>> {
+    fn view(&self) -> io::Result<Box<dyn View>> {
         let rows = self.inner.lock().unwrap().0.scan(&[], &[0xff; 64], usize::MAX)?;
         Ok(Box::new(memory::CopiedRows(rows.into_iter().collect())))
     }
@@ -256,6 +257,7 @@ impl Node {
             appends_in_flight: 4,
             snapshot_entries: 1_000_000,
             keep_entries: 10,
+            keep_bytes: 16 << 20,
             hold_bytes: 256 << 10,
             snapshot_chunk: 4 << 10,
             log_format: u64::from(LOG_FORMAT),

@@ -389,7 +389,7 @@ fn an_index_of_another_layout_is_refused() {
 }
 
 /// Flips a bit of the first occurrence of `pattern` in the journal.
-async fn damage(node: &Node, pattern: &[u8]) {
+pub(super) async fn damage(node: &Node, pattern: &[u8]) {
     for file in node.disk.list("journal").await.unwrap() {
         let file = node.disk.open(&format!("journal/{file}")).await.unwrap();
         let bytes = file.read_at(0, 16 << 20).await.unwrap();

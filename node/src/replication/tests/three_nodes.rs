@@ -13,8 +13,14 @@ pub(super) struct Three {
 
 impl Three {
     pub(super) async fn start() -> Self {
+        Self::start_with(|_| {}).await
+    }
+
+    /// The same with other settings.
+    pub(super) async fn start_with(set_up: impl Fn(&mut Node)) -> Self {
         let network: Arc<TestNetwork> = Arc::default();
-        let nodes: Vec<Node> = (1..=3).map(|id| Node::new(id, &network)).collect();
+        let mut nodes: Vec<Node> = (1..=3).map(|id| Node::new(id, &network)).collect();
+        nodes.iter_mut().for_each(set_up);
         let mut groups = Vec::new();
         for node in &nodes {
             groups.push(node.start().await);

@@ -52,7 +52,7 @@ fn store_in(backend: Arc<dyn ColdStore>, patience: Duration) -> Arc<Store> {
 async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Result<Outcome, ProposeError>> {
     let view = groups.view(0);
     let mut filling = ObjectBuilder::default();
-    for incarnation in view.streams_to_tier(u64::MAX, EVERYTHING, 100) {
+    for incarnation in view.streams_to_tier(u64::MAX, EVERYTHING, 100).unwrap() {
         let chunks = view.hot_chunks(incarnation, u64::MAX).unwrap();
         let mut rest = &chunks[..];
         while let Some((run, left)) = next_run(rest) {
@@ -238,7 +238,7 @@ fn a_few_old_bytes_wait_for_more_but_not_forever() {
                 object_bytes,
                 ..bounds
             };
-            view.streams_to_tier(written_ms + after_ms, bounds, 100).len()
+            view.streams_to_tier(written_ms + after_ms, bounds, 100).unwrap().len()
         };
         assert_eq!(due(900_000, 1000, 20), 0, "too young");
         assert_eq!(due(1_000_000, 1000, 20), 2, "enough for an object");
@@ -251,7 +251,7 @@ fn a_few_old_bytes_wait_for_more_but_not_forever() {
             ..bounds
         };
         assert_eq!(
-            view.streams_to_tier(written_ms, bounds, 100).len(),
+            view.streams_to_tier(written_ms, bounds, 100).unwrap().len(),
             2,
             "too much of the journal is kept"
         );

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use net::rt;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
+use storage::index::Index;
 use storage::journal::Journal;
 use storage::memory::{MemoryDisk, MemoryIndex};
 
@@ -16,8 +17,11 @@ use crate::replication::{
     log::GroupLog,
     read::tail_cache::TailCache,
     state_machine::Limits,
+    tests,
 };
-use crate::stream::{Append, Create, LOG_FORMAT, Lifetime, ProducerTuple, Retention};
+use crate::stream::{
+    Append, Create, ExternalBody, LOG_FORMAT, Lifetime, ObjectId, Offset, ProducerTuple, Retention, Tiered, TieredRun,
+};
 
 struct NoObserver;
 impl Observer for NoObserver {
@@ -27,9 +31,9 @@ impl Observer for NoObserver {
 
 /// Runs a test on a state machine with this index, and on the entries of a log with these commands.
 pub(crate) fn with_log<T>(
-    index: Arc<MemoryIndex>,
+    index: Arc<dyn Index>,
     commands: &[Command],
-    test: impl FnOnce(&StateMachine, &[Entry]) -> T,
+    test: impl FnOnce(&Arc<StateMachine>, &[Entry]) -> T,
 ) -> T {
     let tested = async {
         let opened = Journal::open(Arc::new(MemoryDisk::new()), "journal", Default::default(), &mut |_| {})
@@ -54,7 +58,7 @@ pub(crate) fn with_log<T>(
         };
         let entries: Vec<Entry> = (0..).zip(commands).map(entry).collect();
         log.append(entries.clone(), IOFlushed::noop()).await.unwrap();
-        let result = test(&machine, &entries);
+        let result = test(&Arc::new(machine), &entries);
         journal.close();
         running.await.unwrap();
         result
@@ -112,9 +116,48 @@ fn the_digest_of_a_log_is_the_same_in_all_versions() {
         append(1_000, "p", 0, 5),
         append(1_000, "p", 1, 3),
     ];
-    let digest = with_log(Arc::default(), &commands, |machine, entries| {
+    let digest = with_log(Arc::new(MemoryIndex::new()), &commands, |machine, entries| {
         machine.apply(entries).unwrap();
         machine.state().position.digest
     });
     assert_eq!(digest, 0xdb55_6710_e94a_86b9);
+}
+
+#[test]
+fn an_entry_that_refers_to_an_object_changes_no_row_without_a_cold_store() {
+    let object = ObjectId { term: 1, sequence: 0 };
+    let run = TieredRun {
+        incarnation: 0,
+        start: Offset(0),
+        len: 5,
+        at: 0,
+        crc32c: 0,
+    };
+    let tiered = Tiered {
+        object,
+        bytes: 5,
+        runs: vec![run],
+    };
+    let external_body = ExternalBody {
+        object,
+        incarnation: 0,
+        at: 0,
+        len: 5,
+        crc32c: vec![0],
+    };
+    let external = Command {
+        external_body: Some(Arc::new(external_body)),
+        ..tests::append("log", b"")
+    };
+    for refers in [command(0, Op::Tiered(tiered), b""), external] {
+        let commands = [tests::create("log", b"bytes"), refers];
+        with_log(Arc::new(MemoryIndex::new()), &commands, |machine, entries| {
+            let rows = || machine.index.scan(&[], &[0xff], usize::MAX).unwrap();
+            machine.apply(&entries[..1]).unwrap();
+            let before = rows();
+            let error = machine.apply(&entries[1..]).unwrap_err().to_string();
+            assert!(error.contains("copy the directory `cold`"), "{error}");
+            assert_eq!(rows(), before);
+        });
+    }
 }

@@ -1,0 +1,327 @@
+//! Journal compaction: copies the live chunks out of segments that are mostly dead, so that these can be freed.
+//!
+//! It is local to a node. A pass selects segments (`usage`), scans the chunk rows once, and relocates the chunks in batches:
+//!
+//! 1. Read them, and verify their checksums.
+//! 2. Append them as `Hot` records of incarnation 0, which recovery ignores, and pin the segments of these records.
+//! 3. Sync the journal: from the next step on, the index may become durable at any time.
+//! 4. Replace each row under the group's lock, if it is unchanged. Only its location changes: tiering needs the same chunk boundaries on
+//!    all replicas.
+//!
+//! Maintenance frees the old segments after the next flush of the index. A reader that looked up an old location finds the bytes there,
+//! or finds the segment gone and looks again. Snapshots pin the segments that their view refers to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use net::rt::{self, Instant};
+use storage::index::Batch;
+use storage::journal::{Journal, Position, Record, RecordKind, RecordLocation};
+
+use super::usage::JournalUsage;
+use crate::keys::{Chunk, KeyRange, Location};
+use crate::replication::{
+    ReadError,
+    group::Group,
+    snapshot::view::LocatedChunk,
+    state_machine::{
+        StateMachine,
+        rows::{PAGE, next_key},
+    },
+};
+
+/// Bytes that are relocated with one sync, and up to one chunk more.
+const BATCH_BYTES: u64 = 4 << 20;
+
+/// Short chunks share a record of up to this size. With a header for each, their new segment would qualify for compaction again.
+const RECORD_BYTES: usize = 16 << 10;
+
+/// How long a segment with unreadable chunks is left alone.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// Unless the disk is short of space, the pause after a pass is so many times as long as the pass. Each pass scans all chunk rows, so
+/// with more rows passes become rarer and larger.
+const PAUSE_FACTOR: u32 = 4;
+
+/// The compaction of a node's journal.
+pub(in crate::replication) struct Compactor {
+    journal: Journal,
+    groups: Vec<Arc<Group>>,
+    /// Segments with chunks that could not be read, and when.
+    unreadable: BTreeMap<u64, Instant>,
+    paused_until: Instant,
+}
+
+impl Compactor {
+    pub(in crate::replication) fn new(journal: Journal, groups: Vec<Arc<Group>>) -> Self {
+        Self {
+            journal,
+            groups,
+            unreadable: BTreeMap::new(),
+            paused_until: Instant::now(),
+        }
+    }
+
+    /// Performs a pass, unless the last one was too recent. Returns whether anything was relocated.
+    ///
+    /// # Errors
+    /// If the index or the journal fails.
+    pub(super) async fn pass_if_due(&mut self) -> io::Result<bool> {
+        let began = Instant::now();
+        if began < self.paused_until && !self.journal.is_short_of_space() {
+            return Ok(false);
+        }
+        let relocated = self.pass().await?;
+        self.paused_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+        Ok(relocated > 0)
+    }
+
+    /// Performs a pass. Returns how many bytes were relocated.
+    ///
+    /// # Errors
+    /// If the index or the journal fails.
+    pub(in crate::replication) async fn pass(&mut self) -> io::Result<u64> {
+        self.unreadable.retain(|_, since| since.elapsed() < RETRY_AFTER);
+        let is_available = |segment| {
+            let is_held = |group: &Arc<Group>| group.machine.holds_segment(segment);
+            !self.unreadable.contains_key(&segment) && !self.groups.iter().any(is_held)
+        };
+        let segments = JournalUsage::measure(&self.journal, &self.groups).segments_to_compact(is_available);
+        if segments.is_empty() {
+            return Ok(0);
+        }
+        let segments = Arc::new(segments);
+        let mut bytes = 0;
+        for group in self.groups.clone() {
+            bytes += self.evacuate(&group.machine, &segments).await?;
+        }
+        if bytes > 0 {
+            tracing::info!(
+                event = "journal_compacted",
+                segments = segments.len(),
+                bytes,
+                "copied the live bytes out of journal segments"
+            );
+        }
+        Ok(bytes)
+    }
+
+    /// Relocates the chunks that a group has in these segments. Returns their bytes.
+    async fn evacuate(&mut self, machine: &Arc<StateMachine>, segments: &Arc<BTreeSet<u64>>) -> io::Result<u64> {
+        let mut scan = ChunkScan::new(machine.clone(), segments.clone());
+        let mut relocated = 0;
+        while !scan.is_done() && !self.journal.is_full() && !machine.index.is_full() {
+            let scanning = rt::blocking(move || scan.next_batch().map(|batch| (scan, batch)));
+            let batch;
+            (scan, batch) = scanning.await.map_err(io::Error::other)??;
+            let verified = self.read(machine, batch).await;
+            relocated += machine.relocate(scan.generation, verified).await?;
+        }
+        Ok(relocated)
+    }
+
+    /// The chunks that can be read and match their checksums, with their bytes.
+    async fn read(&mut self, machine: &StateMachine, mut batch: Vec<LocatedChunk>) -> Vec<(LocatedChunk, Bytes)> {
+        batch.sort_by_key(|located| located.chunk.location.in_journal());
+        let mut verified = Vec::with_capacity(batch.len());
+        for of_segment in batch.chunk_by(|one, next| segment_of(one) == segment_of(next)) {
+            let Some(segment) = segment_of(&of_segment[0]).filter(|segment| !self.unreadable.contains_key(segment))
+            else {
+                continue;
+            };
+            let chunks: Vec<Chunk> = of_segment.iter().map(|located| located.chunk.clone()).collect();
+            match machine.read_chunks(&chunks).await {
+                Ok(bytes) => verified.extend(of_segment.iter().cloned().zip(bytes)),
+                // Its chunks were deleted or tiered meanwhile.
+                Err(ReadError::Gone) => {}
+                Err(error) => {
+                    tracing::warn!(segment, %error, "cannot compact a journal segment; retrying in a minute");
+                    self.unreadable.insert(segment, Instant::now());
+                }
+            }
+        }
+        verified
+    }
+}
+
+fn segment_of(located: &LocatedChunk) -> Option<u64> {
+    located.chunk.location.in_journal().map(|position| position.segment)
+}
+
+/// One scan of a group's chunk rows for those in some segments.
+struct ChunkScan {
+    machine: Arc<StateMachine>,
+    generation: u64,
+    segments: Arc<BTreeSet<u64>>,
+    rest: KeyRange,
+    /// Live bytes of the segments that were not found yet.
+    missing: u64,
+}
+
+impl ChunkScan {
+    fn new(machine: Arc<StateMachine>, segments: Arc<BTreeSet<u64>>) -> Self {
+        let state = machine.state();
+        let generation = state.generation;
+        let missing = segments.iter().filter_map(|segment| state.live.get(segment)).sum();
+        drop(state);
+        Self {
+            rest: KeyRange::all_chunks(machine.group, generation),
+            machine,
+            generation,
+            segments,
+            missing,
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.missing == 0
+    }
+
+    /// Scans until it has a batch, but not for long: the call cannot be cancelled.
+    fn next_batch(&mut self) -> io::Result<Vec<LocatedChunk>> {
+        const PAGES: usize = 64;
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        for _ in 0..PAGES {
+            let page = self.machine.index.scan(&self.rest.from, &self.rest.to, PAGE)?;
+            for (key, value) in &page {
+                let located = LocatedChunk::decode(key, value)?;
+                if !segment_of(&located).is_some_and(|segment| self.segments.contains(&segment)) {
+                    continue;
+                }
+                bytes += u64::from(located.chunk.len);
+                self.missing = self.missing.saturating_sub(located.chunk.len.into());
+                batch.push(located);
+                if bytes >= BATCH_BYTES || batch.len() == PAGE || self.is_done() {
+                    self.rest.from = next_key(key);
+                    return Ok(batch);
+                }
+            }
+            match page.last() {
+                Some((last, _)) if page.len() == PAGE => self.rest.from = next_key(last),
+                _ => {
+                    self.missing = 0;
+                    break;
+                }
+            }
+        }
+        Ok(batch)
+    }
+}
+
+/// Keeps the segments of copies until rows refer to them.
+struct Pinned<'a> {
+    machine: &'a StateMachine,
+    segments: BTreeSet<u64>,
+}
+
+impl Drop for Pinned<'_> {
+    fn drop(&mut self) {
+        self.machine.unpin(std::mem::take(&mut self.segments));
+    }
+}
+
+impl StateMachine {
+    /// Writes verified chunks of a generation to the end of the journal, and points the rows that are unchanged to the copies. Returns
+    /// the bytes of those.
+    ///
+    /// # Errors
+    /// If the index or the journal fails.
+    pub(crate) async fn relocate(&self, generation: u64, chunks: Vec<(LocatedChunk, Bytes)>) -> io::Result<u64> {
+        if chunks.is_empty() {
+            return Ok(0);
+        }
+        let (records, places) = pack(self.group, chunks.iter().map(|(_, bytes)| bytes.clone()));
+        self.journal.ready().await;
+        let (locations, _pinned) = {
+            // Under the lock, or the segments could be freed between the append and the pins.
+            let mut state = self.state();
+            let locations = self.journal.append(records, drop);
+            if locations.contains(&RecordLocation::NOWHERE) {
+                return Err(io::Error::other("the journal is closed"));
+            }
+            let segments = locations.iter().map(|location| location.position.segment).collect();
+            state.pin(&segments);
+            let machine = self;
+            (locations, Pinned { machine, segments })
+        };
+        let synced = self.journal.append_durable(Vec::new()).await;
+        synced.map_err(io::Error::other)?;
+        let copies = places.into_iter().map(|(record, skip)| {
+            let Position { segment, offset } = locations[record].position;
+            let offset = offset + skip as u64;
+            Position { segment, offset }
+        });
+        self.replace_rows(generation, chunks.into_iter().map(|(located, _)| located).zip(copies))
+    }
+
+    fn replace_rows(&self, generation: u64, copies: impl Iterator<Item = (LocatedChunk, Position)>) -> io::Result<u64> {
+        let mut state = self.state();
+        if state.generation != generation {
+            return Ok(0);
+        }
+        let rows = self.rows(&state);
+        let (mut batch, mut segments) = (Batch::default(), Vec::new());
+        let mut bytes = 0;
+        for (located, copy) in copies {
+            let key = rows.chunk_key(located.incarnation, located.end);
+            // It may have been deleted or tiered since the scan.
+            if rows.get(&key, Chunk::decode)?.as_ref() != Some(&located.chunk) {
+                continue;
+            }
+            let len = u64::from(located.chunk.len);
+            state.release(&located.chunk, &mut segments, &mut Vec::new());
+            state.add_live(copy.segment, len);
+            segments.push(copy.segment);
+            bytes += len;
+            let relocated = Chunk {
+                location: Location::Journal(copy),
+                ..located.chunk
+            };
+            batch.put(key, relocated.encode());
+        }
+        state.put_live(&mut batch, rows, segments);
+        self.index.write(batch)?;
+        Ok(bytes)
+    }
+}
+
+/// Records that hold these chunks; and for each chunk, the number of its record and its offset in the payload.
+fn pack(group: u32, chunks: impl Iterator<Item = Bytes>) -> (Vec<Record>, Vec<(usize, usize)>) {
+    let (mut records, mut places) = (Vec::<Record>::new(), Vec::new());
+    let mut filled = 0;
+    for bytes in chunks {
+        if records.is_empty() || filled + bytes.len() > RECORD_BYTES {
+            filled = 0;
+            records.push(Record {
+                kind: RecordKind::Hot,
+                group,
+                index: 0,
+                term: 0,
+                payload: Vec::new(),
+            });
+        }
+        let record = records.len() - 1;
+        places.push((record, filled));
+        filled += bytes.len();
+        records[record].payload.push(bytes);
+    }
+    (records, places)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_chunks_share_a_record() {
+        let lens = [100, RECORD_BYTES - 100, 1, 3 * RECORD_BYTES, 5];
+        let (records, places) = pack(0, lens.into_iter().map(|len| vec![0; len].into()));
+        assert_eq!(places, [(0, 0), (0, 100), (1, 0), (2, 0), (3, 0)]);
+        let payloads: Vec<usize> = records.iter().map(|record| record.payload_len() as usize).collect();
+        assert_eq!(payloads, [RECORD_BYTES, 1, 3 * RECORD_BYTES, 5]);
+    }
+}

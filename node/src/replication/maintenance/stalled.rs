@@ -1,0 +1,110 @@
+//! Stalled followers: those that respond to heartbeats and accept no entries, as one does whose disk is out of space.
+//!
+//! Such a follower never reaches the deletions that would free its disk, since entries with bodies precede them. So the leader purges its
+//! log up to the deletions, and the follower gets a snapshot (`snapshot::admission`).
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use net::rt::{Instant, Mutex};
+use openraft::async_runtime::watch::WatchReceiver;
+
+use crate::replication::{group::Group, log::codec::next_index};
+
+/// After so many election timeouts without progress, a follower counts as stalled.
+const TIMEOUTS: u32 = 10;
+
+/// The followers of a group that lack entries which freed space.
+pub(in crate::replication) struct StalledFollowers {
+    election_timeout: Duration,
+    lags: Mutex<BTreeMap<u64, Lag>>,
+}
+
+#[derive(Clone, Copy)]
+struct Lag {
+    /// The first entry that the follower lacks.
+    next: u64,
+    since: Instant,
+    /// The entries below this one had freed space by then.
+    freed_next: u64,
+}
+
+impl StalledFollowers {
+    pub(in crate::replication) fn new(election_timeout: Duration) -> Self {
+        Self {
+            election_timeout,
+            lags: Mutex::default(),
+        }
+    }
+
+    /// Records each responsive follower with the first entry that it lacks. Returns the last entry to purge for those that are stalled.
+    fn observe(&self, followers: &[(u64, u64)], freed_next: u64, now: Instant) -> Option<u64> {
+        let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
+        let lagging = followers.iter().filter(|(_, next)| *next < freed_next);
+        let lag = |&(node, next): &(u64, u64)| {
+            let unchanged = lags.get(&node).copied().filter(|lag| lag.next == next);
+            let since = now;
+            (
+                node,
+                unchanged.unwrap_or(Lag {
+                    next,
+                    since,
+                    freed_next,
+                }),
+            )
+        };
+        *lags = lagging.map(lag).collect();
+        let stalled = lags
+            .values()
+            .filter(|lag| now >= lag.since + self.election_timeout * TIMEOUTS);
+        stalled.map(|lag| lag.freed_next - 1).max()
+    }
+}
+
+impl Group {
+    /// The last entry to purge so that stalled followers get a snapshot, if there are any.
+    pub(super) fn purge_for_stalled_followers(&self) -> Option<u64> {
+        let mut followers = Vec::new();
+        {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            for (node, matched) in metrics.replication.iter().flatten() {
+                let responded = metrics.heartbeat.as_ref().and_then(|all| *all.get(node)?);
+                if *node != self.node_id && responded.is_some_and(|at| at.0.elapsed() < self.stalled.election_timeout) {
+                    followers.push((*node, next_index(*matched)));
+                }
+            }
+        }
+        let freed_next = self.machine.state().freed_next;
+        let upto = self.stalled.observe(&followers, freed_next, Instant::now())?;
+        let is_in_log = upto >= self.machine.log.state().first;
+        self.machine.last_not_retained(upto).filter(|_| is_in_log)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_is_stalled_if_it_makes_no_progress_towards_a_deletion() {
+        let (stalled, start) = (StalledFollowers::new(Duration::from_secs(1)), Instant::now());
+        let table: [(_, &[_], _, _); 8] = [
+            // Second, followers, one past the last entry that freed space, the entry to purge.
+            (0, &[(2, 5)], 5, None),
+            (20, &[(2, 5)], 9, None),
+            (29, &[(2, 5)], 30, None),
+            (30, &[(2, 5), (3, 20)], 30, Some(8)),
+            // Progress, and an outage, restart the wait.
+            (31, &[(2, 6)], 30, None),
+            (40, &[(2, 6), (3, 20)], 30, None),
+            (41, &[(2, 6)], 30, Some(29)),
+            (42, &[], 30, None),
+        ];
+        for (second, followers, freed_next, expected) in table {
+            let now = start + Duration::from_secs(second);
+            assert_eq!(stalled.observe(followers, freed_next, now), expected, "second {second}");
+        }
+    }
+}
