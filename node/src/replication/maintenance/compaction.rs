@@ -133,7 +133,7 @@ impl Compactor {
                 continue;
             };
             let chunks: Vec<Chunk> = of_segment.iter().map(|located| located.chunk.clone()).collect();
-            match machine.read_chunks(&chunks).await {
+            match machine.read_hot(&chunks, true).await {
                 Ok(bytes) => verified.extend(of_segment.iter().cloned().zip(bytes)),
                 // Its chunks were deleted or tiered meanwhile.
                 Err(ReadError::Gone) => {}

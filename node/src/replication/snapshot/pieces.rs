@@ -4,13 +4,12 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use net::rt;
 
 use super::runs::{ColdRun, Run};
 use super::view::{Cursor, LocatedChunk, SnapshotView};
 use crate::keys::Chunk;
 use crate::replication::{
-    read::{chunks::read_from_journal, view::ReadError},
+    read::view::ReadError,
     state_machine::{StateMachine, position::AppliedPosition},
     transport::wire::PieceContent,
 };
@@ -150,9 +149,7 @@ async fn load(machine: &StateMachine, mut chunks: Vec<LocatedChunk>) -> Result<(
     chunks.sort_by_key(|located| located.chunk.location.in_journal());
     let runs = chunks.iter().map(Run::of).collect();
     let chunks: Vec<Chunk> = chunks.into_iter().map(|located| located.chunk).collect();
-    let journal = machine.journal.clone();
-    let reading = rt::offload(async move { read_from_journal(&journal, &chunks, true).await });
-    Ok((runs, reading.await.map_err(io::Error::other)??))
+    Ok((runs, machine.read_hot(&chunks, true).await?))
 }
 
 /// A set of numbers that takes one bit for each up to the highest.

@@ -16,7 +16,8 @@ use super::pieces::Pieces;
 use crate::peer::PeerErrorKind;
 use crate::replication::{
     adapter::types::{Types, Vote},
-    state_machine::applier::GroupSnapshot,
+    read::view::ReadError,
+    state_machine::{StateMachine, applier::GroupSnapshot},
     transport::{
         PeerClient, decode_answer,
         wire::{self, OFFER, Offer, OfferReply, Piece, PieceContent, PieceReply, SNAPSHOT},
@@ -49,8 +50,8 @@ impl PeerClient {
             self.clone().send_offer(Offer { id, runs }).await?;
             // The entries after the snapshot stay in the log until the receiver has had the time to ask for them.
             let _guard = machine.keep_log();
-            let pieces = Pieces::new(machine, self.network.piece_bytes).map_err(|error| unreachable(&error))?;
-            self.send_pieces(vote, pieces).await
+            let pieces = Pieces::new(machine.clone(), self.network.piece_bytes).map_err(|error| unreachable(&error))?;
+            self.send_pieces(vote, &machine, pieces).await
         };
         match rt::race(cancel, sending).await {
             Either::Left(closed) => Err(StreamingError::Closed(closed)),
@@ -58,7 +59,12 @@ impl PeerClient {
         }
     }
 
-    async fn send_pieces(&self, vote: Vote, mut pieces: Pieces) -> Result<SnapshotResponse<Types>> {
+    async fn send_pieces(
+        &self,
+        vote: Vote,
+        machine: &StateMachine,
+        mut pieces: Pieces,
+    ) -> Result<SnapshotResponse<Types>> {
         let id = rt::random_u64();
         let piece = move |number: u64, content: PieceContent| Piece {
             vote,
@@ -69,7 +75,14 @@ impl PeerClient {
         let deadline = self.network.deadline;
         let mut under_way = FuturesOrdered::new();
         let mut number = 0;
-        while let Some((content, tail)) = pieces.next().await.map_err(|error| unreachable(&error))? {
+        let unreadable = |error: ReadError| {
+            // Another leader may be able to read it.
+            if matches!(error, ReadError::Damaged { .. } | ReadError::Io(_)) {
+                machine.log.report_unreadable();
+            }
+            unreachable(&error)
+        };
+        while let Some((content, tail)) = pieces.next().await.map_err(unreadable)? {
             let parts = wire::encode(&piece(number, content), tail);
             under_way.push_back(self.clone().send_piece(parts, deadline).boxed());
             // The first poll sends the piece. Its answer is awaited only when enough are under way, or a long round trip would set the
