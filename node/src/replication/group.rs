@@ -309,6 +309,9 @@ fn config(settings: &Settings) -> Config {
         // `leadership::election` has its own timers.
         enable_elect: false,
         enable_pre_vote: Some(true),
+        // A leader without a quorum pauses its heartbeats, or the followers that it still reaches would never vote for another.
+        // The pause outlasts their election timers, which take up to twice `raft.election_max`.
+        quorum_loss_probe_interval: Some(3 * ms(raft.election_max)),
         // A leader that lost its unsynced tail would write other entries under the same log ids.
         enable_leader_restore: Some(false),
         ..Config::default()

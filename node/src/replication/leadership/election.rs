@@ -182,7 +182,8 @@ impl Group {
             Leader::ThisNode | Leader::Unknown => None,
         };
         let voters = self.voters_in_turn();
-        let place = voters.iter().position(|node| *node == self.node_id)?;
+        let place = voters.iter().position(|node| *node == self.node_id);
+        let place = place.or_else(|| self.is_committed_voter().then_some(voters.len()))?;
         let rank = voters[..place].iter().filter(|node| Some(**node) != leader).count() as u32;
         let is_candidate = self.raft.metrics().borrow_watched().state == ServerState::Candidate;
         Some(match (leader, last_heard) {
@@ -195,6 +196,15 @@ impl Group {
                 _ => (LeaderKnowledge::Known, heard),
             },
         })
+    }
+
+    /// Whether this node is a voter of the last committed membership. It must campaign until its removal is committed: if only it
+    /// holds that entry, it has the longest log, and no other voter can win an election.
+    fn is_committed_voter(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics.committed_membership_config.membership().voter_ids();
+        voters.any(|voter| voter == self.node_id)
     }
 
     /// Starts a pre-vote, and an election if that succeeds. `false`: the group's queue is full, this node gives no votes yet, or its disk
