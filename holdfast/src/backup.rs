@@ -64,12 +64,8 @@ struct BackupSource {
 impl BackupSource {
     /// The configuration in effect, with this bucket.
     fn config(&self, settings: ConfigArgs) -> Result<Checked, Failure> {
-        let mut checked = settings.read()?;
+        let mut checked = read_quietly(settings)?;
         let config = &mut checked.config;
-        // The log of a node at level info would hide the result.
-        if config.log.filter == Config::default().log.filter {
-            config.log.filter = "warn".into();
-        }
         if let Some(from) = &self.from {
             let (bucket, prefix) = parse_s3_url(from)?;
             if let Some(configured) = &config.s3.bucket
@@ -94,6 +90,15 @@ impl BackupSource {
         let cluster = self.cluster.as_deref().map(str::parse).transpose();
         cluster.map_err(|error: &str| Failure::refused(format!("--cluster: {error}")))
     }
+}
+
+/// The configuration in effect, for a command that prints a result: the log of a node at level info would hide it.
+pub(crate) fn read_quietly(settings: ConfigArgs) -> Result<Checked, Failure> {
+    let mut checked = settings.read()?;
+    if checked.config.log.filter == Config::default().log.filter {
+        checked.config.log.filter = "warn".into();
+    }
+    Ok(checked)
 }
 
 /// Splits an S3 URL into bucket and prefix.
@@ -122,7 +127,7 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     start_log(&checked)?;
     let found = rt::block_on(async {
         let disk = Arc::new(LocalDisk::open(Path::new(&config.server.data_dir)).map_err(Failure::refused)?);
-        let cold = s3::open(&config.s3, false).await?;
+        let cold = s3::open(&config.s3).await?;
         let now_ms = SystemClock.now_ms();
         restore::prepare(config, disk, cold, now_ms, cluster, &mut ProgressReport::default())
             .await
@@ -195,7 +200,7 @@ pub(crate) fn verify(args: VerifyArgs) -> Result<(), Failure> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "asked before there is a disk")]
-fn exists(path: &Path) -> bool {
+pub(crate) fn exists(path: &Path) -> bool {
     path.exists()
 }
 
@@ -240,7 +245,7 @@ fn print_result(verified: &Verified) -> Result<(), Failure> {
 
 /// Reports progress on standard error: on a terminal in one line that is overwritten.
 #[derive(Default)]
-struct ProgressReport {
+pub(crate) struct ProgressReport {
     /// The last step reported, and how much of it was done.
     last: Option<(String, u64)>,
 }

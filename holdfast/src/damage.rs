@@ -2,7 +2,10 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use node::cluster::refill::{self, Possible};
+use node::{
+    cluster::refill::{self, Denied, QuarantineError},
+    replication::LOCAL_COLD,
+};
 use serde_json::json;
 use storage::{disk::Disk, local::move_folder};
 use tracing::Level;
@@ -10,7 +13,7 @@ use tracing::Level;
 use crate::{Failure, log::Notice};
 
 /// Folders of a data directory that the node does not reach through its disk.
-const OTHERS: [&str; 2] = ["index", "cold"];
+const OTHERS: [&str; 2] = ["index", LOCAL_COLD];
 
 /// Sets damaged data aside, if that was ordered.
 pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(), Failure> {
@@ -41,23 +44,20 @@ pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(
     Ok(())
 }
 
-/// Notes that the data is damaged, for the next start.
+/// Logs that the data is corrupt, and waits for the request to quarantine it at the next start.
 ///
 /// # Errors
-/// If the others cannot fill this node again. The message says what to do.
-pub(crate) async fn order_refill(disk: Arc<dyn Disk>, data_dir: &Path, failure: Failure) -> Result<(), Failure> {
-    // What follows is advice for a node that stays down.
+/// If the data must stay in place. The message says what to do.
+pub(crate) async fn quarantine(
+    failure: Failure,
+    request: impl Future<Output = Result<(), QuarantineError>>,
+) -> Result<(), Failure> {
+    // What follows is advice for a node without peers.
     let cause = failure.message.split(". ").next().unwrap_or_default();
-    match refill::order(disk).await.map_err(Failure::refused)? {
-        Possible::Yes => {
-            Notice::new(Level::ERROR, "data_damaged", cause).print();
-            Ok(())
-        }
-        Possible::OthersAreTooFew => Err(failure),
-        Possible::NotTwice => Err(Failure::refused(format!(
-            "{cause}. This node was filled again before, so its disk may be failing. Replace that, or delete {}, and start the node: the \
-             others fill it once more",
-            data_dir.join(refill::FOLDER).display()
-        ))),
+    Notice::new(Level::ERROR, "data_damaged", cause).print();
+    match request.await {
+        Ok(()) => Ok(()),
+        Err(QuarantineError::Denied(Denied::NoPeers)) => Err(failure),
+        Err(error) => Err(Failure::refused(format!("{cause}; {error}"))),
     }
 }

@@ -13,6 +13,7 @@ mod log;
 mod manual;
 #[cfg(target_os = "linux")]
 mod process;
+mod recover;
 mod reload;
 mod restart;
 mod s3;
@@ -72,6 +73,9 @@ enum Command {
     Journal(JournalCommand),
     /// Prepare an empty data directory for the node that restores a lost cluster from its bucket.
     Restore(backup::RestoreArgs),
+    /// After the permanent loss of a quorum, turn the data directory of a stopped survivor into a cluster of one node. May lose
+    /// acknowledged writes: use --dry-run first.
+    Recover(recover::RecoverArgs),
     /// Check the backup of a cluster in its bucket.
     #[command(subcommand)]
     Backup(BackupCommand),
@@ -182,6 +186,7 @@ fn run(command: Command) -> ExitCode {
         Command::Token(command) => command.run().and_then(print),
         Command::Serve(args) => serve::serve(args),
         Command::Restore(args) => backup::restore(args),
+        Command::Recover(args) => recover::recover(args),
         Command::Backup(BackupCommand::Verify(args)) => backup::verify(args),
         Command::Config(ConfigCommand::Check { file }) => check_config(&file),
         Command::Journal(JournalCommand::Inspect { dir, json, segment }) => inspect::inspect(&dir, json, segment),

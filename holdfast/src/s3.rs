@@ -105,14 +105,9 @@ async fn record(disk: &dyn Disk, description: String) -> io::Result<()> {
     disk.sync_dir("").await
 }
 
-/// Opens the bucket after a probe that conditional puts don't overwrite objects. With `used_before`, an outage is no error.
-pub(crate) async fn open(s3: &S3, used_before: bool) -> Result<Arc<dyn ColdStore>, Failure> {
-    let prior_use = if used_before {
-        PriorUse::Unknown
-    } else {
-        PriorUse::Never
-    };
-    Ok(open_and_probe(s3, prior_use).await?.0)
+/// Opens the bucket after a successful probe that conditional puts don't overwrite objects.
+pub(crate) async fn open(s3: &S3) -> Result<Arc<dyn ColdStore>, Failure> {
+    Ok(open_and_probe(s3, PriorUse::Never).await?.0)
 }
 
 /// Returns the store, and whether the probe has succeeded. If it has not, the store repeats it before the first put.

@@ -11,10 +11,10 @@ use net::{
 use node::{
     Ending, Node, StartError,
     access::Access,
-    cluster::IDENTITY,
     config::{ColdBackend, Config},
     objects::Blocking,
-    server::Environment,
+    replication::LOCAL_COLD,
+    server::{Environment, preflight, request_quarantine},
     traces::Traces,
 };
 use serde_json::json;
@@ -169,23 +169,37 @@ impl From<StartError> for NotStarted {
     }
 }
 
-/// Starts the node. `None`: its data is damaged. When the program starts again, that is set aside, and the other nodes fill this one.
+/// Starts the node. `None`: its data is corrupt, and is quarantined when the binary starts again.
 async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<Node>, Failure> {
     let folder = Path::new(&config.server.data_dir);
     // First of all, for it locks the folder.
     let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open(folder).map_err(Failure::refused)?);
     damage::set_aside(&disk, folder).await?;
+    let (encryption, rng) = (connections.encryption.clone(), RngSource::from_os());
+    // RocksDB writes when it is opened, so whatever else can fail comes first.
+    let checked = preflight(config, disk.clone(), encryption.clone(), &rng).await;
+    checked.map_err(Failure::refused)?;
+    let bucket = match config.cold.backend {
+        ColdBackend::S3 => Some(s3::NodeBucket::open(&config.s3, &*disk).await?),
+        ColdBackend::None | ColdBackend::Local => None,
+    };
     let starting = async {
-        let environment = environment(config, disk.clone(), connections).await?;
-        Ok(Node::start(config.clone(), environment).await?)
+        let bucket = bucket.as_ref().map(|bucket| bucket.store.clone());
+        let environment = environment(config, disk.clone(), bucket, connections, rng.clone())?;
+        Ok::<_, NotStarted>(Node::start(config.clone(), environment).await?)
     };
     match starting.await {
-        Ok(node) => Ok(Some(node)),
+        Ok(node) => {
+            if let Some(bucket) = bucket {
+                bucket.record_use(&*disk).await;
+            }
+            Ok(Some(node))
+        }
         Err(NotStarted {
             failure,
             is_damage: true,
         }) => {
-            damage::order_refill(disk, folder, failure).await?;
+            damage::quarantine(failure, request_quarantine(config, disk, encryption, &rng)).await?;
             Ok(None)
         }
         Err(NotStarted { failure, .. }) => Err(failure),
@@ -193,32 +207,31 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
 }
 
 /// The resources of this machine: files and RocksDB in the data directory, the cold store, the clock, and random numbers.
-async fn environment(
+fn environment(
     config: &Config,
     disk: Arc<dyn Disk>,
+    bucket: Option<Arc<dyn ColdStore>>,
     connections: ConnectionRules,
+    rng: RngSource,
 ) -> Result<Environment, NotStarted> {
     let folder = Path::new(&config.server.data_dir);
-    let files = disk.list("").await.map_err(Failure::refused)?;
-    let used_before = files.iter().any(|name| name == IDENTITY);
     let index_folder = folder.join("index");
     let index = open_rocks(config, &index_folder).map_err(|error| NotStarted {
         is_damage: error.kind() == io::ErrorKind::InvalidData,
         failure: index_failure(&index_folder, &error),
     })?;
-    let cold: Option<Arc<dyn ColdStore>> = match config.cold.backend {
-        // Old bytes of a time when this was another setting are taken back.
-        ColdBackend::None if LocalColdStore::exists(&folder.join("cold")) => Some(local_cold_store(folder)?),
-        ColdBackend::None => None,
+    let cold = match config.cold.backend {
+        // Cold data from an earlier configuration is recalled.
+        ColdBackend::None if LocalColdStore::exists(&folder.join(LOCAL_COLD)) => Some(local_cold_store(folder)?),
         ColdBackend::Local => Some(local_cold_store(folder)?),
-        ColdBackend::S3 => Some(s3::open(&config.s3, used_before).await?),
+        ColdBackend::None | ColdBackend::S3 => bucket,
     };
     Ok(Environment {
         disk,
         index: Arc::new(index),
         cold,
         clock: Arc::new(SystemClock),
-        rng: RngSource::from_os(),
+        rng,
         access: connections.access,
         encryption: connections.encryption,
         traces: connections.traces,
@@ -226,7 +239,7 @@ async fn environment(
 }
 
 fn local_cold_store(folder: &Path) -> Result<Arc<dyn ColdStore>, Failure> {
-    let store = LocalColdStore::open(folder.join("cold")).map_err(Failure::refused)?;
+    let store = LocalColdStore::open(folder.join(LOCAL_COLD)).map_err(Failure::refused)?;
     Ok(Arc::new(Blocking::new(store)))
 }
 

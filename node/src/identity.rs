@@ -92,6 +92,11 @@ pub fn node_number(member: u64) -> u64 {
     member & u64::from(u32::MAX)
 }
 
+/// The version of the roster that added a member; 0 for those of the bootstrap.
+pub(crate) fn epoch(member: u64) -> u64 {
+    member >> 32
+}
+
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -141,6 +146,15 @@ pub struct RestoredCluster {
     pub generation: u64,
 }
 
+/// The last restore or forced recovery of a cluster. Either may drop acknowledged writes, so that offsets are assigned again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    /// The restore counter: higher with each restore or forced recovery.
+    pub count: u64,
+    /// Random. It distinguishes two restores of one state, and is the owner's id in the S3 bucket.
+    pub origin: UniqueId,
+}
+
 /// Why a node can never be a member with its data directory again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -149,6 +163,8 @@ pub enum Exclusion {
     HasLeft,
     /// It is an older copy of the node's directory.
     IsOlderCopy,
+    /// The cluster was restored or recovered without it. A node concludes this by itself: it is never sent.
+    IsSuperseded,
 }
 
 /// The formats of commands that a node knows of. The default is that of a program which does not negotiate formats.

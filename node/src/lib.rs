@@ -5,6 +5,7 @@
 //! | [`server`] | start, shutdown, the listener, requests of other nodes |
 //! | `http`, `admin` | requests and responses; health, metrics, log events |
 //! | [`service`] | what one request does, here or through the leader |
+//! | [`recovery`] | forced recovery after the loss of a quorum |
 //! | [`operations`] | adding, replacing and removing nodes |
 //! | [`backup`], `tiering` | backup and restore of a cluster; moving old bytes to the object store |
 //! | [`replication`] | Raft groups: consensus, log, state machine, snapshots |
@@ -30,6 +31,7 @@ pub mod keys;
 pub mod objects;
 pub mod operations;
 pub mod peer;
+pub mod recovery;
 pub mod replication;
 pub mod server;
 pub mod service;

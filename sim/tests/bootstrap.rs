@@ -170,6 +170,7 @@ fn cluster(seed: u64) -> Environment {
             bootstrap_node_id: 1,
             routes: addresses.clone(),
             log_format: LOG_FORMAT,
+            has_bucket: false,
         },
         disk: SimulatedDisk::new(
             &engine.rng().fork(&format!("n{at}")),

@@ -26,13 +26,14 @@ use storage::disk::Disk;
 use crate::config::Config;
 use crate::objects::{HEARTBEATS_MISSED, Options, Owner, Store};
 use crate::{
-    cluster::{BootstrapError, ClusterMembership, IdentityError, MembershipSettings},
+    cluster::{BootstrapError, ClusterMembership, IdentityError, MembershipSettings, Mismatch},
     config::GROUPS_DEFAULT,
     identity::{RestoredCluster, UniqueId},
 };
 
 pub use found::{Found, GroupFound, timestamp};
-pub(crate) use replay::RestoringBootstrap;
+pub(crate) use reader::BackupReader;
+pub(crate) use replay::{FilledGroups, RestoringBootstrap, last_object_term, reconcile_and_report, replay_in_term};
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// The longest pause between two checks for a heartbeat.
@@ -81,8 +82,7 @@ impl Progress for () {
 ///
 /// # Errors
 /// When the cluster still runs, its backup is incomplete, or the directory or the configuration is unsuitable; see
-/// [`RestoreError`]. Nothing is changed then, except that the directory has a number, and a generation may have been
-/// claimed.
+/// [`RestoreError`]. Nothing is changed then, except that a generation may have been claimed.
 pub async fn prepare(
     config: &Config,
     disk: Arc<dyn Disk>,
@@ -118,7 +118,7 @@ pub async fn prepare(
     let membership = ClusterMembership::open(disk, settings.clone())
         .await
         .map_err(|error| match error {
-            IdentityError::OtherGroups { .. } => RestoreError::Config(
+            IdentityError::Mismatch(Mismatch::OtherGroups { .. }) => RestoreError::Config(
                 "the data directory was begun for another cluster: restore into an empty one".into(),
             ),
             error => error.into(),
@@ -149,7 +149,11 @@ pub async fn prepare(
 }
 
 /// Waits as long as a running cluster needs for several heartbeats.
-async fn wait_for_silence(store: &Store, cluster: UniqueId, progress: &mut dyn Progress) -> Result<(), RestoreError> {
+pub(crate) async fn wait_for_silence(
+    store: &Store,
+    cluster: UniqueId,
+    progress: &mut dyn Progress,
+) -> Result<(), RestoreError> {
     let heartbeats = || async { store.heartbeats(cluster.0).await.map_err(RestoreError::Store) };
     let Some((known, heartbeat)) = heartbeats().await? else {
         return Ok(());

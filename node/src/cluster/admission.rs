@@ -73,7 +73,7 @@ impl ClusterMembership {
     /// Whether this node has joined later, and has yet to learn which nodes were members before.
     pub(crate) fn awaits_roster(&self) -> bool {
         let member = self.member_id();
-        member != node_number(member) && !self.observed().admission.has_roster
+        member != node_number(member) && self.last_restore().is_none() && !self.observed().admission.has_roster
     }
 
     /// Why a directory is refused that has left this cluster.
@@ -113,6 +113,10 @@ impl ClusterMembership {
         match exclusion {
             Exclusion::HasLeft => self.former_directory(data),
             Exclusion::IsOlderCopy => older_copy(node),
+            Exclusion::IsSuperseded => format!(
+                "the data directory {data} no longer belongs to its cluster, which was restored or recovered without it. Keep the \
+                 directory until you know that nothing in it is missing, and start node {node} with an empty one"
+            ),
         }
     }
 
@@ -122,7 +126,7 @@ impl ClusterMembership {
             let evicted = self.observed().evicted;
             if let Some(exclusion) = evicted {
                 let why = self.why_excluded(exclusion);
-                if exclusion == Exclusion::IsOlderCopy
+                if exclusion != Exclusion::HasLeft
                     && let Err(error) = rt::offload(Self::stop_for_good(self.0.disk.clone(), why.clone())).await
                 {
                     // The other nodes refuse it again.
@@ -134,10 +138,23 @@ impl ClusterMembership {
         }
     }
 
+    /// Whether this node admits no others: it is the only member, and has no routes. With an empty disk it could not find out that its
+    /// cluster has other members, and would bootstrap a second one.
+    pub(super) fn is_closed(&self) -> bool {
+        let is_alone = self
+            .identity()
+            .bootstrap
+            .as_ref()
+            .is_some_and(|record| record.members.len() == 1);
+        is_alone && self.0.settings.other_routes().is_empty()
+    }
+
     /// Notes a node that introduced itself: it may want to join, perhaps in the place of its own damaged directory.
     pub(super) fn note_applicant(&self, theirs: &Hello, replaces: Option<UniqueId>) {
         let mine = self.hello();
-        let Some(record) = mine.bootstrap else { return };
+        let Some(record) = mine.bootstrap.filter(|_| !self.is_closed()) else {
+            return;
+        };
         let mut observed = self.observed();
         let admission = &mut observed.admission;
         let asks = theirs.bootstrap.is_none()

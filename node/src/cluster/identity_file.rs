@@ -2,16 +2,17 @@
 //!
 //! Its form is that of [`TextFile`].
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
 use super::{
-    ClusterMembership,
+    ClusterMembership, MembershipSettings,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
-use crate::identity::{BootstrapRecord, RestoredCluster, UniqueId, node_number};
+use crate::config::GROUPS_DEFAULT;
+use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestoredCluster, UniqueId, node_number};
 
 /// The name of the file. Every data directory that was ever used has it.
 pub const NAME: &str = "identity";
@@ -56,6 +57,12 @@ pub(super) struct Identity {
     /// What becomes of damaged data; see `refill`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) refill: Option<Refill>,
+    /// The last restore or forced recovery of the cluster. Every member has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restore: Option<Restore>,
+    /// A forced recovery that is not complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) recovery: Option<PendingRecovery>,
 }
 
 /// A step of the refill of a node whose data is damaged.
@@ -68,9 +75,19 @@ pub(super) enum Refill {
     Replaces(UniqueId),
 }
 
-/// Why a data directory cannot be used, and what to do.
-#[derive(Debug, thiserror::Error)]
-pub enum IdentityError {
+/// A forced recovery that the next start completes; see `crate::recovery`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PendingRecovery {
+    /// The directories of the former members, and the numbers of their nodes.
+    pub(crate) former: BTreeMap<UniqueId, u64>,
+    /// The generation of the backups that have the history of this directory.
+    pub(crate) backup_generation: u64,
+}
+
+/// How a data directory differs from the configuration, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Mismatch {
     /// It belongs to another node.
     #[error(
         "this data directory belongs to node {found}, but the configuration says node {configured}: \
@@ -104,6 +121,17 @@ pub enum IdentityError {
         /// The number in the configuration.
         configured: u32,
     },
+}
+
+/// Why a data directory cannot be used, and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// It does not match the configuration.
+    #[error(transparent)]
+    Mismatch(#[from] Mismatch),
+    /// The responses of other nodes forbid its use. The text says why, and what to do.
+    #[error("{0}")]
+    Rejected(String),
     /// A later version of Holdfast wrote it.
     #[error(
         "this data directory was written by a newer Holdfast (identity format {found}, this one knows up to {known}): \
@@ -147,6 +175,63 @@ fn named(cluster: &str) -> String {
 }
 
 impl Identity {
+    /// The identity of an unused directory.
+    pub(super) fn new(settings: &MembershipSettings) -> Self {
+        Self::unused(
+            settings.node_id,
+            settings.cluster_name.clone(),
+            settings.groups.unwrap_or(GROUPS_DEFAULT),
+        )
+    }
+
+    pub(super) fn unused(node_id: u64, cluster_name: String, groups: u32) -> Self {
+        Self {
+            node_id,
+            data: UniqueId::generate(),
+            cluster_name,
+            groups,
+            bootstrap: None,
+            bootstrapped: false,
+            restored: None,
+            log_format: None,
+            refill: None,
+            restore: None,
+            recovery: None,
+        }
+    }
+
+    /// The quarantined directory whose place this one asks for.
+    pub(super) fn replaces(&self) -> Option<UniqueId> {
+        match self.refill? {
+            Refill::Replaces(quarantined) => Some(quarantined),
+            Refill::Ordered => None,
+        }
+    }
+
+    /// What its node says in a handshake, without the log formats.
+    pub(super) fn hello(&self, settings: &MembershipSettings) -> Hello {
+        Hello {
+            node_id: self.node_id,
+            data: self.data,
+            advertise: settings.advertise.clone(),
+            cluster_name: self.cluster_name.clone(),
+            groups: self.groups,
+            bootstrap_node_id: settings.bootstrap_node_id,
+            bootstrap: self.bootstrap.clone(),
+            formats: LogFormats::default(),
+        }
+    }
+
+    /// The identity under a configuration: a single node that becomes the bootstrap node of a cluster takes its name.
+    pub(super) fn configured_as(&self, settings: &MembershipSettings) -> Result<Self, Mismatch> {
+        let mut identity = self.clone();
+        if identity.cluster_name.is_empty() && settings.bootstrap_node_id == settings.node_id {
+            identity.cluster_name.clone_from(&settings.cluster_name);
+        }
+        identity.check(settings.node_id, &settings.cluster_name, settings.groups)?;
+        Ok(identity)
+    }
+
     /// Reads the file; `None` if the directory is new.
     pub(super) async fn read(disk: &dyn Disk) -> Result<Option<Identity>, IdentityError> {
         if let Some(read) = FILE.read(disk).await? {
@@ -172,21 +257,21 @@ impl Identity {
     }
 
     /// Checks that the configuration matches.
-    pub(super) fn check(&self, node_id: u64, cluster_name: &str, groups: Option<u32>) -> Result<(), IdentityError> {
+    fn check(&self, node_id: u64, cluster_name: &str, groups: Option<u32>) -> Result<(), Mismatch> {
         let found = node_number(self.node_id);
         if found != node_id {
-            return Err(IdentityError::OtherNode {
+            return Err(Mismatch::OtherNode {
                 found,
                 configured: node_id,
             });
         }
         if self.cluster_name != cluster_name {
             let (found, configured) = (self.cluster_name.clone(), cluster_name.into());
-            return Err(IdentityError::OtherCluster { found, configured });
+            return Err(Mismatch::OtherCluster { found, configured });
         }
         if let Some(configured) = groups.filter(|groups| *groups != self.groups) {
             let found = self.groups;
-            return Err(IdentityError::OtherGroups { found, configured });
+            return Err(Mismatch::OtherGroups { found, configured });
         }
         Ok(())
     }
@@ -291,6 +376,8 @@ crc32c 628e713b
             restored: None,
             log_format: None,
             refill: None,
+            restore: None,
+            recovery: None,
         }
     }
 

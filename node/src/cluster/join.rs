@@ -1,17 +1,21 @@
-//! Bootstrapping or joining a cluster: takes the steps of `bootstrap`, and then follows members that have moved.
+//! Bootstrapping or joining a cluster: takes the steps of `startup`, and then follows members that have moved.
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    time::Duration,
+};
 
 use futures_util::future::{BoxFuture, join_all};
 use net::rt::{self, Backoff, Instant};
 
 use super::{
     ClusterMembership,
-    bootstrap::{Answers, BootstrapState, BootstrapStep, next_step},
     handshake_result::{HandshakeResult, evaluate},
-    identity_file::Identity,
+    identity_file::{Identity, IdentityError},
+    startup::{Data, Peer, Responses, Step},
 };
-use crate::identity::{BootstrapRecord, Member, UniqueId};
+use crate::identity::{BootstrapRecord, Hello, Member, UniqueId, node_number};
 use crate::peer::{HandshakePolicy, Peers};
 
 /// The pause between two rounds of questions.
@@ -50,6 +54,9 @@ pub enum BootstrapError {
     /// The cluster exists, and this node cannot be part of it as it is. The text says what to do.
     #[error("{0}")]
     Rejected(String),
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
     /// The identity could not be written.
     #[error("the file `identity` in the data directory cannot be written: {0}")]
     Io(#[from] io::Error),
@@ -64,39 +71,86 @@ pub enum BootstrapError {
 }
 
 impl ClusterMembership {
+    /// Checks that no running node forbids the use of this directory. Writes nothing, and must precede listening: it asks this node's own
+    /// address.
+    ///
+    /// # Errors
+    /// When the directory is the copy of a running node's, or would become a second cluster of its name.
+    pub async fn check_before_opening(&self) -> Result<(), IdentityError> {
+        let mut responses = Responses::default();
+        loop {
+            match self.next_step(Data::Unopened, &responses) {
+                Step::Open => return Ok(()),
+                Step::Ask(addresses) => responses.asked = Some(self.probe_all(addresses).await),
+                step => return Err(refusal(step)),
+            }
+        }
+    }
+
+    /// The addresses at which other members of this cluster are running, by node number.
+    pub(crate) async fn running_members(&self) -> BTreeMap<u64, String> {
+        let mine = self.hello();
+        let mut addresses = self.0.settings.other_routes();
+        addresses.extend(
+            mine.bootstrap
+                .iter()
+                .flat_map(|record| record.addresses().into_values()),
+        );
+        let cluster = |hello: &Hello| hello.bootstrap.as_ref().map(|record| record.cluster);
+        let responses = self.probe_all(addresses).await.into_iter();
+        let peers = responses.filter_map(|(address, response)| Some((response.ok()?.hello, address)));
+        let members = peers.filter(|(theirs, _)| cluster(theirs) == cluster(&mine));
+        members
+            .map(|(theirs, address)| (node_number(theirs.node_id), address))
+            .collect()
+    }
+
+    async fn probe_all(&self, addresses: BTreeSet<String>) -> BTreeMap<String, Result<Peer, String>> {
+        let responses = join_all(addresses.iter().map(|address| self.probe(address))).await;
+        addresses.into_iter().zip(responses).collect()
+    }
+
     /// Bootstraps the cluster, or waits until this node can join it, for as long as that takes. Returns when the node
     /// is a member and connects to its peers. The node must accept connections meanwhile.
     ///
     /// # Errors
     /// When the node can never join as it is, or its disk or a group fails.
     pub async fn join_cluster(&self, peers: &Peers, groups: &dyn GroupBootstrap) -> Result<Joined, BootstrapError> {
-        let mut answers = None;
+        self.persist().await?;
+        let began = Instant::now();
+        let mut responses = Responses::default();
         loop {
             let evicted = self.observed().evicted;
             if let Some(exclusion) = evicted {
                 return Err(BootstrapError::Rejected(self.why_excluded(exclusion)));
             }
-            match next_step(&self.bootstrap_state(), answers.as_ref()) {
-                BootstrapStep::Serve => break,
-                BootstrapStep::Create(members) => self.create_cluster(members).await?,
-                BootstrapStep::Initialise(record) => {
+            responses.witness.clone_from(&self.observed().witness);
+            responses.waited = began.elapsed();
+            match self.next_step(Data::Open, &responses) {
+                Step::Serve => break,
+                Step::Create(members) => self.create_cluster(members).await?,
+                Step::Initialise(record) => {
                     self.connect(peers, &record);
                     self.initialise(groups, &record).await?;
                     self.replace(|identity| Identity {
                         bootstrapped: true,
+                        recovery: None,
                         ..identity
                     })
                     .await?;
                 }
-                BootstrapStep::Join(record, groups) => self.join(record, groups).await?,
-                BootstrapStep::Refuse(why) => return Err(BootstrapError::Rejected(why)),
-                BootstrapStep::Wait(obstacles) => {
-                    if answers.is_some() {
-                        self.note_obstacles(obstacles);
-                        let _either = rt::timeout(ROUND, self.0.changed.notified()).await;
+                Step::Join(route) => {
+                    if let Some(Ok(peer)) = responses.asked.take().and_then(|mut asked| asked.remove(&route)) {
+                        self.join(&peer).await?;
                     }
-                    answers = Some(self.ask_routes(peers).await);
                 }
+                Step::Ask(routes) => responses.asked = Some(self.ask(routes).await),
+                Step::Wait(obstacles) => {
+                    self.note_obstacles(obstacles);
+                    let _either = rt::timeout(ROUND, self.0.changed.notified()).await;
+                    responses.asked = None;
+                }
+                step => return Err(refusal(step).into()),
             }
         }
         self.observed().waiting_for.clear();
@@ -109,18 +163,6 @@ impl ClusterMembership {
         self.update_log_format();
         drop(rt::spawn("routes", self.clone().follow_routes(peers.clone())));
         Ok(Joined::Serving)
-    }
-
-    fn bootstrap_state(&self) -> BootstrapState {
-        let settings = &self.0.settings;
-        let me = self.hello();
-        let identity = self.identity();
-        BootstrapState {
-            me,
-            is_single: settings.routes.iter().all(|route| *route == settings.advertise),
-            bootstrapped: identity.bootstrapped,
-            restores: identity.restored.is_some(),
-        }
     }
 
     /// Stores the record of a new cluster.
@@ -139,14 +181,10 @@ impl ClusterMembership {
         .await
     }
 
-    /// Asks all routes at once for the hello of the node there.
-    async fn ask_routes(&self, peers: &Peers) -> Answers {
-        let routes = self.0.settings.routes.iter().cloned();
-        let questions = routes.map(|route| async move {
-            let answer = peers.fetch_hello(&route).await;
-            (route, answer)
-        });
-        join_all(questions).await.into_iter().collect()
+    /// Asks all routes at once who is there.
+    async fn ask(&self, routes: BTreeSet<String>) -> BTreeMap<String, Result<Peer, String>> {
+        let responses = join_all(routes.iter().map(|route| self.identify(route))).await;
+        routes.into_iter().zip(responses).collect()
     }
 
     /// Notes what the bootstrap waits for, and logs it when it changes.
@@ -182,8 +220,7 @@ impl ClusterMembership {
     async fn follow_routes(self, peers: Peers) {
         // Without a deadline: times saturate.
         let mut backoff = Backoff::new(ROUND, ROUTE_PAUSE_MAX, Instant::now() + Duration::MAX);
-        let mut routes = self.0.settings.routes.clone();
-        routes.retain(|route| *route != self.0.settings.advertise);
+        let mut routes = Vec::from_iter(self.0.settings.other_routes());
         while !routes.is_empty() && !peers.is_closed() {
             let mut unanswered = Vec::new();
             for route in routes {
@@ -201,5 +238,14 @@ impl ClusterMembership {
             routes = unanswered;
             backoff.wait().await;
         }
+    }
+}
+
+/// The error for a step that ends the startup.
+pub(super) fn refusal(step: Step) -> IdentityError {
+    match step {
+        Step::Mismatch(mismatch) => mismatch.into(),
+        Step::Refuse(why) => IdentityError::Rejected(why),
+        other => IdentityError::Rejected(format!("the startup cannot continue with {other:?}: this is a bug")),
     }
 }

@@ -1,28 +1,35 @@
-//! This node's membership in its cluster: its identity, on disk and in memory, and its side of handshakes.
+//! This node's membership in its cluster: its identity, on disk and in memory.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use futures_util::future::BoxFuture;
-use net::rt::{self, Mutex, MutexGuard};
+use net::{
+    rng::RngSource,
+    rt::{self, Mutex, MutexGuard},
+};
 use serde::Serialize;
 use storage::disk::Disk;
 use tokio::sync::Notify;
 
 use super::{
     BootstrapError, MembershipSettings,
-    admission::{Admission, older_copy},
-    handshake_result::{HandshakeResult, evaluate},
-    identity_file::{Identity, IdentityError, Refill},
+    admission::Admission,
+    identity_file::{Identity, IdentityError, PendingRecovery},
     log_format::FormatAgreement,
+    object_stores::StoreName,
     shared_settings::SharedSettings,
-    starts::{Start, StartCheck, Starts},
+    starts::{Start, Starts},
+    startup::{Data, Directory, Peer, Responses, Step, decide},
 };
-use crate::config::GROUPS_DEFAULT;
-use crate::identity::{BootstrapRecord, Exclusion, Hello, RestoredCluster, UniqueId, node_number};
-use crate::peer::{HandshakePolicy, HandshakeRefusal};
-
-/// Most other nodes to remember something about. A peer may claim any node id.
-const NODES_MAX: usize = 1000;
+use crate::config::Config;
+use crate::identity::{BootstrapRecord, Exclusion, Member, Restore, RestoredCluster, UniqueId, epoch, node_number};
+use crate::peer::{PeerOptions, Peers};
 
 /// The membership of a node, as operators see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -55,15 +62,23 @@ pub(super) struct Inner {
     /// Its id and the number of groups as the groups were started with them. A node that joins a cluster gets others.
     started_with: (u64, u32),
     pub(super) disk: Arc<dyn Disk>,
-    /// The content of the identity file.
+    /// The identity file as this start found it; `None` in a new directory.
+    stored: Option<Identity>,
+    /// The content of the identity file, once this start is persisted.
     identity: Mutex<Identity>,
+    /// Its field `restore`, which every response reads. It changes at most once while the node runs.
+    restore: OnceLock<Restore>,
     /// Held while the file is replaced.
     replacing: Arc<tokio::sync::Mutex<()>>,
     observed: Mutex<Observed>,
     agreement: Mutex<FormatAgreement>,
-    starts: tokio::sync::Mutex<Starts>,
+    pub(super) starts: tokio::sync::Mutex<Starts>,
     /// This start.
     start: Start,
+    /// Whether this start is on the disk. Until then no peer may learn of it.
+    is_persisted: AtomicBool,
+    /// How this node connects to others.
+    pub(super) options: OnceLock<PeerOptions>,
     /// Signalled when the identity has changed, or the node is evicted.
     pub(super) changed: Notify,
 }
@@ -76,70 +91,101 @@ pub(super) struct Observed {
     /// What the bootstrap waits for.
     pub(super) waiting_for: Vec<String>,
     /// What this node tells of its settings.
-    shared_settings: SharedSettings,
+    pub(super) shared_settings: SharedSettings,
     pub(super) admission: Admission,
     /// The latest warning about each node.
-    warnings: BTreeMap<u64, String>,
+    pub(super) warnings: BTreeMap<u64, String>,
+    /// The first node that showed that the cluster exists, while this one was no member.
+    pub(super) witness: Option<Peer>,
+    /// The address of each member's last accepted start, by directory.
+    pub(super) addresses: BTreeMap<UniqueId, String>,
+    /// The object stores of other members, by directory, as in the file `starts`.
+    pub(super) stores: BTreeMap<UniqueId, StoreName>,
 }
 
 impl ClusterMembership {
-    /// Reads the identity of a data directory, or creates one.
+    /// Reads the identity of a data directory, or makes one in memory. Writes nothing: see [`ClusterMembership::persist`].
     ///
     /// # Errors
     /// When the directory belongs to another node, cluster or version, or is damaged, or the disk fails.
     pub async fn open(disk: Arc<dyn Disk>, settings: MembershipSettings) -> Result<Self, IdentityError> {
-        let MembershipSettings {
-            node_id,
-            cluster_name,
-            groups,
-            log_format,
-            bootstrap_node_id,
-            ..
-        } = settings.clone();
-        let directory = disk.clone();
-        let opening = rt::offload(async move {
-            if let Some(mut identity) = Identity::read(&*directory).await? {
-                let becomes_first = identity.cluster_name.is_empty() && bootstrap_node_id == node_id;
-                if becomes_first {
-                    identity.cluster_name.clone_from(&cluster_name);
-                }
-                identity.check(node_id, &cluster_name, groups)?;
-                if becomes_first && !cluster_name.is_empty() {
-                    identity.clone().write(directory).await?;
-                }
-                return Ok(identity);
-            }
-            let identity = Identity {
-                node_id,
-                data: UniqueId::generate(),
-                cluster_name,
-                groups: groups.unwrap_or(GROUPS_DEFAULT),
-                bootstrap: None,
-                bootstrapped: false,
-                restored: None,
-                log_format: None,
-                refill: None,
-            };
-            // Stored before any other node learns the id: a directory must never get a second one.
-            identity.clone().write(directory).await?;
-            Ok::<_, IdentityError>(identity)
+        let files = disk.clone();
+        let reading = rt::offload(async move {
+            let stored = Identity::read(&*files).await?;
+            Ok::<_, IdentityError>((stored, Starts::begin(&*files).await?))
         });
-        let identity = opening.await.map_err(io::Error::other)??;
-        let directory = disk.clone();
-        let counting = rt::offload(async move { Starts::begin(&*directory).await });
-        let starts = counting.await.map_err(io::Error::other)??;
+        let (stored, starts) = reading.await.map_err(io::Error::other)??;
+        let identity = match &stored {
+            Some(stored) => stored.configured_as(&settings)?,
+            None => Identity::new(&settings),
+        };
+        let observed = Observed {
+            stores: starts.stores.clone(),
+            ..Observed::default()
+        };
         Ok(Self(Arc::new(Inner {
-            settings,
             disk,
-            agreement: Mutex::new(FormatAgreement::new(log_format, identity.log_format)),
+            agreement: Mutex::new(FormatAgreement::new(settings.log_format, identity.log_format)),
+            settings,
             started_with: (identity.node_id, identity.groups),
+            stored,
+            restore: identity.restore.map(OnceLock::from).unwrap_or_default(),
             identity: Mutex::new(identity),
             replacing: Arc::default(),
             start: starts.own,
             starts: tokio::sync::Mutex::new(starts),
-            observed: Mutex::default(),
+            is_persisted: AtomicBool::new(false),
+            options: OnceLock::new(),
+            observed: Mutex::new(observed),
             changed: Notify::new(),
         })))
+    }
+
+    /// Whether the directory had no identity. It must be persisted before a journal is created.
+    pub(crate) fn is_new(&self) -> bool {
+        self.0.stored.is_none()
+    }
+
+    /// Stores the identity and this start, unless that is done. Handshakes are rejected until then.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub async fn persist(&self) -> Result<(), IdentityError> {
+        let starts = self.0.starts.lock().await;
+        if self.persisted_start().is_some() {
+            return Ok(());
+        }
+        let (disk, counted) = (self.0.disk.clone(), starts.clone());
+        let changed = Some(self.identity().clone()).filter(|identity| self.0.stored.as_ref() != Some(identity));
+        let writing = rt::offload(async move {
+            counted.store(disk.clone()).await?;
+            // Last, so that the former configuration works until everything else has succeeded.
+            match changed {
+                Some(identity) => identity.write(disk).await,
+                None => Ok(()),
+            }
+        });
+        writing.await.map_err(io::Error::other)??;
+        self.0.is_persisted.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// This start, once it is on the disk.
+    pub(super) fn persisted_start(&self) -> Option<Start> {
+        self.0.is_persisted.load(Ordering::Acquire).then_some(self.0.start)
+    }
+
+    /// The connections of this node, so far to no peer.
+    pub fn start_peers(&self, options: PeerOptions, rng: &RngSource) -> Peers {
+        let options = self.0.options.get_or_init(|| options).clone();
+        Peers::start(Arc::new(self.clone()), options, rng)
+    }
+
+    /// The next step of the startup.
+    pub(super) fn next_step(&self, data: Data, responses: &Responses) -> Step {
+        let stored = self.0.stored.clone().filter(|_| data == Data::Unopened);
+        let identity = stored.unwrap_or_else(|| self.identity().clone());
+        decide(&Directory { identity, data }, &self.0.settings, responses)
     }
 
     pub(super) fn identity(&self) -> MutexGuard<'_, Identity> {
@@ -152,41 +198,39 @@ impl ClusterMembership {
         observed.expect("nothing panics while it holds what was observed")
     }
 
-    fn agreement(&self) -> MutexGuard<'_, FormatAgreement> {
+    pub(super) fn agreement(&self) -> MutexGuard<'_, FormatAgreement> {
         let agreement = self.0.agreement.lock();
         agreement.expect("nothing panics while it holds the agreed format")
     }
 
     /// Sets what peers are told of this node's settings.
-    pub fn declare(&self, values: BTreeMap<String, String>) {
-        self.observed().shared_settings = SharedSettings {
-            values,
-            start: Some(self.0.start),
-            replaces: match self.identity().refill {
-                Some(Refill::Replaces(damaged)) => Some(damaged),
-                _ => None,
-            },
-            exclusion: None,
-        };
+    pub fn declare(&self, config: &Config) {
+        let declared = &mut self.observed().shared_settings;
+        declared.values = config.shared();
+        declared.store = Some(StoreName::of(config));
+    }
+
+    /// Why this node must not write objects: a member might be unable to read them. `has_objects`: whether the cluster has any.
+    pub(crate) fn object_store_conflict(&self, has_objects: bool) -> Option<String> {
+        let (record, me) = (self.bootstrap_record()?, self.member_id());
+        let observed = self.observed();
+        let ours = observed.shared_settings.store.as_ref()?;
+        let mut others = record.members.iter().filter(|(id, _)| **id != me);
+        others.find_map(|(id, member)| {
+            let (node, theirs) = (node_number(*id), observed.stores.get(&member.data));
+            (!ours.is_readable_by(theirs, has_objects)).then(|| match theirs {
+                Some(theirs) => {
+                    format!("this node uses {ours}, and node {node} uses {theirs}: configure the same on every node")
+                }
+                None => format!("node {node} has not reported its object store: start it, or upgrade it"),
+            })
+        })
     }
 
     /// The latest warning about each other node.
     #[cfg(test)]
     pub(super) fn warnings(&self) -> BTreeMap<u64, String> {
         self.observed().warnings.clone()
-    }
-
-    /// Notes a warning about a node. `false`: it is the same as the latest one, and need not be logged again.
-    fn is_new_warning(&self, node: u64, warning: &str) -> bool {
-        let warnings = &mut self.observed().warnings;
-        if warnings.get(&node).is_some_and(|latest| latest == warning) {
-            return false;
-        }
-        if warnings.len() >= NODES_MAX {
-            warnings.clear();
-        }
-        warnings.insert(node, warning.to_owned());
-        true
     }
 
     /// Checks that this data directory may be used to restore a cluster.
@@ -210,9 +254,69 @@ impl ClusterMembership {
     /// When the directory belongs to a cluster already, or the disk fails.
     pub async fn restore(&self, restored: RestoredCluster) -> Result<(), BootstrapError> {
         self.may_restore()?;
-        let restored = Some(restored);
-        self.replace(|identity| Identity { restored, ..identity }).await?;
-        Ok(())
+        let restore = |identity: Identity| Identity {
+            restored: Some(restored),
+            restore: Some(Restore {
+                count: restored.generation,
+                origin: identity.data,
+            }),
+            refill: None,
+            ..identity
+        };
+        Ok(self.replace(restore).await?)
+    }
+
+    /// Makes this member the only one of its cluster, under a new member id. The next start completes the forced recovery.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub(crate) async fn recover(&self, restore: Restore, backup_generation: u64) -> io::Result<()> {
+        let address = self.0.settings.advertise.clone();
+        self.replace(|mut identity| {
+            let Some(record) = &mut identity.bootstrap else {
+                return identity;
+            };
+            let mut members = std::mem::take(&mut record.members);
+            let last_epoch = members.keys().copied().map(epoch).max().unwrap_or(0);
+            members.remove(&identity.node_id);
+            let mut former = identity
+                .recovery
+                .take()
+                .map(|pending| pending.former)
+                .unwrap_or_default();
+            former.extend(members.iter().map(|(id, member)| (member.data, node_number(*id))));
+            let node_id = (last_epoch + 1) << 32 | node_number(identity.node_id);
+            let data = identity.data;
+            record.members.insert(node_id, Member { address, data });
+            Identity {
+                node_id,
+                bootstrapped: false,
+                restored: None,
+                refill: None,
+                restore: Some(restore),
+                recovery: Some(PendingRecovery {
+                    former,
+                    backup_generation,
+                }),
+                ..identity
+            }
+        })
+        .await
+    }
+
+    /// The forced recovery that this node has yet to complete.
+    pub(crate) fn pending_recovery(&self) -> Option<PendingRecovery> {
+        self.identity().recovery.clone()
+    }
+
+    /// The last restore or forced recovery of the cluster.
+    pub(crate) fn last_restore(&self) -> Option<Restore> {
+        self.0.restore.get().copied()
+    }
+
+    /// Whether this node belongs to a cluster.
+    pub(crate) fn is_member(&self) -> bool {
+        self.identity().bootstrap.is_some()
     }
 
     /// The cluster that this node restores, or has restored, as its bootstrap node.
@@ -295,8 +399,12 @@ impl ClusterMembership {
         drop(rt::spawn("log format", storing));
     }
 
-    /// Whether a data directory belongs or belonged to a member of this cluster, as far as this node knows.
+    /// Whether the owner of the S3 bucket with this id is this cluster, as far as this node knows.
     pub(crate) fn is_member_directory(&self, data: UniqueId) -> bool {
+        // The survivor of a forced recovery keeps its directory, which its former peers know, so it claims the bucket under another id.
+        if let Some(restore) = self.last_restore() {
+            return restore.origin == data;
+        }
         let record = self.bootstrap_record();
         record.is_none_or(|record| record.member_with(data).is_some() || self.observed().admission.has_left(data))
     }
@@ -307,14 +415,18 @@ impl ClusterMembership {
         self.identity().groups
     }
 
-    /// Stores the record of a cluster that has this node as a member, and so many groups.
-    pub(super) async fn join(&self, record: BootstrapRecord, groups: u32) -> io::Result<()> {
+    /// Joins the cluster of a peer whose record has this node as a member.
+    pub(super) async fn join(&self, peer: &Peer) -> io::Result<()> {
+        let Some(record) = peer.hello.bootstrap.clone() else {
+            return Ok(());
+        };
         tracing::info!(cluster = %record.cluster, members = ?record.addresses(), "joining a cluster");
         self.replace(
             |identity| match (&identity.bootstrap, record.member_with(identity.data)) {
                 (None, Some(node_id)) => Identity {
                     node_id,
-                    groups,
+                    groups: peer.hello.groups,
+                    restore: peer.settings.restore,
                     bootstrap: Some(record),
                     bootstrapped: true,
                     refill: None,
@@ -324,33 +436,6 @@ impl ClusterMembership {
             },
         )
         .await
-    }
-
-    /// Refuses a member whose data directory is older than one that this node has met.
-    async fn check_start(&self, theirs: &Hello, start: Option<Start>) -> Result<(), HandshakeRefusal> {
-        let Some(start) = start else {
-            // A program of an earlier version.
-            return Ok(());
-        };
-        let mut starts = self.0.starts.lock().await;
-        let found = starts.check(theirs.data, &start);
-        if matches!(found, StartCheck::New | StartCheck::Older) {
-            let mut noted = starts.clone();
-            noted.note(theirs.data, start, found);
-            // Stored first: after a restart this node must find the same.
-            let storing = rt::offload(noted.clone().store(self.0.disk.clone())).await;
-            let stored = storing.map_err(io::Error::other).flatten();
-            stored.map_err(|error| format!("the file `starts` cannot be written: {error}"))?;
-            *starts = noted;
-        }
-        match found {
-            StartCheck::Older => Err(HandshakeRefusal {
-                reason: older_copy(node_number(theirs.node_id)),
-                exclusion: Some(Exclusion::IsOlderCopy),
-            }),
-            StartCheck::Late => Err("that process has ended".to_owned().into()),
-            StartCheck::Known | StartCheck::New => Ok(()),
-        }
     }
 
     /// Changes the identity, on disk and then in memory. Completes even if the caller is dropped.
@@ -367,96 +452,13 @@ impl ClusterMembership {
             rt::offload(after.clone().write(this.0.disk.clone()))
                 .await
                 .map_err(io::Error::other)??;
+            if let Some(restore) = after.restore {
+                this.0.restore.get_or_init(|| restore);
+            }
             *this.identity() = after;
             this.0.changed.notify_one();
             Ok(())
         });
         replacing.await.map_err(io::Error::other)?
-    }
-}
-
-impl HandshakePolicy for ClusterMembership {
-    fn hello(&self) -> Hello {
-        let settings = &self.0.settings;
-        let identity = self.identity();
-        Hello {
-            node_id: identity.node_id,
-            data: identity.data,
-            advertise: settings.advertise.clone(),
-            cluster_name: identity.cluster_name.clone(),
-            groups: identity.groups,
-            bootstrap_node_id: settings.bootstrap_node_id,
-            bootstrap: identity.bootstrap.clone(),
-            formats: self.agreement().mine(),
-        }
-    }
-
-    fn admit<'a>(&'a self, theirs: &'a Hello, settings: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>> {
-        Box::pin(async move {
-            if self.observed().admission.has_left(theirs.data) {
-                return Err(self.former_directory(theirs.data).into());
-            }
-            if let HandshakeResult::Join(record) = evaluate(&self.hello(), theirs) {
-                self.join(record, theirs.groups)
-                    .await
-                    .map_err(|error| format!("its identity cannot be written: {error}"))?;
-            }
-            match evaluate(&self.hello(), theirs) {
-                _ if self.must_start_again() => Err("this node is starting again as a member of its cluster"
-                    .to_owned()
-                    .into()),
-                HandshakeResult::Accepted => {
-                    self.check_start(theirs, SharedSettings::from_bytes(settings).start)
-                        .await?;
-                    if !self.agreement().note(theirs.node_id, theirs.formats) {
-                        let (node, format) = (theirs.node_id, theirs.formats.supported);
-                        tracing::warn!(
-                            node,
-                            format,
-                            "a member reads the log only up to this format, and newer ones are written: start it with the newer \
-                             program, or with a higher `raft.log_format`"
-                        );
-                    }
-                    self.update_log_format();
-                    Ok(())
-                }
-                HandshakeResult::Join(_) | HandshakeResult::NotBootstrapped => {
-                    Err("no cluster has been created yet".to_owned().into())
-                }
-                HandshakeResult::Rejected(why) | HandshakeResult::NotAdmitted(why) => Err(why.into()),
-            }
-        })
-    }
-
-    fn exclusion(&self, theirs: &Hello) -> Option<Exclusion> {
-        let has_left = self.observed().admission.has_left(theirs.data);
-        has_left.then_some(Exclusion::HasLeft)
-    }
-
-    fn shared_settings(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
-        let settings = self.observed().shared_settings.clone();
-        SharedSettings { exclusion, ..settings }.to_bytes()
-    }
-
-    fn compare_settings(&self, theirs: &Hello, settings: &[u8]) {
-        let (node, address) = (node_number(theirs.node_id), &theirs.advertise);
-        let shared = SharedSettings::from_bytes(settings);
-        self.note_applicant(theirs, shared.replaces);
-        if let Some(exclusion) = shared.exclusion {
-            self.heed_exclusion(theirs, exclusion);
-        }
-        if !matches!(evaluate(&self.hello(), theirs), HandshakeResult::Accepted) {
-            return;
-        }
-        let differences = self.observed().shared_settings.differences(&shared).join(", ");
-        if !differences.is_empty() && self.is_new_warning(node, &differences) {
-            tracing::warn!(
-                event = "settings_differ",
-                node,
-                address,
-                differences,
-                "a member has other settings than this node: use the same on every node, and restart the nodes one by one"
-            );
-        }
     }
 }

@@ -9,35 +9,39 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `membership` | the membership of the running node: its identity, and its side of handshakes |
+//! | `membership`, `peer_policy` | the membership of the running node: its identity; its side of handshakes |
 //! | `identity_file`, `text_file` | the file `identity` in the data directory; the form of such files |
 //! | `starts` | tells a data directory from an older copy of it |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
-//! | `bootstrap` | the steps of bootstrapping or joining a cluster; pure |
+//! | `startup` | whether a directory is opened, quarantined, bootstraps or joins a cluster; pure |
 //! | `join` | takes these steps, and follows members that have moved |
 //! | `roster` | the nodes that the cluster wants, and operations that change them; pure |
 //! | `admission` | what a node makes of the roster, and of nodes that ask to join |
-//! | `refill` | damaged data is set aside, and the node filled again by the others |
+//! | `refill` | quarantine of corrupt data, after which the node is rebuilt from its peers |
+//! | `object_stores` | whether all members can read the objects that this node would write; pure |
 //! | `log_format` | negotiation of the format of commands in the log |
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
 mod admission;
-mod bootstrap;
 mod handshake_result;
 mod identity_file;
 mod join;
 mod log_format;
 mod membership;
+mod object_stores;
+mod peer_policy;
 pub mod refill;
 pub(crate) mod roster;
 mod settings;
 mod shared_settings;
 mod starts;
+mod startup;
 #[cfg(test)]
 mod tests;
 mod text_file;
 
-pub use identity_file::{IdentityError, NAME as IDENTITY};
+pub(crate) use identity_file::PendingRecovery;
+pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY};
 pub use join::{BootstrapError, GroupBootstrap, Joined};
 pub use membership::{ClusterMembership, MembershipStatus};
 pub use settings::MembershipSettings;

@@ -1,52 +1,93 @@
-//! Refill: a node that finds its data damaged sets it aside, begins with an empty directory, and takes its old place in the cluster.
+//! Quarantine: a node whose data is corrupt beyond repair moves it aside, begins with an empty directory, and is rebuilt from its peers.
 //!
-//! The identity file leads through it: [`order`] notes that the data is damaged, and [`set_aside`] moves it at the next start, and writes the
-//! identity of a new directory that names the damaged one. The other nodes hear of it when the node asks to join. One of them then lets it
-//! take the old place, as an operator does after the loss of a disk, if the others have a majority.
+//! The identity file records the steps. [`ClusterMembership::order_quarantine`] marks the directory once a peer has confirmed a quorum
+//! without it. [`set_aside`] moves the data at the next start, and writes the identity of a new directory that names the old one. The
+//! other nodes learn of that when the node asks to join, and one of them replaces the old member, as an operator would.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
+use futures_util::future::select_ok;
+use net::rt::{self, Instant};
 use storage::disk::Disk;
 
-use super::identity_file::{Identity, JOURNAL, NAME, Refill};
-use super::starts;
-use crate::identity::{UniqueId, node_number};
+use super::identity_file::{Identity, IdentityError, JOURNAL, NAME, Refill};
+pub use super::startup::Denied;
+use super::startup::{Data, Responses, Step};
+use super::{ClusterMembership, join::refusal, starts};
+use crate::identity::node_number;
+use crate::peer::Peers;
+
+/// The request to confirm that a healthy quorum has every group without the sender. It has no payload, and any response but an error
+/// is the confirmation.
+pub(crate) const CONFIRM_QUORUM: u8 = 0x4a;
+
+/// How long a peer may take to collect the reports of all members.
+const CONFIRM_DEADLINE: Duration = Duration::from_secs(8);
+
+/// The pause between two rounds of requests.
+const CONFIRM_PAUSE: Duration = Duration::from_millis(250);
 
 /// The folder that damaged data is moved to.
 pub const FOLDER: &str = "damaged";
 
-/// How many members a cluster needs, so that the others have everything without one of them.
-const MEMBERS_MIN: usize = 3;
-
-/// Whether a node with damaged data can be filled again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Possible {
-    /// It will, once it has started again.
-    Yes,
-    /// No: the others may lack some of its data.
-    OthersAreTooFew,
-    /// Not now: it was before, and what was set aside then is still there. The disk may be failing, or become full.
-    NotTwice,
+/// Why corrupt data stays in place.
+#[derive(Debug, thiserror::Error)]
+pub enum QuarantineError {
+    /// It may be needed.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The identity cannot be read or written.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
 }
 
-/// Notes durably that the data of a node is damaged, if the others can fill it again.
-///
-/// # Errors
-/// If the disk fails.
-pub async fn order(disk: Arc<dyn Disk>) -> io::Result<Possible> {
-    let Ok(Some(identity)) = Identity::read(&*disk).await else {
-        return Ok(Possible::OthersAreTooFew);
-    };
-    let members = identity.bootstrap.as_ref().map_or(0, |record| record.members.len());
-    if members < MEMBERS_MIN {
-        return Ok(Possible::OthersAreTooFew);
+impl ClusterMembership {
+    /// Marks corrupt data for quarantine at the next start, if a peer confirms that the cluster does not need it.
+    ///
+    /// # Errors
+    /// When the data must stay, or the disk fails.
+    pub(crate) async fn order_quarantine(&self, peers: &Peers) -> Result<(), QuarantineError> {
+        let disk = self.0.disk.clone();
+        let listed = rt::offload(async move { disk.list(FOLDER).await }).await;
+        let quarantined = listed.map_err(io::Error::other).flatten().map_err(IdentityError::Io)?;
+        let has_quarantine = quarantined.iter().any(|name| name == NAME);
+        let began = Instant::now();
+        let mut responses = Responses::default();
+        loop {
+            responses.waited = began.elapsed();
+            match self.next_step(Data::Corrupt { has_quarantine }, &responses) {
+                Step::ConfirmQuorum => responses.quorum = Some(self.confirm_quorum(peers).await?),
+                Step::Quarantine => break,
+                Step::Keep(denied) => return Err(denied.into()),
+                step => return Err(refusal(step).into()),
+            }
+        }
+        let refill = Some(Refill::Ordered);
+        let marked = self.replace(|identity| Identity { refill, ..identity }).await;
+        Ok(marked.map_err(IdentityError::Io)?)
     }
-    if disk.list(FOLDER).await?.iter().any(|name| name == NAME) {
-        return Ok(Possible::NotTwice);
+
+    /// Asks all other members, of which there is at least one. Returns the first confirmation, or the last reason against it.
+    async fn confirm_quorum(&self, peers: &Peers) -> Result<Result<(), String>, IdentityError> {
+        self.persist().await?;
+        if let Some(record) = self.bootstrap_record() {
+            self.connect(peers, &record);
+        }
+        rt::sleep(CONFIRM_PAUSE).await;
+        let evicted = self.observed().evicted;
+        if let Some(exclusion) = evicted {
+            return Err(IdentityError::Rejected(self.why_excluded(exclusion)));
+        }
+        let ask = |member| {
+            Box::pin(async move {
+                let response = peers
+                    .call(member, CONFIRM_QUORUM, 0, Vec::new(), CONFIRM_DEADLINE)
+                    .await;
+                response.map_err(|error| format!("node {}: {error}", node_number(member)))
+            })
+        };
+        Ok(select_ok(peers.known().into_keys().map(ask)).await.map(drop))
     }
-    let refill = Some(Refill::Ordered);
-    Identity { refill, ..identity }.write(disk).await?;
-    Ok(Possible::Yes)
 }
 
 /// Whether the data of a node is to be set aside before it starts.
@@ -79,15 +120,12 @@ pub async fn set_aside(disk: Arc<dyn Disk>) -> io::Result<()> {
         _ => {}
     }
     let new = Identity {
-        node_id: node_number(damaged.node_id),
-        data: UniqueId::generate(),
-        cluster_name: damaged.cluster_name.clone(),
-        groups: damaged.groups,
-        bootstrap: None,
-        bootstrapped: false,
-        restored: None,
-        log_format: None,
         refill: Some(Refill::Replaces(damaged.data)),
+        ..Identity::unused(
+            node_number(damaged.node_id),
+            damaged.cluster_name.clone(),
+            damaged.groups,
+        )
     };
     let old = Identity {
         refill: None,
@@ -110,7 +148,9 @@ mod tests {
     use storage::memory::MemoryDisk;
 
     use super::*;
-    use crate::identity::{BootstrapRecord, Member};
+    use crate::cluster::MembershipSettings;
+    use crate::identity::{BootstrapRecord, Member, UniqueId};
+    use crate::peer::PeerOptions;
 
     fn member(members: u64) -> Identity {
         let record = |number| {
@@ -131,6 +171,22 @@ mod tests {
             restored: None,
             log_format: Some(5),
             refill: None,
+            restore: None,
+            recovery: None,
+        }
+    }
+
+    /// Why the data of a member stays, where no peer needs to be asked.
+    async fn denial(disk: &Arc<dyn Disk>) -> Denied {
+        let settings = MembershipSettings {
+            cluster_name: "prod".into(),
+            ..MembershipSettings::alone(1, "n1:1")
+        };
+        let membership = ClusterMembership::open(disk.clone(), settings).await.unwrap();
+        let peers = membership.start_peers(PeerOptions::default(), &net::rng::RngSource::from_seed(1));
+        match membership.order_quarantine(&peers).await {
+            Err(QuarantineError::Denied(denied)) => denied,
+            other => panic!("{other:?}"),
         }
     }
 
@@ -142,7 +198,8 @@ mod tests {
             let segment = disk.create("journal/1.seg").await.unwrap();
             segment.write_at(0, vec![Bytes::from_static(b"damaged")]).await.unwrap();
             assert!(!is_ordered(&*disk).await.unwrap());
-            assert_eq!(order(disk.clone()).await.unwrap(), Possible::Yes);
+            let refill = Some(Refill::Ordered);
+            Identity { refill, ..member(3) }.write(disk.clone()).await.unwrap();
             assert!(is_ordered(&*disk).await.unwrap());
             set_aside(disk.clone()).await.unwrap();
             assert!(!is_ordered(&*disk).await.unwrap());
@@ -153,7 +210,7 @@ mod tests {
             assert_ne!(new.data, UniqueId(1));
             // It joins, and is damaged again.
             member(3).write(disk.clone()).await.unwrap();
-            assert_eq!(order(disk.clone()).await.unwrap(), Possible::NotTwice);
+            assert_eq!(denial(&disk).await, Denied::Occupied);
         })
         .unwrap();
     }
@@ -161,12 +218,11 @@ mod tests {
     #[test]
     fn a_node_that_others_cannot_fill_again_keeps_its_data_in_place() {
         rt::block_on(async {
-            for members in [1, 2] {
-                let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-                member(members).write(disk.clone()).await.unwrap();
-                assert_eq!(order(disk.clone()).await.unwrap(), Possible::OthersAreTooFew);
-                assert!(!is_ordered(&*disk).await.unwrap());
-            }
+            let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+            member(1).write(disk.clone()).await.unwrap();
+            assert_eq!(denial(&disk).await, Denied::NoPeers);
+            assert_eq!(disk.list("").await.unwrap(), [NAME]);
+            assert!(!is_ordered(&*disk).await.unwrap());
         })
         .unwrap();
     }

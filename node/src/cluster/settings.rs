@@ -1,6 +1,8 @@
 //! Settings of a node's membership.
 
-use crate::config::Config;
+use std::collections::BTreeSet;
+
+use crate::config::{ColdBackend, Config};
 use crate::stream::LOG_FORMAT;
 
 /// What the configuration says about this node and its cluster.
@@ -21,6 +23,8 @@ pub struct MembershipSettings {
     pub routes: Vec<String>,
     /// The newest format of commands that this node reads.
     pub log_format: u8,
+    /// Whether it uses an S3 bucket.
+    pub has_bucket: bool,
 }
 
 impl MembershipSettings {
@@ -29,6 +33,7 @@ impl MembershipSettings {
     pub fn of(config: &Config) -> Self {
         let single = Self {
             log_format: config.raft.log_format_max(),
+            has_bucket: config.cold.backend == ColdBackend::S3,
             ..Self::alone(config.server.node_id, config.advertised())
         };
         match &config.cluster {
@@ -53,6 +58,13 @@ impl MembershipSettings {
             bootstrap_node_id: node_id,
             routes: Vec::new(),
             log_format: LOG_FORMAT,
+            has_bucket: false,
         }
+    }
+
+    /// The routes, without this node's own address.
+    pub(super) fn other_routes(&self) -> BTreeSet<String> {
+        let others = self.routes.iter().filter(|route| **route != self.advertise);
+        others.cloned().collect()
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::starts::Start;
-use crate::identity::{Exclusion, UniqueId};
+use super::{object_stores::StoreName, starts::Start};
+use crate::identity::{Exclusion, Restore, UniqueId};
 
 /// The settings that a node sends. JSON: later versions may add keys, which earlier ones ignore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +21,15 @@ pub(super) struct SharedSettings {
     /// The damaged data directory whose place the node asks for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replaces: Option<UniqueId>,
+    /// The last restore of its cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) restore: Option<Restore>,
+    /// Its object store: see `object_stores`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) store: Option<StoreName>,
+    /// Whether it admits no other nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_closed: bool,
     /// Why the receiver must end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) exclusion: Option<Exclusion>,

@@ -4,8 +4,8 @@
 //! follows is that start itself, the one after it, or a later one. Anything else has forgotten what the node has promised since: its votes
 //! and acknowledgements must not count. Such a directory stops for good, and an operator replaces it.
 //!
-//! A copy that was taken during the same life of a process is its successor, too. What it lacks is noticed when a node returns that knows it
-//! (see `replication::divergence`).
+//! A copy that was taken from a running process looks like its successor. It is rejected while that process still responds
+//! (`peer_policy`). Otherwise what it lacks is noticed when a node returns that has it (see `replication::divergence`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -15,7 +15,7 @@ use net::rt;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
-use super::text_file::TextFile;
+use super::{object_stores::StoreName, text_file::TextFile};
 use crate::identity::UniqueId;
 
 /// The name of the file.
@@ -70,6 +70,9 @@ pub(super) struct Starts {
     /// Tokens of starts that were refused. What comes after them is refused, too: a copy that is started again and again would otherwise
     /// count past the start that it is compared with.
     refused: BTreeSet<u64>,
+    /// The object store that each directory reported with its last start.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) stores: BTreeMap<UniqueId, StoreName>,
 }
 
 /// What a node makes of a start that another one shows.
@@ -86,7 +89,7 @@ pub(super) enum StartCheck {
 }
 
 impl Starts {
-    /// Counts a start, durably. The node connects to others only afterwards.
+    /// Reads the file, and counts a start in memory. The node connects to others only after [`Starts::store`].
     ///
     /// # Errors
     /// If the disk fails, or the file is damaged.
@@ -107,13 +110,17 @@ impl Starts {
             token: rt::random_u64(),
             former: token,
         };
-        FILE.write(disk, &starts).await?;
         Ok(starts)
     }
 
     /// Stores what was noted.
     pub(super) async fn store(self, disk: Arc<dyn Disk>) -> io::Result<()> {
         FILE.write(&*disk, &self).await
+    }
+
+    /// The last start of a directory that this node has met.
+    pub(super) fn last(&self, data: UniqueId) -> Option<Start> {
+        self.met.get(&data).map(|met| met.last)
     }
 
     pub(super) fn check(&self, data: UniqueId, shown: &Start) -> StartCheck {
@@ -198,9 +205,11 @@ crc32c 3c7eaa3f
     #[test]
     fn each_start_follows_the_one_before() {
         rt::block_on(async {
-            let disk = MemoryDisk::new();
-            let first = Starts::begin(&disk).await.unwrap().own;
-            let second = Starts::begin(&disk).await.unwrap().own;
+            let disk = Arc::new(MemoryDisk::new());
+            let starts = Starts::begin(&*disk).await.unwrap();
+            let first = starts.own;
+            starts.store(disk.clone()).await.unwrap();
+            let second = Starts::begin(&*disk).await.unwrap().own;
             assert_eq!((first.count, second.count, second.former), (1, 2, first.token));
             assert!(second.may_follow(&first) && !first.may_follow(&second));
         })

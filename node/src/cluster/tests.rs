@@ -156,6 +156,8 @@ struct Host {
     settings: MembershipSettings,
     /// The settings that it tells the others.
     shared: BTreeMap<String, String>,
+    /// If not, it behaves like a clone that cannot reach its original.
+    checks_for_original: bool,
     disk: MemoryDisk,
     groups: Groups,
 }
@@ -208,7 +210,7 @@ impl Host {
             left: Arc::new(AtomicUsize::new(operations)),
         };
         let membership = ClusterMembership::open(Arc::new(disk), self.settings.clone()).await?;
-        membership.declare(self.shared.clone());
+        membership.observed().shared_settings.values = self.shared.clone();
         let ms = Duration::from_millis;
         let options = PeerOptions {
             handshake: ms(1000),
@@ -217,11 +219,11 @@ impl Host {
             backoff_max: ms(50),
             ..PeerOptions::default()
         };
-        let peers = Peers::start(
-            Arc::new(membership.clone()),
-            options,
-            &RngSource::from_seed(self.settings.node_id),
-        );
+        let peers = membership.start_peers(options, &RngSource::from_seed(self.settings.node_id));
+        if self.checks_for_original {
+            membership.check_before_opening().await?;
+        }
+        membership.persist().await?;
         let listener = bind(&self.settings.advertise).await;
         let serving = peers.clone();
         let accepting = rt::spawn("accept", async move {
@@ -257,6 +259,7 @@ impl Host {
         Host {
             settings: self.settings.clone(),
             shared: self.shared.clone(),
+            checks_for_original: true,
             disk: MemoryDisk::new(),
             groups: Groups::default(),
         }
@@ -294,8 +297,10 @@ async fn hosts() -> [Host; 3] {
             // Some have a route to themselves, too.
             routes: addresses.iter().skip(usize::from(node_id == 1)).cloned().collect(),
             log_format: LOG_FORMAT,
+            has_bucket: false,
         },
         shared: BTreeMap::new(),
+        checks_for_original: true,
         disk: MemoryDisk::new(),
         groups: Groups::default(),
     })
@@ -495,6 +500,7 @@ fn a_single_node_keeps_its_cluster_across_restarts() {
         let host = Host {
             settings,
             shared: BTreeMap::new(),
+            checks_for_original: true,
             disk: MemoryDisk::new(),
             groups: Groups::default(),
         };
@@ -609,5 +615,93 @@ fn a_node_that_the_cluster_does_not_know_asks_to_join_and_becomes_a_member() {
         }
         let why = third_node.membership.evicted().await;
         assert!(why.contains("no longer belongs to cluster"), "{why}");
+    });
+}
+
+/// Starts all hosts, and waits until they are one cluster.
+async fn bootstrapped(hosts: &[Host; 3]) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for host in hosts {
+        nodes.push(host.start().await);
+    }
+    assert_bootstrapped(hosts, &mut nodes).await;
+    nodes
+}
+
+/// The files of a directory with their content.
+async fn files(disk: &MemoryDisk) -> BTreeMap<String, Bytes> {
+    let mut files = BTreeMap::new();
+    for name in disk.list("").await.unwrap() {
+        let file = disk.open(&name).await.unwrap();
+        let len = file.len().await.unwrap() as usize;
+        files.insert(name, file.read_at(0, len).await.unwrap());
+    }
+    files
+}
+
+#[test]
+fn a_clone_of_a_running_node_is_rejected_by_itself_or_by_its_peers() {
+    run(async {
+        let hosts = hosts().await;
+        let mut nodes = bootstrapped(&hosts).await;
+        let mut clone = hosts[2].with_empty_disk();
+        clone.settings.advertise = self::hosts().await[0].settings.advertise.clone();
+        let copied = files(&hosts[2].disk).await;
+        for (name, bytes) in &copied {
+            let file = clone.disk.create(name).await.unwrap();
+            file.write_at(0, vec![bytes.clone()]).await.unwrap();
+        }
+
+        let error = clone.start_with_failing_disk(usize::MAX).await.err().unwrap();
+        assert!(error.to_string().contains("node 3 is already running at"), "{error}");
+        assert_eq!(files(&clone.disk).await, copied);
+
+        clone.checks_for_original = false;
+        let running = clone.start().await;
+        let why = running.membership.evicted().await;
+        assert!(why.contains("another process uses a copy"), "{why}");
+        drop(running);
+        assert_eq!(nodes[0].peers.known()[&3], hosts[2].settings.advertise);
+        // The original still restarts.
+        drop(nodes.pop());
+        nodes.push(hosts[2].start().await);
+        assert_bootstrapped(&hosts, &mut nodes).await;
+    });
+}
+
+#[test]
+fn a_wiped_bootstrap_node_without_routes_hears_its_members_and_waits() {
+    run(async {
+        let hosts = hosts().await;
+        let mut nodes = bootstrapped(&hosts).await;
+        drop(nodes.remove(0));
+        let mut wiped = hosts[0].with_empty_disk();
+        wiped.settings.routes.clear();
+        let node = wiped.start().await;
+        until(
+            "only the members are in its way",
+            || matches!(&node.membership.status().waiting_for[..], [why] if why.contains("cluster replace 1")),
+        )
+        .await;
+        assert_eq!(node.cluster(), None);
+        assert!(nodes[0].membership.applicants().contains_key(&1));
+    });
+}
+
+#[test]
+fn a_bootstrap_node_without_routes_admits_no_other_node() {
+    run(async {
+        let [mut first, mut second, _] = hosts().await;
+        first.settings.routes.clear();
+        second.settings.routes = vec![first.settings.advertise.clone()];
+        let mut member = first.start().await;
+        member.joined().await.unwrap();
+        let other = second.start().await;
+        until("it is told why", || {
+            let waiting_for = other.membership.status().waiting_for;
+            waiting_for.iter().any(|why| why.contains("has no `cluster.routes`"))
+        })
+        .await;
+        assert!(member.membership.applicants().is_empty());
     });
 }

@@ -15,6 +15,7 @@
 //! | `connection` | what is known of a request's connection |
 //! | `cluster` | nodes and operations of the cluster |
 //! | `response`, `response_body`, `gzip`, `date` | status, headers and bodies of responses |
+//! | `restored_tags` | entity tags after a restore |
 //! | `errors`, `refusal` | the form of errors, and which error a failure becomes |
 //! | `counts` | metrics |
 
@@ -40,6 +41,7 @@ mod refusal;
 mod request;
 mod response;
 mod response_body;
+mod restored_tags;
 mod routes;
 mod snapshots;
 mod usage;
@@ -72,7 +74,7 @@ use body::Bodies;
 use cors::AllowedOrigins;
 use counts::Counts;
 use date::Date;
-use errors::ApiError;
+use errors::{ApiError, ErrorCode};
 use live::Live;
 use request::ApiRequest;
 use routes::AdminEndpoint;
@@ -184,6 +186,9 @@ impl Http {
             response = gzip::compress(accepts_gzip, response);
         }
         let headers = response.headers_mut();
+        if let Some(restore) = self.node.membership.last_restore() {
+            restored_tags::qualify(headers, restore);
+        }
         if method == Method::GET && !self.node.access.is_open() {
             console::isolate_documents(headers);
         }
@@ -217,7 +222,12 @@ impl Http {
         let (mut head, body) = request.into_parts();
         framing::check(&head)?;
         self.origins.check(&head)?;
+        let knows_its_tags = self.resolve_tags(&mut head);
         let mut request = request::parse(&head)?;
+        if !knows_its_tags && !matches!(request, ApiRequest::Console(_) | ApiRequest::Admin(_)) {
+            let message = "this node has not joined its cluster yet, and cannot evaluate entity tags; retry later";
+            return Err(ErrorCode::NoLeader.with_message(message));
+        }
         if self.node.config.http.read_consistency == ReadConsistency::Local {
             request.read_locally_by_default(&head.uri);
         }
@@ -233,6 +243,20 @@ impl Http {
             consumer.take_bytes(received);
         }
         self.or_no_bucket(result, request::bucket_of(&head), local).await
+    }
+
+    /// Turns the tags in the conditions of a request into plain ones. `false`: there are some, and this node does not know yet whether
+    /// its cluster was restored.
+    fn resolve_tags(&self, head: &mut Parts) -> bool {
+        if !restored_tags::names_a_tag(&head.headers) {
+            return true;
+        }
+        let membership = &self.node.membership;
+        let is_member = membership.is_member();
+        if let Some(restore) = membership.last_restore() {
+            restored_tags::resolve(&mut head.headers, restore);
+        }
+        is_member
     }
 
     async fn handle(&self, head: &Parts, request: ApiRequest, body: impl Body<Data = Bytes>) -> HttpResult {

@@ -37,7 +37,8 @@ pub use garbage_report::{GarbageReport, ToDelete, ToRewrite};
 pub(crate) use names::{Name, Names};
 pub use object::{Directory, Packed, RunEntry, key_of, named, object_of, prefix_of};
 pub(crate) use owner::{
-    HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, Owner, heartbeat_every, heartbeat_prefix, packed, wait_for_new_owner,
+    HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, Owner, heartbeat_every, heartbeat_prefix, is_taken_over, packed,
+    wait_for_new_owner,
 };
 pub(crate) use store::count;
 pub use store::{ColdReadError, Options, READS_MAX, Store, Traffic, TrafficNow};

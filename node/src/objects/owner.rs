@@ -65,6 +65,7 @@ pub(crate) struct Owner {
 /// The claim of the first generation, made before the first upload.
 #[derive(Debug)]
 pub(crate) struct OwnershipClaim {
+    generation: u64,
     owner: Owner,
     claimed: OnceCell<()>,
 }
@@ -97,7 +98,7 @@ pub(crate) fn heartbeat_every(record_every: Duration) -> Duration {
 }
 
 /// Whether another cluster has restored the objects. The first owner has restored nothing, also if it has left and this node doesn't know of it.
-fn is_taken_over(generation: u64, owner: &Owner, is_ours: impl Fn(UniqueId) -> bool) -> bool {
+pub(crate) fn is_taken_over(generation: u64, owner: &Owner, is_ours: impl Fn(UniqueId) -> bool) -> bool {
     generation > 0 && !is_ours(UniqueId(owner.data))
 }
 
@@ -107,11 +108,15 @@ fn generation_of(prefix: &str, name: &str) -> Option<u64> {
 }
 
 impl Store {
-    /// The same, which claims ownership before the first upload.
+    /// The same, which claims ownership before the first upload. The first generation is the cluster's restore counter.
     #[must_use]
-    pub(crate) fn owned_by(mut self, owner: Owner) -> Self {
+    pub(crate) fn owned_by(mut self, generation: u64, owner: Owner) -> Self {
         let claimed = OnceCell::new();
-        self.ownership_claim = Some(OwnershipClaim { owner, claimed });
+        self.ownership_claim = Some(OwnershipClaim {
+            generation,
+            owner,
+            claimed,
+        });
         self
     }
 
@@ -120,14 +125,22 @@ impl Store {
     /// # Errors
     /// When that is unknown.
     pub(crate) async fn claim_ownership(&self, until: Instant) -> Result<(), String> {
-        let (Some(OwnershipClaim { owner, claimed }), Some(cluster)) = (&self.ownership_claim, self.cluster()) else {
+        let (
+            Some(OwnershipClaim {
+                generation,
+                owner,
+                claimed,
+            }),
+            Some(cluster),
+        ) = (&self.ownership_claim, self.cluster())
+        else {
             return Ok(());
         };
         let claiming = claimed.get_or_try_init(|| async {
             if self.owner(cluster).await?.is_none() {
                 self.check_new_bucket(cluster).await?;
                 // If the name is taken, another node has claimed it.
-                self.claim_generation(cluster, 0, owner).await?;
+                self.claim_generation(cluster, *generation, owner).await?;
             }
             Ok(())
         });
@@ -294,7 +307,7 @@ mod tests {
                 Arc::new(MemoryColdStore::default()),
                 Instant::now() + Duration::from_secs(5),
             );
-            let store = Store::new(backend, options()).owned_by(owner(1));
+            let store = Store::new(backend, options()).owned_by(0, owner(1));
             store.set_cluster(7);
             store.expect_objects();
             let claimed = store.put("a", &packed(HEARTBEAT, &owner(0)), soon).await.unwrap_err();
@@ -363,7 +376,7 @@ mod tests {
             let backend = Arc::new(MemoryColdStore::default());
             let object = packed(HEARTBEAT, &owner(0));
             for (data, key) in [(1, "a"), (2, "b")] {
-                let store = Store::new(backend.clone(), options()).owned_by(owner(data));
+                let store = Store::new(backend.clone(), options()).owned_by(0, owner(data));
                 store.set_cluster(7);
                 let soon = Instant::now() + Duration::from_secs(5);
                 assert_eq!(store.claim_ownership(soon).await, Ok(()));
@@ -409,7 +422,7 @@ mod tests {
                 patience: Duration::from_millis(20),
                 ..options()
             };
-            let store = Store::new(backend.clone(), options).owned_by(owner(1));
+            let store = Store::new(backend.clone(), options).owned_by(0, owner(1));
             store.set_cluster(7);
             let soon = Instant::now() + Duration::from_secs(5);
             // The reason isn't checked: on a busy machine time may run out before the store has answered.

@@ -32,6 +32,7 @@ pub use crate::cluster::roster::{OperationState, Order};
 pub use health::ClusterHealth;
 pub(crate) use health::{HEALTH, answer_health};
 pub(crate) use orders::OrderRefused;
+pub(crate) use store::replacement_of;
 use store::{RosterStore, Unavailable};
 
 use crate::{
@@ -90,6 +91,7 @@ impl Operations {
                 self.finish(roster).await;
                 self.restart(roster).await;
                 self.announce_address(roster).await;
+                self.recall_roster(roster).await;
             }
             let applicants = self.service.membership.applicants();
             if !applicants.is_empty() {
@@ -195,6 +197,20 @@ impl Operations {
         });
         if let Err(error) = announced.await {
             tracing::debug!(%error, "the new address of this node is not on the roster yet");
+        }
+    }
+
+    /// Stores the roster again if it is in the object store: the new version is never tiered.
+    async fn recall_roster(&self, roster: &Roster) {
+        if !self.is_in_charge() || self.store.is_tiered() != Ok(true) {
+            return;
+        }
+        let next = Roster {
+            version: roster.version + 1,
+            ..roster.clone()
+        };
+        if let Err(error) = self.store.write(&next, self.deadline()).await {
+            tracing::debug!(%error, "the roster is still in the object store");
         }
     }
 

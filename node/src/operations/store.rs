@@ -46,9 +46,38 @@ fn unwritable(because: impl ToString) -> Unavailable {
     }
 }
 
+/// The append that stores a version of the roster, and its body.
+fn append_of(roster: &Roster) -> serde_json::Result<(Op, Bytes)> {
+    let line = serde_json::to_string(roster)? + "\n";
+    let append = Append {
+        content_type: Some(CONTENT_TYPE.into()),
+        close: false,
+        producer: None,
+        // With leading zeros, because sequences are compared as text.
+        seq: Some(format!("{:020}", roster.version)),
+        if_match: None,
+    };
+    Ok((Op::Append(append), line.into()))
+}
+
+/// The commands that make `roster` the successor of what the stream with this row holds, without reading it.
+pub(crate) fn replacement_of(row: &StreamRow, roster: Roster) -> serde_json::Result<[Command; 2]> {
+    let stored = row.last_seq.as_deref().and_then(|seq| seq.parse().ok()).unwrap_or(0);
+    let version = roster.version.max(stored) + 1;
+    let (append, body) = append_of(&Roster { version, ..roster })?;
+    let trim = Trim {
+        incarnation: row.incarnation,
+        below: row.tail,
+    };
+    Ok([
+        Command::new(StreamName::roster(), append, body),
+        Command::new(StreamName::roster(), Op::Trim(trim), Bytes::new()),
+    ])
+}
+
 impl RosterStore {
     pub(super) fn new(service: Arc<Service>) -> Self {
-        let stream = StreamName::from_parts("__ds", "cluster");
+        let stream = StreamName::roster();
         Self { service, stream }
     }
 
@@ -64,6 +93,15 @@ impl RosterStore {
             .view(self.group())
             .row(&self.stream)
             .map_err(unreadable)
+    }
+
+    /// Whether an earlier version has tiered the roster, so that it cannot be read without the object store.
+    pub(super) fn is_tiered(&self) -> Result<bool, Unavailable> {
+        let (Some(_), Some(row)) = (&self.service.cold, self.local_row()?) else {
+            return Ok(false);
+        };
+        let view = self.service.groups.view(self.group());
+        view.is_cold(row.incarnation, row.earliest).map_err(unreadable)
     }
 
     /// The newest roster, or the newest that this node has. A cluster that never had one has that of its bootstrap.
@@ -84,6 +122,9 @@ impl RosterStore {
     /// The roster of the members that this node knows without a stored one.
     fn first(&self) -> Result<Roster, Unavailable> {
         let membership = &self.service.membership;
+        if membership.pending_recovery().is_some() {
+            return Err(unreadable("this node is still completing a forced recovery"));
+        }
         let record = membership
             .bootstrap_record()
             .ok_or_else(|| unreadable("this node does not belong to a cluster yet"))?;
@@ -120,17 +161,8 @@ impl RosterStore {
 
     /// Stores the next version of a roster. `false`: another change came first.
     pub(super) async fn write(&self, roster: &Roster, deadline: Instant) -> Result<bool, Unavailable> {
-        let line = serde_json::to_string(roster).map_err(unwritable)? + "\n";
-        let len = line.len() as u64;
-        let body = Bytes::from(line);
-        let append = Op::Append(Append {
-            content_type: Some(CONTENT_TYPE.into()),
-            close: false,
-            producer: None,
-            // With leading zeros, because sequences are compared as text.
-            seq: Some(format!("{:020}", roster.version)),
-            if_match: None,
-        });
+        let (append, body) = append_of(roster).map_err(unwritable)?;
+        let len = body.len() as u64;
         loop {
             match self.submit(append.clone(), body.clone(), deadline).await {
                 Ok(Outcome::Appended { position, .. }) => {

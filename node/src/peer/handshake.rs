@@ -187,6 +187,23 @@ pub(super) async fn connect(
     }
 }
 
+/// Asks the node at an address for its hello and its settings, on a connection of its own.
+///
+/// # Errors
+/// What failed.
+pub(crate) async fn identify(
+    policy: &dyn HandshakePolicy,
+    address: &str,
+    options: &PeerOptions,
+) -> Result<(Hello, Bytes), String> {
+    let connected = connect(policy, address, Purpose::Identify, options).await;
+    let (_, welcome, settings) = connected.map_err(|error| error.reason)?;
+    match welcome.refusal {
+        Some(refusal) => Err(refusal),
+        None => Ok((welcome.hello, settings)),
+    }
+}
+
 pub(super) async fn send_hello<IO>(
     frames: &mut FrameReader<IO>,
     purpose: Purpose,

@@ -35,6 +35,7 @@ mod tests;
 pub(crate) use batching::Batching;
 pub use error::{PeerError, PeerErrorKind};
 pub(crate) use frame::detach_short;
+pub(crate) use handshake::identify;
 pub use handshake::{HandshakePolicy, HandshakeRefusal};
 pub use inbound::{Handler, NotExecuted, Reply};
 pub use options::PeerOptions;

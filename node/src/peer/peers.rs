@@ -107,12 +107,7 @@ impl Peers {
     /// What failed.
     pub async fn fetch_hello(&self, address: &str) -> Result<Hello, String> {
         let Inner { policy, options, .. } = &*self.0;
-        let connecting = handshake::connect(&**policy, address, Purpose::Identify, options);
-        let (_, welcome, _) = connecting.await.map_err(|error| error.reason)?;
-        match welcome.refusal {
-            Some(refusal) => Err(refusal),
-            None => Ok(welcome.hello),
-        }
+        Ok(handshake::identify(&**policy, address, options).await?.0)
     }
 
     /// Sets the address of a node, and keeps a connection to it from now on.

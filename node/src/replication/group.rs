@@ -108,6 +108,7 @@ impl Group {
             },
             piece_bytes: usize::try_from(raft_settings.snapshot_chunk).unwrap_or(usize::MAX),
             first_sent: machine.retention.first_sent(),
+            log: machine.log.clone(),
         };
         let log = machine.log.clone();
         let had_voted = log.state().vote.is_some();

@@ -151,6 +151,13 @@ impl Groups {
         }
     }
 
+    /// Whether any group refers to an object.
+    #[must_use]
+    pub fn has_objects(&self) -> bool {
+        let mut groups = self.all().iter();
+        groups.any(|group| !group.machine.state().tiers.objects().is_empty())
+    }
+
     /// Flushes the index soon, and purges what nothing needs any more.
     pub fn flush_now(&self) {
         self.shared.flush_asked.store(true, Ordering::Relaxed);

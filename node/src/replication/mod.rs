@@ -16,6 +16,7 @@
 //! | `repair/` | restores corrupt bytes from other replicas; the scrubber |
 //! | `divergence/` | detects replicas and leaders with another history |
 //! | `backup`, `restore`, `cross_group` | a group's state for backups, and back; how groups refer to each other |
+//! | `recall`, `survey` | leaves a cold store that is no longer configured; where the logs of a stopped node end |
 //! | `status`, `fatal` | status and changes; the first fatal error |
 //! | `adapter/` | types and runtime for openraft |
 //!
@@ -41,12 +42,14 @@ mod maintenance;
 mod membership;
 mod propose;
 mod read;
+mod recall;
 mod repair;
 mod restore;
 mod snapshot;
 mod start;
 mod state_machine;
 mod status;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -62,6 +65,7 @@ pub use membership::{MembersStatus, WantedMembers};
 pub use propose::ProposeError;
 pub use read::tail_cache::TailCache;
 pub use read::view::{GroupView, ReadError, RetentionGuard};
+pub use recall::LOCAL_COLD;
 pub use repair::exchange::RepairSource;
 pub use repair::scrubber::{ScrubError, ScrubReport};
 pub use repair::suspects::IntegrityStatus;
@@ -71,6 +75,7 @@ pub use state_machine::forks::UnconfirmedReference;
 pub use state_machine::position::applied_index;
 pub use state_machine::tiering::{TierSizes, TieringLimits};
 pub use status::{EntryId, GroupStatus, LeaderChanges, StatusChanges};
+pub(crate) use survey::{LogEnd, survey_logs};
 pub use transport::Transport;
 pub use transport::wire::is_raft;
 

@@ -110,10 +110,12 @@ impl Group {
         if self.fatal.reason().is_some() {
             return Err(ProposeError::Stopped);
         }
-        if !command.body.is_empty() && self.machine.is_full() {
+        // The roster is small, and operations are needed most when space is short.
+        let takes_space = !command.body.is_empty() && !command.stream.is_reserved();
+        if takes_space && self.machine.is_full() {
             return Err(ProposeError::ColdBehind);
         }
-        if !command.body.is_empty() && self.machine.journal.is_short_of_space() {
+        if takes_space && self.machine.journal.is_short_of_space() {
             return Err(ProposeError::DiskFull);
         }
         let overloaded = |_| ProposeError::Overloaded;

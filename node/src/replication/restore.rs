@@ -67,6 +67,44 @@ impl Groups {
         )
     }
 
+    /// Begins to continue the log that this node has of a group, all of which is then committed. The term must be higher than
+    /// [`Groups::highest_term`].
+    #[must_use]
+    pub fn restoration_after_log(&self, group: u32, term: u64) -> Restoration {
+        let group = self.group(group).clone();
+        let last = group.machine.log.state().last();
+        Restoration::new(group, Vote::new_committed(term, REPLAY_LEADER), last)
+    }
+
+    /// The last entry of a group's log on this node.
+    #[must_use]
+    pub fn last_entry(&self, group: u32) -> Option<EntryId> {
+        self.group(group).machine.log.state().last().map(entry_id)
+    }
+
+    /// The highest term of a group that this node has seen.
+    #[must_use]
+    pub fn highest_term(&self, group: u32) -> u64 {
+        let voted = self
+            .group(group)
+            .machine
+            .log
+            .state()
+            .vote
+            .map(|vote| vote.leader_id.term);
+        voted.max(self.last_entry(group).map(|last| last.term)).unwrap_or(0)
+    }
+
+    /// Whether this node is the only member of a group.
+    #[must_use]
+    pub fn is_only_member(&self, group: u32) -> bool {
+        let group = self.group(group);
+        let metrics = group.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership().nodes();
+        members.map(|(member, _)| *member).eq([group.node_id])
+    }
+
     /// Resumes the restore of a group for which all of the backup was replayed before this node stopped. `None`: not all was.
     #[must_use]
     pub fn resume_restoration(&self, group: u32) -> Option<Restoration> {

@@ -23,6 +23,7 @@ use crate::replication::{
     leadership::heartbeat,
     log::{GroupLog, codec::next_index, recovery::Recovery},
     maintenance::{Maintenance, expiry},
+    recall::{ObjectReferences, leave_cold_store},
     repair::{
         Repairer,
         exchange::RepairSource,
@@ -102,7 +103,7 @@ pub enum StartError {
     #[error("the index cannot be used: {0}")]
     Index(#[from] io::Error),
     /// Old bytes cannot be taken back.
-    #[error("old bytes cannot be taken back into the journal: {0}")]
+    #[error("cold data cannot be copied back into the journal: {0}")]
     Recall(io::Error),
     /// The index lacks entries that the log no longer has.
     #[error(
@@ -198,7 +199,7 @@ impl OpenedGroups {
 
         let fatal = Arc::new(FatalLatch::default());
         let count = settings.groups.max(1);
-        let (opened, mut recovery) = open_journal(disk.clone(), &settings, began).await?;
+        let (opened, mut recovery, references) = open_journal(disk.clone(), &settings, began).await?;
         let suspects = Arc::new(report_corruptions(&recovery)?);
         let mut uncertain = Vec::new();
         for group in 0..count {
@@ -229,32 +230,36 @@ impl OpenedGroups {
             log_format: settings.raft.log_format_max(),
             hot_max: settings.hot_max,
         };
-        let mut machines = Vec::with_capacity(count as usize);
+        let mut logs = Vec::with_capacity(count as usize);
         for group in 0..count {
             let state = recovered.remove(&group).unwrap_or_default();
             let log = GroupLog::new(group, journal.clone(), cache_bytes, state).reporting_to(suspects.clone());
             if let Some(upto) = uncertain[group as usize] {
                 log.purge_flushed(upto);
             }
-            let open = |cold| {
-                let (index, tail, observer) = (index.clone(), tail.clone(), observer.clone());
-                StateMachine::open(
-                    log.clone(),
-                    index,
-                    tail,
-                    observer,
-                    maintenance_due.clone(),
-                    cold,
-                    limits,
-                )
-            };
-            if let Some(store) = &former_cold
-                && StateMachine::has_cold_bytes(&*index, group)?
-            {
-                let machine = open(Some(store.clone()))?;
-                recall(machine, store, &disk).await.map_err(StartError::Recall)?;
-            }
-            let machine = Arc::new(open(cold.clone())?);
+            logs.push(log);
+        }
+        let open = |log: &GroupLog, cold: &Option<Arc<Store>>| {
+            let (index, tail, observer) = (index.clone(), tail.clone(), observer.clone());
+            StateMachine::open(
+                log.clone(),
+                index,
+                tail,
+                observer,
+                maintenance_due.clone(),
+                cold.clone(),
+                limits,
+            )
+        };
+        if cold.is_none() {
+            let has_cold_bytes = |group| StateMachine::has_cold_bytes(&*index, group);
+            let open = |log: &GroupLog| open(log, &former_cold);
+            let left = leave_cold_store(&logs, &references, former_cold.as_ref(), has_cold_bytes, open, &disk).await;
+            left.map_err(StartError::Recall)?;
+        }
+        let mut machines = Vec::with_capacity(count as usize);
+        for (group, log) in (0..).zip(&logs) {
+            let machine = Arc::new(open(log, &cold)?);
             let next = next_index(machine.flush_point().applied);
             let first = next_index(machine.log.state().purged);
             if next < first {
@@ -411,35 +416,12 @@ fn report_corruptions(recovery: &Recovery) -> Result<Suspects, JournalError> {
     Ok(suspects)
 }
 
-/// Takes the bytes of a group back from a cold store that is no longer configured. `machine` has that store.
-async fn recall(machine: StateMachine, store: &Arc<Store>, disk: &Arc<dyn Disk>) -> io::Result<()> {
-    let machine = Arc::new(machine);
-    if next_index(machine.state().position.applied) < next_index(machine.log.state().last()) {
-        return Err(io::Error::other(
-            "the node was not shut down in order: start it once more with its former configuration, and stop it",
-        ));
-    }
-    let (space, index) = (disk.clone(), machine.index.clone());
-    let free = rt::offload(async move { space.space().await })
-        .await
-        .map_err(io::Error::other)??;
-    let bytes = machine.recall(store, free.map_or(u64::MAX, |space| space.free)).await?;
-    rt::blocking(move || index.flush()).await.map_err(io::Error::other)??;
-    tracing::info!(
-        event = "old_bytes_recalled",
-        group = machine.group,
-        bytes,
-        "old bytes are in the journal again: nothing uses the folder `cold` any more"
-    );
-    Ok(())
-}
-
 /// Opens the journal, and reads the logs of all groups from it.
 async fn open_journal(
     disk: Arc<dyn Disk>,
     settings: &Settings,
     began: Instant,
-) -> Result<(Opened, Recovery), StartError> {
+) -> Result<(Opened, Recovery, ObjectReferences), StartError> {
     let options = journal::Options {
         identity: settings.identity,
         segment_bytes: settings.journal.segment,
@@ -449,11 +431,17 @@ async fn open_journal(
     };
     let opening = async move {
         let mut recovery = Recovery::default();
-        let mut visit = |scanned| recovery.visit_scanned(&scanned);
+        let mut references = ObjectReferences::default();
+        let mut visit = |scanned| {
+            recovery.visit_scanned(&scanned);
+            if let journal::Scanned::Record(record) = &scanned {
+                references.visit(record);
+            }
+        };
         let opened = Journal::open_for_repair(disk, "journal", options, &mut visit).await;
-        opened.map(|opened| (opened, recovery))
+        opened.map(|opened| (opened, recovery, references))
     };
-    let (opened, recovery) = rt::offload(opening).await.map_err(io::Error::other)??;
+    let (opened, recovery, references) = rt::offload(opening).await.map_err(io::Error::other)??;
     if let Some(cut) = &opened.cut {
         tracing::warn!(
             event = "journal_tail_cut",
@@ -466,7 +454,7 @@ async fn open_journal(
     if opened.fresh && settings.was_member {
         return Err(StartError::JournalLost);
     }
-    Ok((opened, recovery))
+    Ok((opened, recovery, references))
 }
 
 fn check_layout(index: &dyn Index) -> Result<(), StartError> {

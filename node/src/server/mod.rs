@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `environment` | the disk, index, object store, clock and random numbers that a node is handed |
 //! | `node` | a running node, as the program and the simulator use it |
+//! | `preflight` | checks before anything is written; the quarantine of corrupt data |
 //! | `start` | start and shutdown |
 //! | `lifecycle`, `notices` | the shutdown of a node, and how it notifies the others |
 //! | `leadership` | spreads leaders over the nodes |
@@ -18,10 +19,12 @@ mod listener;
 mod node;
 mod notices;
 mod peer_requests;
+mod preflight;
 mod start;
 mod usage_exchange;
 
 pub use environment::Environment;
 pub use lifecycle::Ending;
 pub use node::Node;
+pub use preflight::{preflight, request_quarantine};
 pub use start::StartError;

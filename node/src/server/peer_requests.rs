@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     admin::clocks::CLOCK,
-    operations::{HEALTH, answer_health},
+    cluster::refill::CONFIRM_QUORUM,
+    operations::{HEALTH, Operations, answer_health},
     peer::{Handler, NotExecuted, Reply},
     replication::is_raft,
     service::{Service, error::UNKNOWN_KIND, leaders::READ_INDEX, scrub::SCRUB, write::FORWARD},
@@ -20,12 +21,14 @@ use crate::{
 /// Hands the requests of other nodes to the part they are for.
 pub(super) struct PeerRequests {
     pub(super) service: Arc<Service>,
+    pub(super) operations: Arc<Operations>,
     pub(super) lifecycle: Arc<Lifecycle>,
 }
 
 impl Handler for PeerRequests {
     fn handle(&self, from: u64, kind: u8, group: u32, payload: Bytes) -> Reply {
         let (service, lifecycle) = (self.service.clone(), self.lifecycle.clone());
+        let operations = self.operations.clone();
         Box::pin(async move {
             if group >= service.groups.count() {
                 return Err(NotExecuted(format!("there is no group {group} here")));
@@ -38,6 +41,10 @@ impl Handler for PeerRequests {
                 READ_INDEX => service.leaders.answer_read_index(group).await,
                 HEALTH => answer_health(&service, &payload).await,
                 SCRUB => service.scrubs.answer(&payload),
+                CONFIRM_QUORUM => {
+                    let confirmed = operations.confirm_quorum_without(from).await;
+                    confirmed.map(|()| Vec::new()).map_err(NotExecuted)
+                }
                 raft if is_raft(raft) => service.groups.handle(raft, group, payload).await.map_err(NotExecuted),
                 unknown => {
                     tracing::debug!(from, kind = unknown, "a peer asked for something unknown");

@@ -12,18 +12,20 @@ use super::{
     node::Node,
     notices,
     peer_requests::PeerRequests,
+    preflight::check,
     usage_exchange,
 };
 use crate::{
     admin::{ProcessSource, events, warnings},
     backup::{self, restore::RestoringBootstrap},
-    cluster::{self, ClusterMembership, IdentityError, Joined},
+    cluster::{GroupBootstrap, IdentityError, Joined},
     config::{ColdBackend, Config, ConfigProblem},
     http::Http,
     identity::BootstrapRecord,
     objects::{self, Store},
     operations::Operations,
-    peer::{self, Peers},
+    peer::Peers,
+    recovery::RecoveringBootstrap,
     replication::{self, OpenedGroups},
     service::{Resources, Service, buckets, forks, reachability, subscriptions::Subscriptions},
     tiering,
@@ -52,7 +54,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    fn listen((address, error): (String, io::Error)) -> Self {
+    pub(super) fn listen((address, error): (String, io::Error)) -> Self {
         Self::Listen { address, error }
     }
 
@@ -73,15 +75,11 @@ fn list(problems: &[ConfigProblem]) -> String {
 
 pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, StartError> {
     config.validate().map_err(StartError::Config)?;
-    Listener::check_addresses(&config).await.map_err(StartError::listen)?;
-    let membership = ClusterMembership::open(world.disk.clone(), cluster::MembershipSettings::of(&config)).await?;
-    membership.declare(config.shared());
-    let body_max = usize::try_from(config.http.max_body).unwrap_or(usize::MAX);
-    let options = peer::PeerOptions {
-        encryption: world.encryption.clone(),
-        ..peer::PeerOptions::for_bodies_up_to(body_max)
-    };
-    let peers = Peers::start(Arc::new(membership.clone()), options, &world.rng);
+    let (membership, peers) = check(&config, world.disk.clone(), world.encryption.clone(), &world.rng).await?;
+    if membership.is_new() {
+        // The journal is bound to the identity.
+        membership.persist().await?;
+    }
     let settings = replication::Settings {
         node_id: membership.member_id(),
         groups: membership.groups(),
@@ -102,12 +100,16 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
         let mut store = Store::new(backend, objects::Options::of(&config.cold));
         if config.cold.backend == ColdBackend::S3 {
             let status = membership.status();
-            store = store.owned_by(objects::Owner {
-                data: status.data.0,
-                cluster_name: status.cluster_name,
-                groups: membership.groups(),
-                at_ms: world.clock.now_ms(),
-            });
+            let restore = membership.last_restore();
+            store = store.owned_by(
+                restore.map_or(0, |restore| restore.count),
+                objects::Owner {
+                    data: restore.map_or(status.data, |restore| restore.origin).0,
+                    cluster_name: status.cluster_name,
+                    groups: membership.groups(),
+                    at_ms: world.clock.now_ms(),
+                },
+            );
         }
         Arc::new(store.caching_on(world.disk.clone(), config.cold.disk_cache))
     });
@@ -134,7 +136,8 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
         opening.await.map_err(StartError::listen)
     };
     let mut early_listener = None;
-    if opened.needs_repair() {
+    if opened.needs_repair() && membership.status().members.len() > 1 {
+        membership.persist().await?;
         // The other nodes may be starting, too, and need this one's data as it needs theirs.
         early_listener = Some(listen(&config, &peers).await?);
         for (member, address) in membership
@@ -172,11 +175,16 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
         process.clone(),
         world.traces,
     );
-    let listening = match early_listener {
-        Some(listener) => Ok(listener),
-        None => listen(&service.config, &service.peers).await,
+    let listening = async {
+        let listener = match early_listener {
+            Some(listener) => listener,
+            None => listen(&service.config, &service.peers).await?,
+        };
+        // Last, so that a failed startup leaves the identity as it was.
+        service.membership.persist().await.inspect_err(|_| listener.cut())?;
+        Ok(listener)
     };
-    let listener = match listening {
+    let listener = match listening.await {
         Ok(listener) => Arc::new(listener),
         Err(error) => {
             service.peers.shutdown();
@@ -186,6 +194,7 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
     };
     handler.set_started(PeerRequests {
         service: service.clone(),
+        operations: operations.clone(),
         lifecycle: lifecycle.clone(),
     });
     listener.serve_clients(http);
@@ -202,7 +211,7 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
     spawn_until_shutdown(&service, "uploads", service.reader.clone().drop_stalled_uploads());
     spawn_until_shutdown(&service, "forks", forks::reconcile(service.forks.clone()));
     if let Some(store) = service.cold.clone() {
-        if (0..service.groups.count()).any(|group| service.groups.view(group).tier_sizes().objects > 0) {
+        if service.groups.has_objects() {
             store.expect_objects();
         }
         let rng = world.rng.stream("cold");
@@ -266,13 +275,25 @@ fn spawn_until_shutdown(service: &Arc<Service>, name: &'static str, task: impl F
 
 /// Joins the cluster, however long that takes.
 async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
-    let bootstrap = RestoringBootstrap {
-        groups: service.groups.clone(),
-        membership: service.membership.clone(),
-        store: service.cold.clone(),
-        filled: tokio::sync::Mutex::default(),
+    let (groups, membership) = (service.groups.clone(), service.membership.clone());
+    let store = service.cold.clone();
+    let filled = tokio::sync::Mutex::default();
+    let bootstrap: Box<dyn GroupBootstrap> = match membership.pending_recovery() {
+        Some(pending) => Box::new(RecoveringBootstrap {
+            groups,
+            membership,
+            pending,
+            store: store.filter(|_| service.config.cold.backend == ColdBackend::S3),
+            filled,
+        }),
+        None => Box::new(RestoringBootstrap {
+            groups,
+            membership,
+            store,
+            filled,
+        }),
     };
-    match service.membership.join_cluster(&service.peers, &bootstrap).await {
+    match service.membership.join_cluster(&service.peers, &*bootstrap).await {
         Ok(Joined::StartAgain) => {
             let reason = "this node was added to its cluster, and starts again as a member";
             lifecycle.end(Ending::StartAgain(reason.into()));

@@ -86,6 +86,9 @@ impl Uploads {
         if self.membership.log_format() < LOG_FORMAT_EXTERNAL_BODY {
             return None;
         }
+        if command.stream.is_reserved() || self.membership.object_store_conflict(groups.has_objects()).is_some() {
+            return None;
+        }
         let (cluster, term) = (store.cluster()?, groups.leading_term(group)?);
         let view = groups.view(group);
         let (incarnation, start) = match &command.op {

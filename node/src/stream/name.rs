@@ -51,6 +51,12 @@ pub enum BadName {
 }
 
 impl StreamName {
+    /// The stream that holds the roster. Clients cannot name it, and it is never tiered.
+    #[must_use]
+    pub fn roster() -> Self {
+        Self::from_parts(RESERVED, "cluster")
+    }
+
     /// The stream of a percent-decoded path on the flat route: `mystream` is `mystream` in the bucket `_default`, and
     /// `a/b/c` is `b/c` in the bucket `a`. So `_default/mystream` means the same as `mystream`.
     ///

@@ -148,6 +148,13 @@ impl GroupRound<'_> {
         let Some(cluster) = self.store.cluster() else {
             return Err("this node does not know its cluster yet".into());
         };
+        if let Some(conflict) = self
+            .service
+            .membership
+            .object_store_conflict(self.service.groups.has_objects())
+        {
+            return Err(conflict);
+        }
         let bytes = builder.bytes();
         let until = Instant::now() + upload_timeout(bytes);
         let (name, run_lists) = loop {

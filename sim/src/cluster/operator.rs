@@ -3,9 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use node::cluster::refill::{self, Possible};
+use node::cluster::refill::{self, Denied, QuarantineError};
 use node::identity::node_number;
 use node::operations::Order;
+use node::server::request_quarantine;
 use node::{Ending, Node, StartError};
 
 use super::Cluster;
@@ -118,11 +119,12 @@ impl Cluster {
         if !error.is_damage() || !self.state().refilling.contains(&id) {
             return failed;
         }
-        match refill::order(self.machine(id).disk.mount()).await {
-            Ok(Possible::Yes) => Ending::StartAgain("its data is damaged, and is set aside".into()),
+        let (config, disk) = (self.config(id), self.machine(id).disk.mount());
+        match request_quarantine(&config, disk, None, &self.0.control.rng().fork("quarantine")).await {
+            Ok(()) => Ending::StartAgain("its data is damaged, and is set aside".into()),
             // It is repeated.
-            Err(_) => failed,
-            Ok(Possible::OthersAreTooFew | Possible::NotTwice) => {
+            Err(QuarantineError::Identity(_) | QuarantineError::Denied(Denied::Unconfirmed(_))) => failed,
+            Err(QuarantineError::Denied(Denied::NoPeers | Denied::Occupied)) => {
                 let mut state = self.state();
                 state.refilling.remove(&id);
                 state.rejoining.remove(&id);

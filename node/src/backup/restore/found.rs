@@ -130,20 +130,13 @@ pub(super) async fn found(
     let mut groups = Vec::new();
     for group in 0..owner.groups {
         progress.step("reading the backup of each group", group.into(), owner.groups.into());
-        let chain = backup.chain(group);
-        let last = backup.last(group, &chain).await.map_err(RestoreError::Store)?;
-        let (Some(last), Some(index)) = (last, chain.end()) else {
+        let Some(end) = backup.end(group).await.map_err(RestoreError::Store)? else {
             return Err(RestoreError::Store(format!(
                 "group {group} of cluster {cluster} has no complete backup (`cold.record_every` is 0s, or it was lost before the first one): \
                  it cannot be restored"
             )));
         };
-        groups.push(GroupFound {
-            group,
-            index,
-            term: last.term,
-            at_ms: backup.as_of_ms(group, &chain).await.map_err(RestoreError::Store)?,
-        });
+        groups.push(end);
     }
     Ok(Found {
         cluster,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use net::rt::Mutex;
 
+use super::GroupFound;
 use crate::{
     backup::{BackupFiles, Chain, Head, Piece, Section, file_prefix},
     objects::Store,
@@ -16,7 +17,7 @@ use crate::{
 const AHEAD: usize = 4;
 
 /// The backup of a cluster.
-pub(super) struct BackupReader {
+pub(crate) struct BackupReader {
     store: Arc<Store>,
     backup_files: BackupFiles,
     /// Heads of files: each has sections of many groups.
@@ -25,7 +26,7 @@ pub(super) struct BackupReader {
 
 impl BackupReader {
     /// Lists the backup.
-    pub(super) async fn of(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, String> {
+    pub(crate) async fn of(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, String> {
         let names = store.names(&file_prefix(cluster), None).await?;
         Ok(Arc::new(Self {
             store: store.clone(),
@@ -37,6 +38,25 @@ impl BackupReader {
     /// What can be restored of a group.
     pub(super) fn chain(&self, group: u32) -> Chain {
         self.backup_files.chain(group)
+    }
+
+    /// The generation that a group can be restored from.
+    pub(crate) fn generation(&self, group: u32) -> Option<u64> {
+        self.backup_files.generation(group)
+    }
+
+    /// How far a group is backed up, if it is.
+    pub(crate) async fn end(&self, group: u32) -> Result<Option<GroupFound>, String> {
+        let chain = self.chain(group);
+        let (Some(index), Some(last)) = (chain.end(), self.last(group, &chain).await?) else {
+            return Ok(None);
+        };
+        Ok(Some(GroupFound {
+            group,
+            index,
+            term: last.term,
+            at_ms: self.as_of_ms(group, &chain).await?,
+        }))
     }
 
     /// The last section of a chain; none if it is empty.

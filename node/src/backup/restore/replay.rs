@@ -22,7 +22,7 @@ use crate::stream::{LostRange, reconcile};
 const ROUNDS_MAX: usize = 32;
 
 /// Groups that are filled, and have no members yet.
-pub(super) type FilledGroups = BTreeMap<u32, Restoration>;
+pub(crate) type FilledGroups = BTreeMap<u32, Restoration>;
 
 /// Bootstraps a cluster: with empty groups, or with those of a backup.
 pub(crate) struct RestoringBootstrap {
@@ -78,11 +78,17 @@ async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Resul
     }
     // Where a group has members, this was done before it got them.
     if restored.len() == count as usize {
-        for LostRange { fork, source, from, to } in reconcile_groups(groups, &mut restored).await? {
-            tracing::warn!(%fork, %source, %from, %to, "a fork lost bytes of its source, and begins behind them");
-        }
+        reconcile_and_report(groups, &mut restored).await?;
     }
     Ok(restored)
+}
+
+/// Makes the groups consistent, and logs the bytes that are lost by it.
+pub(crate) async fn reconcile_and_report(groups: &Groups, restored: &mut FilledGroups) -> Result<(), String> {
+    for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
+        tracing::warn!(%fork, %source, %from, %to, "a fork lost bytes of its source, and begins behind them");
+    }
+    Ok(())
 }
 
 /// Makes groups consistent that were backed up at different times, and returns the bytes that are lost by it.
@@ -128,14 +134,27 @@ pub(super) async fn replay(
         begun.finish_log().await?;
         return Ok(begun);
     }
-    let chain = backup.chain(group);
-    let Some(last) = backup.last(group, &chain).await? else {
+    let Some(last) = backup.last(group, &backup.chain(group)).await? else {
         return Err(format!("group {group} has no complete backup"));
     };
-    // Higher than any term that left an object, so that no name of an object is used twice.
+    let term = last_object_term(store, group).await?.max(last.term) + 1;
+    replay_in_term(groups, backup, group, term).await
+}
+
+/// The highest term that left an object. A restored group continues above it, so that no name of an object is used twice.
+pub(crate) async fn last_object_term(store: &Store, group: u32) -> Result<u64, String> {
     let objects = store.objects_of(group).await?;
-    let newest = objects.iter().map(|object| object.term).max();
-    let term = newest.unwrap_or(0).max(last.term) + 1;
+    Ok(objects.iter().map(|object| object.term).max().unwrap_or(0))
+}
+
+/// Replays the backup of a group over whatever this node has of it, as the leader of this term.
+pub(crate) async fn replay_in_term(
+    groups: &Groups,
+    backup: &Arc<BackupReader>,
+    group: u32,
+    term: u64,
+) -> Result<Restoration, String> {
+    let chain = backup.chain(group);
     let mut restoration = groups.restoration(group, term);
     let mut pieces = backup.frames(group, chain.state);
     while let Some(frames) = pieces.next().await {

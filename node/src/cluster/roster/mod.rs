@@ -23,18 +23,13 @@ use serde::{Deserialize, Serialize};
 pub(crate) use operation::{Operation, OrderError};
 pub use operation::{OperationState, Order};
 
-use crate::identity::{BootstrapRecord, Member, UniqueId, node_number};
+use crate::identity::{BootstrapRecord, Member, UniqueId, epoch, node_number};
 
 /// How many nodes vote in each group of a cluster that was created with fewer.
 const VOTERS: usize = 3;
 
 /// How many operations are remembered.
 const OPERATIONS_MAX: usize = 100;
-
-/// The version of the roster that added a member; 0 for those of the bootstrap.
-fn epoch(member: u64) -> u64 {
-    member >> 32
-}
 
 /// The nodes and operations of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +101,8 @@ impl Roster {
         };
         Self {
             cluster: record.cluster,
-            version: 0,
+            // Above 0 after a forced recovery: no later member may get the id of the survivor.
+            version: record.members.keys().copied().map(epoch).max().unwrap_or(0),
             voters: record.members.len().max(VOTERS),
             nodes: record.members.iter().map(node).collect(),
             former: BTreeMap::new(),

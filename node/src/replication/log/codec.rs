@@ -11,7 +11,7 @@ use openraft::entry::RaftEntry;
 
 use crate::replication::adapter::shapes::{HasShape, Shaped};
 use crate::replication::adapter::types::{Entry, Envelope, LogId, Membership, Payload, Vote, log_id};
-use crate::stream::{BadFormat, versioned};
+use crate::stream::{BadFormat, Command, versioned};
 
 /// Version byte of an entry.
 const ENTRY_VERSION: u8 = 1;
@@ -95,6 +95,14 @@ pub(crate) fn decode_entry(bytes: &Bytes) -> Result<Entry, BadFormat> {
         other => return Err(bad(format!("kind {other} is unknown"))),
     };
     Ok(Entry::new(log_id(term, index), payload))
+}
+
+/// The command of an encoded entry, if it is a valid entry and has one.
+pub(crate) fn decode_command(bytes: &Bytes) -> Option<Command> {
+    match decode_entry(bytes).ok()?.payload {
+        Payload::Normal(envelope) => Command::decode(&envelope.meta, envelope.body).ok(),
+        Payload::Blank | Payload::Membership(_) => None,
+    }
 }
 
 /// The length of the body of an entry.

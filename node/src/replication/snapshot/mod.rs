@@ -15,7 +15,7 @@
 mod admission;
 pub(super) mod incoming;
 pub(super) mod pieces;
-mod recall;
+pub(super) mod recall;
 pub(super) mod receive;
 pub(super) mod resumable;
 pub(super) mod runs;

@@ -21,7 +21,7 @@ use crate::stream::encode_rows;
 const ROWS: usize = 1024;
 
 /// How many bytes more the disk must have than are taken back.
-const SPARE_BYTES: u64 = 256 << 20;
+pub(in crate::replication) const SPARE_BYTES: u64 = 256 << 20;
 
 impl StateMachine {
     /// Takes all bytes back that this group has in `store`, onto a disk with so many `free` bytes. Returns how many.

@@ -102,6 +102,19 @@ impl GroupView {
         Ok(found)
     }
 
+    /// Whether the byte at this offset of an incarnation is in the cold store.
+    ///
+    /// # Errors
+    /// If the index fails or is damaged.
+    pub fn is_cold(&self, incarnation: u64, offset: Offset) -> io::Result<bool> {
+        let rows = self.machine.rows(&self.machine.state());
+        let chunk = rows
+            .chunks(rows.chunks_from(incarnation, offset), 1)
+            .next()
+            .transpose()?;
+        Ok(chunk.is_some_and(|(_, chunk)| matches!(chunk.location, Location::Cold(_))))
+    }
+
     /// The next chunks of an incarnation, or of a blob, that are in this object and hold bytes of `from..to`, with their ends. Empty when
     /// there are no more. The next call begins at the end of the last one.
     ///

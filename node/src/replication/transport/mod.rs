@@ -32,7 +32,7 @@ use crate::replication::{
         shapes::{HasShape, Shaped},
         types::{Member, Types, Vote},
     },
-    log::codec::next_index,
+    log::{GroupLog, codec::next_index},
     state_machine::applier::{GroupSnapshot, RaftSnapshot},
 };
 use pipeline::{Pipeline, ReplicationResult, Window};
@@ -124,6 +124,8 @@ pub(crate) struct Network {
     pub(crate) piece_bytes: usize,
     /// The first entry that followers are sent, see [`LogRetention`](crate::replication::log::retention::LogRetention).
     pub(crate) first_sent: Arc<AtomicU64>,
+    /// The log that entries are sent from.
+    pub(crate) log: GroupLog,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -250,9 +252,16 @@ impl RaftNetworkV2<Types> for PeerClient {
             // A request without entries needs nothing of the log: a follower that waits for a snapshot still hears the leader.
             let is_sent = request.entries.is_empty()
                 || next_index(request.prev_log_id) >= client.network.first_sent.load(Ordering::Relaxed);
+            // openraft sends no entries if it cannot read them. Only after an error does it pause, and purge what it was sending.
+            let is_unreadable =
+                request.entries.is_empty() && client.network.log.take_unreadable(next_index(request.prev_log_id));
             let (client, parts) = (client.clone(), wire::encode_append(&request));
             let deadline = deadline + transmission_time(bytes_before);
             async move {
+                if is_unreadable {
+                    let error = io::Error::other("the follower's next entries cannot be read here");
+                    return Err(RPCError::Unreachable(Unreachable::new(&error)));
+                }
                 if !is_sent {
                     let error = io::Error::other(
                         "the follower is too slow, and its next entries are purged: it needs a snapshot",

@@ -1,0 +1,238 @@
+//! This node's side of handshakes: what it tells other nodes, and which of them it accepts.
+
+use std::{io, time::Duration};
+
+use futures_util::future::BoxFuture;
+use net::rt;
+
+use super::{
+    ClusterMembership,
+    admission::older_copy,
+    handshake_result::{HandshakeResult, evaluate},
+    identity_file::Identity,
+    shared_settings::SharedSettings,
+    starts::StartCheck,
+    startup::{Peer, running_elsewhere},
+};
+use crate::identity::{Exclusion, Hello, node_number};
+use crate::peer::{self, HandshakePolicy, HandshakeRefusal, PeerOptions};
+
+/// Most other nodes to remember something about. A peer may claim any node id.
+const NODES_MAX: usize = 1000;
+
+/// How long a process may take to show that it still runs. A startup waits this long where its old address drops packets.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl ClusterMembership {
+    /// Asks the node at an address who it is.
+    pub(super) async fn identify(&self, address: &str) -> Result<Peer, String> {
+        let options = self.0.options.get_or_init(PeerOptions::default);
+        let (hello, settings) = peer::identify(self, address, options).await?;
+        let settings = SharedSettings::from_bytes(&settings);
+        Ok(Peer { hello, settings })
+    }
+
+    /// The same for an address where usually no process runs.
+    pub(super) async fn probe(&self, address: &str) -> Result<Peer, String> {
+        let identified = rt::timeout(PROBE_TIMEOUT, self.identify(address)).await;
+        identified.unwrap_or_else(|rt::Elapsed| Err("timed out".into()))
+    }
+
+    /// Notes a warning about a node. `false`: it is the same as the latest one, and need not be logged again.
+    fn is_new_warning(&self, node: u64, warning: &str) -> bool {
+        let warnings = &mut self.observed().warnings;
+        if warnings.get(&node).is_some_and(|latest| latest == warning) {
+            return false;
+        }
+        if warnings.len() >= NODES_MAX {
+            warnings.clear();
+        }
+        warnings.insert(node, warning.to_owned());
+        true
+    }
+
+    /// The address at which an earlier start of a member is still running, if `peer` shows a new one.
+    async fn running_original(&self, peer: &Peer) -> Option<String> {
+        let (data, shown) = (peer.hello.data, peer.settings.start?);
+        let last = {
+            let starts = self.0.starts.lock().await;
+            starts
+                .last(data)
+                .filter(|_| starts.check(data, &shown) == StartCheck::New)?
+        };
+        let met_at = self.observed().addresses.get(&data).cloned();
+        let address = met_at.or_else(|| Some(self.bootstrap_record()?.members.remove(&peer.hello.node_id)?.address))?;
+        let there = self.probe(&address).await.ok()?;
+        (there.hello.data == data && there.settings.start == Some(last)).then_some(address)
+    }
+
+    /// Rejects a member whose data directory is an older copy, or the copy of a running one, and records the start of any other.
+    async fn check_start(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
+        let Some(start) = peer.settings.start else {
+            // A binary of an earlier version.
+            return Ok(());
+        };
+        let (node, data) = (node_number(peer.hello.node_id), peer.hello.data);
+        let original = self.running_original(peer).await;
+        let mut starts = self.0.starts.lock().await;
+        let found = match original {
+            Some(_) => StartCheck::Older,
+            None => starts.check(data, &start),
+        };
+        let mut noted = starts.clone();
+        noted.note(data, start, found);
+        if let StartCheck::New | StartCheck::Known = found {
+            noted.stores.remove(&data);
+            noted
+                .stores
+                .extend(peer.settings.store.clone().map(|store| (data, store)));
+        }
+        if noted != *starts {
+            // Stored first: after a restart this node must find the same.
+            let storing = rt::offload(noted.clone().store(self.0.disk.clone())).await;
+            let stored = storing.map_err(io::Error::other).flatten();
+            stored.map_err(|error| format!("the file `starts` cannot be written: {error}"))?;
+            self.observed().stores.clone_from(&noted.stores);
+            *starts = noted;
+        }
+        match found {
+            StartCheck::Older => Err(HandshakeRefusal {
+                reason: original.map_or_else(|| older_copy(node), |address| running_elsewhere(node, &address)),
+                exclusion: Some(Exclusion::IsOlderCopy),
+            }),
+            StartCheck::Late => Err("that process has ended".to_owned().into()),
+            StartCheck::Known | StartCheck::New => {
+                self.observed().addresses.insert(data, peer.hello.advertise.clone());
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes over what an accepted member reports.
+    async fn accept(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
+        self.check_start(peer).await?;
+        if let (None, restore @ Some(_)) = (self.last_restore(), peer.settings.restore) {
+            // This node joined while it, or the node that it asked, ran an earlier version.
+            let stored = self.replace(|identity| Identity { restore, ..identity }).await;
+            stored.map_err(unwritable)?;
+        }
+        let theirs = &peer.hello;
+        if !self.agreement().note(theirs.node_id, theirs.formats) {
+            let (node, format) = (theirs.node_id, theirs.formats.supported);
+            tracing::warn!(
+                node,
+                format,
+                "a member reads the log only up to this format, and newer ones are written: start it with the newer \
+                 program, or with a higher `raft.log_format`"
+            );
+        }
+        self.update_log_format();
+        Ok(())
+    }
+
+    /// Whether a peer belongs to this node's cluster as it was restored or recovered without this node.
+    fn is_superseded_by(&self, peer: &Peer) -> bool {
+        let identity = self.identity();
+        let (Some(ours), Some(theirs), Some(restore)) =
+            (&identity.bootstrap, &peer.hello.bootstrap, peer.settings.restore)
+        else {
+            return false;
+        };
+        let is_later = identity.restore.is_none_or(|own| own.count < restore.count);
+        // A member that joined under an earlier version may lack the counter; if the peer does not list it yet, it still lists the peer.
+        let is_apart = theirs.member_with(identity.data) != Some(identity.node_id)
+            && ours.member_with(peer.hello.data) != Some(peer.hello.node_id);
+        ours.cluster == theirs.cluster && is_later && is_apart
+    }
+}
+
+fn unwritable(error: io::Error) -> String {
+    format!("its identity cannot be written: {error}")
+}
+
+impl HandshakePolicy for ClusterMembership {
+    fn hello(&self) -> Hello {
+        let hello = self.identity().hello(&self.0.settings);
+        let formats = self.agreement().mine();
+        Hello { formats, ..hello }
+    }
+
+    fn admit<'a>(&'a self, theirs: &'a Hello, settings: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>> {
+        Box::pin(async move {
+            if self.persisted_start().is_none() {
+                return Err("this node is still starting".to_owned().into());
+            }
+            if self.observed().admission.has_left(theirs.data) {
+                return Err(self.former_directory(theirs.data).into());
+            }
+            let peer = Peer {
+                hello: theirs.clone(),
+                settings: SharedSettings::from_bytes(settings),
+            };
+            if let HandshakeResult::Join(_) = evaluate(&self.hello(), theirs) {
+                self.join(&peer).await.map_err(unwritable)?;
+            }
+            match evaluate(&self.hello(), theirs) {
+                _ if self.must_start_again() => Err("this node is starting again as a member of its cluster"
+                    .to_owned()
+                    .into()),
+                HandshakeResult::Accepted => self.accept(&peer).await,
+                HandshakeResult::Join(_) | HandshakeResult::NotBootstrapped => {
+                    Err("no cluster has been created yet".to_owned().into())
+                }
+                HandshakeResult::Rejected(why) | HandshakeResult::NotAdmitted(why) => Err(why.into()),
+            }
+        })
+    }
+
+    fn exclusion(&self, theirs: &Hello) -> Option<Exclusion> {
+        let has_left = self.observed().admission.has_left(theirs.data);
+        has_left.then_some(Exclusion::HasLeft)
+    }
+
+    fn shared_settings(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
+        let declared = self.observed().shared_settings.clone();
+        let is_closed = self.is_closed();
+        let identity = self.identity();
+        let settings = SharedSettings {
+            start: self.persisted_start(),
+            replaces: identity.replaces(),
+            restore: identity.restore,
+            is_closed,
+            exclusion,
+            ..declared
+        };
+        settings.to_bytes()
+    }
+
+    fn compare_settings(&self, theirs: &Hello, settings: &[u8]) {
+        let (node, address) = (node_number(theirs.node_id), &theirs.advertise);
+        let peer = Peer {
+            hello: theirs.clone(),
+            settings: SharedSettings::from_bytes(settings),
+        };
+        let mine = self.hello();
+        if mine.bootstrap.is_none() && peer.shows_cluster(&mine.cluster_name) {
+            self.observed().witness.get_or_insert_with(|| peer.clone());
+        }
+        self.note_applicant(theirs, peer.settings.replaces);
+        if self.is_superseded_by(&peer) {
+            self.heed_exclusion(theirs, Exclusion::IsSuperseded);
+        } else if let Some(exclusion) = peer.settings.exclusion {
+            self.heed_exclusion(theirs, exclusion);
+        }
+        if !matches!(evaluate(&mine, theirs), HandshakeResult::Accepted) {
+            return;
+        }
+        let differences = self.observed().shared_settings.differences(&peer.settings).join(", ");
+        if !differences.is_empty() && self.is_new_warning(node, &differences) {
+            tracing::warn!(
+                event = "settings_differ",
+                node,
+                address,
+                differences,
+                "a member has other settings than this node: use the same on every node, and restart the nodes one by one"
+            );
+        }
+    }
+}

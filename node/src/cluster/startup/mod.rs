@@ -1,0 +1,311 @@
+//! The startup decision: a pure function of the data directory, the configuration and the responses of other nodes.
+//!
+//! [`decide`] is called until it returns a final step, and its callers (`join`, `refill`) only perform the I/O. Each step that writes is
+//! durable and idempotent, so a node resumes from its identity file after a crash. `docs/internals/membership.md` has the rules as a table.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{
+    MembershipSettings,
+    handshake_result::{HandshakeResult, evaluate},
+    identity_file::{Identity, Mismatch},
+    shared_settings::SharedSettings,
+};
+use crate::identity::{BootstrapRecord, Hello, Member, node_number};
+
+/// How long a bootstrap node without routes waits for members of an existing cluster to connect. They retry every second.
+pub(super) const LISTEN_FOR: Duration = Duration::from_secs(3);
+
+/// How long a node with corrupt data waits for its peers to confirm that they have a quorum without it.
+pub(super) const CONFIRM_WITHIN: Duration = Duration::from_secs(20);
+
+/// The state of a data directory.
+#[derive(Clone, Debug)]
+pub(super) struct Directory {
+    /// Its identity as stored, or a new one if it has none.
+    pub(super) identity: Identity,
+    pub(super) data: Data,
+}
+
+/// What is known of the journal and the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Data {
+    /// They have not been opened, and nothing has been written.
+    Unopened,
+    /// They are open.
+    Open,
+    /// They are corrupt beyond repair.
+    Corrupt {
+        /// Whether the directory still holds the data of an earlier quarantine.
+        has_quarantine: bool,
+    },
+}
+
+/// What another node said of itself in a handshake.
+#[derive(Clone, Debug)]
+pub(super) struct Peer {
+    pub(super) hello: Hello,
+    pub(super) settings: SharedSettings,
+}
+
+/// What other nodes have responded.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Responses {
+    /// The result of the last [`Step::Ask`], by address.
+    pub(super) asked: Option<BTreeMap<String, Result<Peer, String>>>,
+    /// A node that showed, at any time since this process started, that the cluster exists: see [`Peer::shows_cluster`].
+    pub(super) witness: Option<Peer>,
+    /// The result of the last [`Step::ConfirmQuorum`].
+    pub(super) quorum: Option<Result<(), String>>,
+    /// How long the node has been waiting for responses.
+    pub(super) waited: Duration,
+}
+
+/// What to do next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Exit: the directory does not match the configuration.
+    Mismatch(Mismatch),
+    /// Exit: the text says why, and what to do.
+    Refuse(String),
+    /// Ask the nodes at these addresses who they are.
+    Ask(BTreeSet<String>),
+    /// Open the journal and the index.
+    Open,
+    /// Ask the members whether a healthy quorum has every group without this node.
+    ConfirmQuorum,
+    /// Quarantine the data, to be rebuilt from the peers.
+    Quarantine,
+    /// Exit, and leave the corrupt data in place.
+    Keep(Denied),
+    /// Forget the responses, and decide again after a pause. The texts say what the node waits for.
+    Wait(Vec<String>),
+    /// Store the record of a new cluster with these members.
+    Create(BTreeMap<u64, Member>),
+    /// Initialise the groups that are not, then store that all are.
+    Initialise(BootstrapRecord),
+    /// Store the record of the node at this address, which lists this directory as a member.
+    Join(String),
+    /// Serve.
+    Serve,
+}
+
+/// Why corrupt data is not quarantined.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// No other node has a copy.
+    #[error("no other node has a copy of its data")]
+    NoPeers,
+    /// The data of an earlier quarantine is still there.
+    #[error(
+        "this node was rebuilt before, so its disk may be failing: replace the disk, or delete the directory `damaged` in the data \
+         directory, and start the node again"
+    )]
+    Occupied,
+    /// The peers did not confirm a quorum.
+    #[error(
+        "the data stays in place, because it may hold the last copy of acknowledged writes: no peer confirmed that a healthy quorum \
+         has every group without this node ({0}). Start the other nodes, then this one. If a quorum is lost for good, see \
+         `holdfast recover`"
+    )]
+    Unconfirmed(String),
+}
+
+impl Peer {
+    /// Whether this node proves that a cluster of this name has been bootstrapped: it is a member, or has quarantined the data of one.
+    pub(super) fn shows_cluster(&self, name: &str) -> bool {
+        let has_history = self.hello.bootstrap.is_some() || self.settings.replaces.is_some();
+        has_history && !name.is_empty() && self.hello.cluster_name == name
+    }
+}
+
+impl Responses {
+    fn peers(&self) -> impl Iterator<Item = (&String, &Peer)> {
+        let asked = self.asked.iter().flatten();
+        asked.filter_map(|(address, response)| Some((address, response.as_ref().ok()?)))
+    }
+}
+
+/// The next step of a starting node.
+pub(super) fn decide(directory: &Directory, settings: &MembershipSettings, responses: &Responses) -> Step {
+    let identity = match directory.identity.configured_as(settings) {
+        Ok(identity) => identity,
+        Err(mismatch) => return Step::Mismatch(mismatch),
+    };
+    match (directory.data, &identity.bootstrap) {
+        (Data::Unopened, None) => Step::Open,
+        (Data::Unopened, Some(record)) => {
+            let is_renamed = identity.cluster_name != directory.identity.cluster_name;
+            before_opening(&identity, record, is_renamed, settings, responses)
+        }
+        (Data::Corrupt { has_quarantine }, _) => with_corrupt_data(&identity, has_quarantine, responses),
+        (Data::Open, Some(_)) if identity.bootstrapped => Step::Serve,
+        (Data::Open, Some(record)) => Step::Initialise(record.clone()),
+        (Data::Open, None) => without_a_cluster(&identity, settings, responses),
+    }
+}
+
+/// Rejects a copy of a running member, and a single node that would take the name of an existing cluster.
+fn before_opening(
+    identity: &Identity,
+    record: &BootstrapRecord,
+    is_renamed: bool,
+    settings: &MembershipSettings,
+    responses: &Responses,
+) -> Step {
+    let mut addresses = BTreeSet::new();
+    // A copy of a single node without an S3 bucket shares nothing with the original.
+    if !identity.cluster_name.is_empty() || settings.has_bucket {
+        addresses.insert(settings.advertise.clone());
+        addresses.extend(record.members.get(&identity.node_id).map(|me| me.address.clone()));
+    }
+    if is_renamed {
+        addresses.extend(settings.routes.iter().cloned());
+    }
+    if responses.asked.is_none() && !addresses.is_empty() {
+        return Step::Ask(addresses);
+    }
+    let node = node_number(identity.node_id);
+    for (address, peer) in responses.peers() {
+        if peer.hello.data == identity.data {
+            return Step::Refuse(running_elsewhere(node, address));
+        }
+        if is_renamed && peer.shows_cluster(&identity.cluster_name) {
+            return Step::Refuse(format!(
+                "this data directory belongs to a single node, and the node at {address} shows that a cluster `{}` exists already: two \
+                 histories cannot be merged. To join that cluster, start node {node} with an empty data directory",
+                identity.cluster_name
+            ));
+        }
+    }
+    Step::Open
+}
+
+/// Why a copy of the directory of a running node is rejected.
+pub(super) fn running_elsewhere(node: u64, address: &str) -> String {
+    format!(
+        "node {node} is already running at {address} with this data directory, so this one is a copy. To add a node, give it its own \
+         `server.node_id` and an empty data directory; to move node {node}, stop it before you copy its directory"
+    )
+}
+
+fn with_corrupt_data(identity: &Identity, has_quarantine: bool, responses: &Responses) -> Step {
+    if identity
+        .bootstrap
+        .as_ref()
+        .is_none_or(|record| record.members.len() < 2)
+    {
+        return Step::Keep(Denied::NoPeers);
+    }
+    match &responses.quorum {
+        _ if has_quarantine => Step::Keep(Denied::Occupied),
+        Some(Ok(())) => Step::Quarantine,
+        Some(Err(why)) if responses.waited >= CONFIRM_WITHIN => Step::Keep(Denied::Unconfirmed(why.clone())),
+        Some(Err(_)) | None => Step::ConfirmQuorum,
+    }
+}
+
+/// Joins a cluster, or bootstraps one if nothing shows that there has been one.
+fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, responses: &Responses) -> Step {
+    let me = identity.hello(settings);
+    let restores = identity.restored.is_some();
+    let routes = settings.other_routes();
+    if responses.asked.is_none() && !routes.is_empty() {
+        return Step::Ask(routes);
+    }
+
+    let mut members = BTreeMap::from([(me.node_id, me.member())]);
+    let mut obstacles = Vec::new();
+    for (route, response) in responses.asked.iter().flatten() {
+        let peer = match response {
+            Ok(peer) if (peer.hello.node_id, peer.hello.data) == (me.node_id, me.data) => continue,
+            Ok(peer) => peer,
+            Err(reason) => {
+                obstacles.push(format!("{route} does not answer: {reason}"));
+                continue;
+            }
+        };
+        match evaluate(&me, &peer.hello) {
+            HandshakeResult::Join(record) if restores => {
+                return Step::Refuse(format!(
+                    "node {} was to restore a cluster, but node {} belongs to cluster {}, which has it among its members: start all \
+                     nodes of the restored cluster with empty data directories, or remove the data directory of this one if you want \
+                     it to join that cluster",
+                    me.node_id, peer.hello.node_id, record.cluster
+                ));
+            }
+            HandshakeResult::Join(_) => return Step::Join(route.clone()),
+            HandshakeResult::NotAdmitted(why) if restores => return Step::Refuse(why),
+            HandshakeResult::NotAdmitted(_) if peer.settings.is_closed => obstacles.push(format!(
+                "the node at {route} admits no other nodes, because it has no `cluster.routes`: list this node there, and restart it"
+            )),
+            HandshakeResult::NotAdmitted(why) | HandshakeResult::Rejected(why) => obstacles.push(why),
+            HandshakeResult::Accepted | HandshakeResult::NotBootstrapped => {
+                obstacles.extend(peer.settings.replaces.map(|_| quarantined(peer.hello.node_id)));
+                obstacles.extend(find_conflict(&members, &peer.hello));
+                members.insert(peer.hello.node_id, peer.hello.member());
+            }
+        }
+    }
+    let has_member = responses.peers().any(|(_, peer)| peer.hello.bootstrap.is_some());
+    if me.bootstrap_node_id != me.node_id && !has_member {
+        obstacles.insert(
+            0,
+            format!("node {} has yet to bootstrap the cluster", me.bootstrap_node_id),
+        );
+    }
+    // A restore is the operator's statement that the earlier cluster is lost, and the S3 bucket fences what is left of it.
+    if !restores && !has_member {
+        obstacles.extend(identity.replaces().map(|_| quarantined(me.node_id)));
+        obstacles.extend(responses.witness.as_ref().map(|witness| existed(&me, witness)));
+        if routes.is_empty() && !me.cluster_name.is_empty() && responses.waited < LISTEN_FOR {
+            obstacles
+                .push("this node has no routes, and first waits for members of an existing cluster to connect".into());
+        }
+    }
+    if obstacles.is_empty() {
+        Step::Create(members)
+    } else {
+        Step::Wait(obstacles)
+    }
+}
+
+fn quarantined(node: u64) -> String {
+    format!(
+        "node {node} has quarantined data of this cluster in its directory `damaged`, so no new cluster is bootstrapped: start the \
+         members that still have their data, or restore the cluster"
+    )
+}
+
+fn existed(me: &Hello, witness: &Peer) -> String {
+    let (node, other) = (me.node_id, &witness.hello);
+    format!(
+        "node {} at {} has shown that the cluster `{}` exists, so no second one is bootstrapped. If the directory of node {node} is \
+         lost: `holdfast cluster replace {node}`. To start over, empty all data directories, then restart this node",
+        node_number(other.node_id),
+        other.advertise,
+        me.cluster_name
+    )
+}
+
+/// Two routes may lead to one node, but two nodes must not have the same id or address.
+fn find_conflict(members: &BTreeMap<u64, Member>, them: &Hello) -> Option<String> {
+    let (id, address) = (them.node_id, &them.advertise);
+    if let Some(known) = members.get(&id)
+        && known.data != them.data
+    {
+        return Some(format!(
+            "the nodes at {} and {address} both have node id {id}: give each its own",
+            known.address
+        ));
+    }
+    let mut others = members.iter().filter(|(other, _)| **other != id);
+    let (twin, _) = others.find(|(_, member)| member.address == *address)?;
+    Some(format!(
+        "nodes {twin} and {id} both advertise {address}: give each its own `server.advertise`"
+    ))
+}

@@ -1,0 +1,102 @@
+//! Entity tags of a restored cluster.
+//!
+//! A restore or forced recovery may drop the newest writes, after which the same incarnations and offsets identify other bytes. So every
+//! tag of such a cluster ends in `@COUNT-ORIGIN`. That suffix is added to responses and removed from conditions here; the rest of the node
+//! sees plain tags. A tag without it is from before the restore, and matches nothing. Clusters that were never restored have no suffix.
+
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+
+use crate::identity::Restore;
+
+const CONDITIONS: [HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
+
+/// A valid tag that no stream has.
+const STALE: &str = "stale";
+
+fn suffix(restore: Restore) -> String {
+    format!("@{}-{:08x}", restore.count, restore.origin.0 as u32)
+}
+
+/// Whether a request has a condition that names a tag.
+pub(super) fn names_a_tag(headers: &HeaderMap) -> bool {
+    let mut values = CONDITIONS.iter().flat_map(|name| headers.get_all(name));
+    values.any(|value| value.as_bytes().contains(&b'"'))
+}
+
+/// Adds the suffix to the tag of a response.
+pub(super) fn qualify(headers: &mut HeaderMap, restore: Restore) {
+    let tag = headers
+        .get(header::ETAG)
+        .and_then(|tag| tag.to_str().ok()?.strip_suffix('"'));
+    if let Some(Ok(qualified)) = tag.map(|tag| HeaderValue::try_from(format!("{tag}{}\"", suffix(restore)))) {
+        headers.insert(header::ETAG, qualified);
+    }
+}
+
+/// Removes the suffix from the tags in the conditions of a request, and replaces tags that lack it. Invalid conditions stay invalid.
+pub(super) fn resolve(headers: &mut HeaderMap, restore: Restore) {
+    for name in CONDITIONS {
+        let header::Entry::Occupied(mut values) = headers.entry(name) else {
+            continue;
+        };
+        let suffix = suffix(restore);
+        for value in values.iter_mut() {
+            let Ok(text) = value.to_str() else { continue };
+            // Every second part is between quotes.
+            let parts = text.split('"').enumerate().map(|(at, part)| match at % 2 {
+                0 => part,
+                _ => part.strip_suffix(&suffix).unwrap_or(STALE),
+            });
+            if let Ok(resolved) = HeaderValue::try_from(parts.collect::<Vec<_>>().join("\"")) {
+                *value = resolved;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::UniqueId;
+
+    const RESTORE: Restore = Restore {
+        count: 2,
+        origin: UniqueId(0xab),
+    };
+
+    #[test]
+    fn a_response_gets_the_suffix() {
+        for (tag, expected) in [
+            (r#""5:0:3:c""#, r#""5:0:3:c@2-000000ab""#),
+            (r#"W/"5:0:3""#, r#"W/"5:0:3@2-000000ab""#),
+        ] {
+            let mut headers = HeaderMap::from_iter([(header::ETAG, HeaderValue::from_static(tag))]);
+            qualify(&mut headers, RESTORE);
+            assert_eq!(headers[header::ETAG], expected);
+        }
+    }
+
+    #[test]
+    fn only_tags_of_this_restore_can_match() {
+        let table = [
+            (r#""5:0:3@2-000000ab""#, r#""5:0:3""#),
+            (r#"W/"5:0:3@2-000000ab", "5:0:4""#, r#"W/"5:0:3", "stale""#),
+            (r#""5:0:3@1-000000ab""#, r#""stale""#),
+            (r#""5:0:3@2-000000ac""#, r#""stale""#),
+            ("*", "*"),
+            (r#""5:0:3"#, r#""stale"#),
+        ];
+        for name in CONDITIONS {
+            for (sent, expected) in table {
+                let mut headers = HeaderMap::new();
+                headers.append(&name, HeaderValue::from_static(sent));
+                headers.append(&name, HeaderValue::from_static(sent));
+                resolve(&mut headers, RESTORE);
+                assert!(
+                    headers.get_all(&name).iter().eq([expected; 2].iter()),
+                    "{sent}: {headers:?}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! What precedes or replaces the start of the groups: checks that write nothing, and the quarantine of corrupt data.
+
+use std::sync::Arc;
+
+use net::{encryption::Encryption, rng::RngSource};
+use storage::disk::Disk;
+
+use super::{StartError, listener::Listener};
+use crate::{
+    cluster::{ClusterMembership, IdentityError, MembershipSettings, refill::QuarantineError},
+    config::Config,
+    peer::{PeerOptions, Peers},
+};
+
+/// Reads the identity of a data directory, and checks it against the configuration and the nodes that are running. Writes nothing.
+async fn open_membership(
+    config: &Config,
+    disk: Arc<dyn Disk>,
+    encryption: Option<Arc<dyn Encryption>>,
+    rng: &RngSource,
+) -> Result<(ClusterMembership, Peers), IdentityError> {
+    let membership = ClusterMembership::open(disk, MembershipSettings::of(config)).await?;
+    membership.declare(config);
+    let body_max = usize::try_from(config.http.max_body).unwrap_or(usize::MAX);
+    let options = PeerOptions {
+        encryption,
+        ..PeerOptions::for_bodies_up_to(body_max)
+    };
+    let peers = membership.start_peers(options, rng);
+    membership.check_before_opening().await?;
+    Ok((membership, peers))
+}
+
+/// The checks that precede any write.
+pub(super) async fn check(
+    config: &Config,
+    disk: Arc<dyn Disk>,
+    encryption: Option<Arc<dyn Encryption>>,
+    rng: &RngSource,
+) -> Result<(ClusterMembership, Peers), StartError> {
+    let opened = open_membership(config, disk, encryption, rng).await?;
+    Listener::check_addresses(config).await.map_err(StartError::listen)?;
+    Ok(opened)
+}
+
+/// Makes the checks of [`Node::start`](super::Node::start) that need no index, for callers whose index writes when it is opened.
+///
+/// # Errors
+/// When the node would not start.
+pub async fn preflight(
+    config: &Config,
+    disk: Arc<dyn Disk>,
+    encryption: Option<Arc<dyn Encryption>>,
+    rng: &RngSource,
+) -> Result<(), StartError> {
+    check(config, disk, encryption, rng).await.map(drop)
+}
+
+/// Marks the data of a node for quarantine at its next start, after [`StartError::is_damage`]. Waits up to 20 seconds for a peer to
+/// confirm that a healthy quorum has every group without this node.
+///
+/// # Errors
+/// When the data must stay in place.
+pub async fn request_quarantine(
+    config: &Config,
+    disk: Arc<dyn Disk>,
+    encryption: Option<Arc<dyn Encryption>>,
+    rng: &RngSource,
+) -> Result<(), QuarantineError> {
+    let (membership, peers) = open_membership(config, disk, encryption, rng).await?;
+    let ordered = membership.order_quarantine(&peers).await;
+    peers.shutdown();
+    ordered
+}
