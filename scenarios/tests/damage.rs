@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use jepsen::record::Tag;
+use jepsen::record::{LEN_MIN, Tag};
 use jepsen::verdict::Verdict;
 use jepsen::workload::{appenders, readers};
 use net::rng::RngSource;
+use node::replication::IntegrityStatus;
 use rand::RngExt;
 use scenarios::corpus::Failure;
 use scenarios::directed::{DirectedTest, TestCluster};
@@ -75,9 +76,9 @@ fn violated_by_lies(from_ms: u64, seed: u64) -> Vec<String> {
     violated.map(|result| result.law).collect()
 }
 
-/// A write of a follower lands over other records. The node detects it when it starts after a power loss, reports it and stays down.
+/// A write of a follower lands over other records. When the node starts after a power loss, it repairs them, or reports that it cannot.
 #[test]
-fn a_misdirected_write_is_detected_and_the_others_serve_everything() {
+fn a_misdirected_write_is_detected_and_never_served() {
     for twice in [false, true] {
         for seed in 0..3 {
             DirectedTest::seed(0xa57a + seed).run(move |t| async move {
@@ -93,17 +94,20 @@ fn a_misdirected_write_is_detected_and_the_others_serve_everything() {
                 for _ in 0..20 {
                     acked.push(t.stores(leader, &log).await);
                 }
+                // Only behind a checkpoint can a node do without records whose headers are lost.
+                let has_checkpoint = seed > 0;
+                if has_checkpoint {
+                    t.pass_ms(6000).await;
+                }
                 t.inject(Fault::PowerLoss(t.at(damaged)));
                 t.pass_ms(200).await;
                 t.inject(Fault::Restart(t.at(damaged)));
                 t.pass_ms(3000).await;
-                assert!(!t.runs(damaged), "it starts with a damaged journal");
                 let words = t.exit_reasons();
-                assert!(
-                    !words.is_empty() && words.iter().all(|words| words.contains("damage")),
-                    "{words:?}"
-                );
-                for node in [leader, other] {
+                assert_eq!(t.runs(damaged), has_checkpoint, "{words:?}");
+                assert_eq!(words.is_empty(), has_checkpoint, "{words:?}");
+                assert!(words.iter().all(|words| words.contains("damage")), "{words:?}");
+                for node in [leader, other, damaged].into_iter().filter(|node| t.runs(*node)) {
                     acked.push(t.stores(node, &log).await);
                     assert_eq!(t.read(node, &log).await.as_ref(), Ok(&acked));
                 }
@@ -139,46 +143,313 @@ fn a_member_with_an_empty_disk_takes_no_part() {
     }
 }
 
-/// More copies are damaged than the others can repair. Acknowledged data may be lost then, but never silently.
+/// A record in a node's journal.
+#[derive(Debug, Clone)]
+struct Stored {
+    path: String,
+    /// The offset of its header.
+    header: u64,
+    /// The offset after its payload.
+    end: u64,
+}
+
+/// The appends that a node has stored as log entries, in order. They are the entries that are long enough for a client's record.
+fn appends(t: &TestCluster, node: usize) -> Vec<Stored> {
+    let disk = t.disk(node);
+    let mut found = Vec::new();
+    for path in disk.files().into_iter().filter(|path| path.starts_with("journal/")) {
+        let bytes = disk.written(&path).expect("it is listed");
+        let mut at = 64;
+        while let Some(header) = bytes.get(at..at + 40).filter(|header| header[12] != 0) {
+            let len = u32::from_le_bytes(header[8..12].try_into().unwrap()) as usize;
+            let payload = &bytes[at + 40..][..len];
+            if header[12] == 1 && len > LEN_MIN as usize && payload.windows(3).any(|name| name == b"log") {
+                let (path, header, end) = (path.clone(), at as u64, (at + 40 + len) as u64);
+                found.push(Stored { path, header, end });
+            }
+            at += 40 + len.next_multiple_of(8);
+        }
+    }
+    found
+}
+
+/// The part of a record that is corrupted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Part {
+    /// A bit of the client's bytes.
+    Body,
+    /// A bit of the command.
+    Command,
+    /// A bit of the header.
+    Header,
+    /// Every byte of the record, and of the next few.
+    Sector,
+}
+
+const PARTS: [Part; 4] = [Part::Body, Part::Command, Part::Header, Part::Sector];
+
+fn corrupt(t: &TestCluster, node: usize, record: &Stored, part: Part) {
+    let offsets = match part {
+        Part::Body => record.end - 1..record.end,
+        Part::Command => record.header + 48..record.header + 49,
+        Part::Header => record.header + 25..record.header + 26,
+        Part::Sector => record.header..record.header + 512,
+    };
+    t.allow_majority_damage();
+    for offset in offsets {
+        assert!(t.disk(node).rot(&record.path, offset, 3));
+    }
+}
+
+/// Corrupts another record on each node.
+fn corrupt_all_nodes(t: &TestCluster, part: Part) {
+    for node in 0..t.nodes() {
+        corrupt(t, node, &appends(t, node)[5 + 10 * node], part);
+    }
+}
+
+/// Reads go to the disk, and the log keeps all entries.
+fn uncached(shape: &mut Shape) {
+    shape.config.cache.tail = 0;
+    shape.config.raft.keep_entries = 1000;
+}
+
+fn without_logs(shape: &mut Shape) {
+    (shape.config.raft.snapshot_entries, shape.config.raft.keep_entries) = (10, 0);
+}
+
+/// A stream with 40 records.
+async fn filled(t: &TestCluster) -> (Arc<str>, Vec<Tag>) {
+    let log = t.create("log").await;
+    let mut acked = Vec::new();
+    for _ in 0..40 {
+        acked.push(t.stores(0, &log).await);
+    }
+    (log, acked)
+}
+
+/// Long enough for the index to be flushed, the log to be purged, and the journal to repeat its checkpoint.
+const SETTLE_MS: u64 = 6000;
+
+fn integrity(t: &TestCluster, node: usize) -> IntegrityStatus {
+    t.node(node).expect("it runs").groups().integrity()
+}
+
+async fn assert_all_serve(t: &TestCluster, log: &Arc<str>, acked: &Vec<Tag>, case: &str) {
+    for node in 0..t.nodes() {
+        assert_eq!(t.read(node, log).await.as_ref(), Ok(acked), "{case}, node {node}");
+        assert_eq!(integrity(t, node).corrupt, 0, "{case}, node {node}");
+    }
+    assert_eq!(t.exit_reasons(), [""; 0], "{case}");
+}
+
+/// Runs a test for each part of a record, with logs that still have the record and with purged ones.
+fn for_each_corruption<F: Future<Output = ()> + Send + 'static>(
+    parts: &[Part],
+    test: impl Fn(TestCluster, Part, String) -> F,
+) {
+    for part in parts {
+        for is_purged in [false, true] {
+            let directed = DirectedTest::seed(0x4e9a).set(uncached);
+            let directed = if is_purged {
+                directed.set(without_logs)
+            } else {
+                directed
+            };
+            directed.run(|t| test(t, *part, format!("{part:?}, purged: {is_purged}")));
+        }
+    }
+}
+
 #[test]
-fn damage_beyond_repair_is_reported_and_never_served() {
-    for damaged in [2, 3] {
-        DirectedTest::seed(0xbe70 + damaged as u64).run(move |t| async move {
-            let log = t.create("log").await;
-            let mut acked = Vec::new();
-            for _ in 0..80 {
-                acked.push(t.stores(0, &log).await);
-            }
-            t.allow_majority_damage();
+fn reads_repair_different_records_on_all_nodes() {
+    for_each_corruption(&[Part::Body, Part::Sector], |t, part, case| async move {
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        corrupt_all_nodes(&t, part);
+        assert_all_serve(&t, &log, &acked, &case).await;
+        for node in 0..3 {
+            assert!(integrity(&t, node).repaired > 0, "{case}");
+        }
+    });
+}
+
+#[test]
+fn a_start_repairs_different_records_on_all_nodes() {
+    for_each_corruption(&PARTS, |t, part, case| async move {
+        let (log, mut acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        t.inject(Fault::PowerLoss(Target::Everyone));
+        corrupt_all_nodes(&t, part);
+        for _ in 0..2 {
             t.inject(Fault::Crash(Target::Everyone));
-            t.pass_ms(200).await;
-            for node in 0..damaged {
-                t.inject(Fault::RotBit(t.at(node)));
+            t.heal().await;
+            acked.push(t.stores(0, &log).await);
+            assert_all_serve(&t, &log, &acked, &case).await;
+        }
+        for node in 0..3 {
+            assert_eq!(integrity(&t, node).found, 0, "{case}: the second start finds it again");
+        }
+    });
+}
+
+/// No group can start before its node has these entries, so each node serves them while it waits for its own.
+#[test]
+fn nodes_that_start_together_exchange_entries_that_none_has_applied() {
+    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
+    for part in [Part::Body, Part::Command] {
+        DirectedTest::seed(0x57a7).set(never_flushed).run(move |t| async move {
+            let (log, acked) = filled(&t).await;
+            t.inject(Fault::PowerLoss(Target::Everyone));
+            corrupt_all_nodes(&t, part);
+            t.inject(Fault::Restart(t.at(0)));
+            t.pass_ms(4000).await;
+            assert!(!t.runs(0), "it started without an entry");
+            t.heal().await;
+            assert_all_serve(&t, &log, &acked, &format!("{part:?}")).await;
+        });
+    }
+}
+
+#[test]
+fn the_scrubber_repairs_what_nothing_reads() {
+    for part in PARTS {
+        DirectedTest::seed(0x5c2b).set(uncached).run(move |t| async move {
+            let (log, acked) = filled(&t).await;
+            t.pass_ms(SETTLE_MS).await;
+            corrupt_all_nodes(&t, part);
+            while (0..3).any(|node| integrity(&t, node).scrub_passes == 0) {
+                t.pass_ms(1000).await;
             }
-            t.inject(Fault::Restart(Target::Everyone));
-            t.pass_ms(8000).await;
             for node in 0..3 {
-                assert_eq!(t.runs(node), node >= damaged);
-                let answer = t.read(node, &log).await;
-                assert!(answer.is_err(), "answered without a majority: {answer:?}");
+                let status = integrity(&t, node);
+                assert!(status.found > 0 && status.repaired > 0, "{part:?}: {status:?}");
+                assert_eq!(status.corrupt, 0, "{part:?}");
             }
-            let words = t.exit_reasons();
-            for node in 1..=damaged {
-                let from = format!("n{node} ");
-                assert!(
-                    words
-                        .iter()
-                        .any(|words| words.starts_with(&from) && words.contains("damage")),
-                    "{words:?}"
-                );
+            // Each node has every byte by itself.
+            for node in 0..3 {
+                t.inject(Fault::Isolate(t.at(node)));
+            }
+            for node in 0..3 {
+                assert_eq!(t.read_locally(node, &log).await.as_ref(), Ok(&acked), "{part:?}");
             }
         });
     }
 }
 
-/// The same with random damage: every read fails or returns all that was acknowledged, and a node that stays down reports why.
+/// The leader finds the corruption when it sends its log, or a snapshot, to a node that was down.
 #[test]
-fn random_damage_beyond_repair_is_reported_and_never_served() {
+fn a_leader_repairs_what_a_follower_needs() {
+    for_each_corruption(&PARTS, |t, part, case| async move {
+        let leader = t.leader();
+        let away = (1..3).find(|node| *node != leader).expect("there are two");
+        t.inject(Fault::Crash(t.at(away)));
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        corrupt(&t, leader, &appends(&t, leader)[20], part);
+        t.heal().await;
+        assert_all_serve(&t, &log, &acked, &case).await;
+    });
+}
+
+/// With failing reads nothing can be repaired.
+#[test]
+fn a_leader_that_cannot_read_its_log_transfers_leadership() {
+    DirectedTest::seed(0x1ead).set(uncached).run(|t| async move {
+        let leader = t.leader();
+        let away = (1..3).find(|node| *node != leader).expect("there are two");
+        t.inject(Fault::Crash(t.at(away)));
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        t.disk(leader).change(|faults| faults.fail_read_chance = 1.0);
+        t.inject(Fault::Restart(t.at(away)));
+        t.pass_ms(8000).await;
+        assert_eq!(t.read_locally(away, &log).await, Ok(acked));
+        assert!(t.runs(leader) && t.exit_reasons().is_empty(), "{:?}", t.exit_reasons());
+    });
+}
+
+/// The node was down while the others moved the bytes to the object store.
+#[test]
+fn bytes_are_repaired_from_the_object_store() {
+    let tiered = |shape: &mut Shape| {
+        *shape = shape.clone().with_cold();
+        shape.config.cold.hot_age = Duration::from_secs(3);
+        without_logs(shape);
+    };
+    DirectedTest::seed(0xc01d).set(tiered).run(|t| async move {
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(1500).await;
+        let away = (t.leader() + 1) % 3;
+        t.inject(Fault::Crash(t.at(away)));
+        t.pass_ms(SETTLE_MS).await;
+        let leader = t.node(t.leader()).expect("it runs");
+        assert!(leader.groups().view(0).tier_sizes().objects > 0);
+        corrupt(&t, away, &appends(&t, away)[5], Part::Body);
+        t.heal().await;
+        assert_eq!(integrity(&t, away).repaired, 1);
+        assert_all_serve(&t, &log, &acked, "tiered").await;
+    });
+}
+
+/// Only reads of that record fail, and they succeed again as soon as one copy does.
+#[test]
+fn a_record_that_is_corrupt_on_all_nodes_is_reported_and_never_served() {
+    DirectedTest::seed(0xbe70).set(uncached).run(|t| async move {
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        t.inject(Fault::Crash(Target::Everyone));
+        let copies = [0, 1, 2].map(|node| appends(&t, node)[20].clone());
+        for (node, copy) in copies.iter().enumerate() {
+            corrupt(&t, node, copy, Part::Body);
+        }
+        t.inject(Fault::Restart(Target::Everyone));
+        t.pass_ms(8000).await;
+        let other = t.create("other").await;
+        for node in 0..3 {
+            let answer = t.read(node, &log).await;
+            assert!(answer.is_err(), "{answer:?}");
+            assert_eq!(integrity(&t, node).corrupt, 1);
+            t.stores(node, &other).await;
+        }
+        // Flips the bit back.
+        corrupt(&t, 2, &copies[2], Part::Body);
+        while (0..3).any(|node| integrity(&t, node).corrupt > 0) {
+            t.pass_ms(1000).await;
+        }
+        assert_all_serve(&t, &log, &acked, "one copy is intact").await;
+    });
+}
+
+#[test]
+fn a_single_node_starts_unless_corrupt_bytes_are_needed() {
+    let single = |shape: &mut Shape| shape.nodes = 1;
+    for part in PARTS {
+        DirectedTest::seed(0x501e)
+            .set(uncached)
+            .set(single)
+            .run(move |t| async move {
+                let (log, acked) = filled(&t).await;
+                t.pass_ms(SETTLE_MS).await;
+                t.inject(Fault::Crash(Target::Everyone));
+                corrupt(&t, 0, &appends(&t, 0)[5], part);
+                t.inject(Fault::Restart(Target::Everyone));
+                t.pass_ms(3000).await;
+                if matches!(part, Part::Command | Part::Header) {
+                    return assert_all_serve(&t, &log, &acked, &format!("{part:?}")).await;
+                }
+                let words = t.exit_reasons();
+                assert!(
+                    !t.runs(0) && words.iter().all(|words| words.contains("damage")),
+                    "{words:?}"
+                );
+            });
+    }
+}
+
+/// Random damage on a majority: every read fails or returns all that was acknowledged, and a node that stays down reports why.
+#[test]
+fn random_damage_on_a_majority_is_repaired_or_reported() {
     let refused = Arc::new(AtomicU32::new(0));
     for seed in 0..24 {
         let refused = Arc::clone(&refused);
@@ -225,7 +496,7 @@ fn random_damage_beyond_repair_is_reported_and_never_served() {
             }
         });
     }
-    assert!(refused.load(Relaxed) > 24, "too few reads met lost data");
+    assert!(refused.load(Relaxed) > 0, "too few reads met lost data");
 }
 
 /// The first read is of the node's identity.

@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 
 use super::{
-    Options, RecordKind, UnfinishedTail,
+    Journal, Options, RecordKind, UnfinishedTail,
     error::{JournalError, WithContext},
     format::{self, REPEATED, RecordHeader},
     recover,
@@ -42,7 +42,7 @@ pub struct Report {
     pub freed: Vec<(u64, u64)>,
     /// What a start would remove: written, never acknowledged.
     pub unfinished: Option<UnfinishedTail>,
-    /// The damage that prevents a node from starting, in words.
+    /// The first damage, in words.
     pub damage: Option<String>,
 }
 
@@ -163,6 +163,17 @@ pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Resul
     let (unfinished, freed, damage) = match verified {
         Ok((tail, freed)) => (tail, freed.ranges().map(|(from, to)| (from, to - 1)).collect(), None),
         Err(error @ JournalError::Io { .. }) => return Err(error),
+        Err(JournalError::Damaged { segment, offset, what })
+            if Journal::replay_for_repair(&disk, folder, &options, &mut |_| ())
+                .await
+                .is_ok() =>
+        {
+            let damage = format!(
+                "the journal is damaged in segment {segment:016x} at byte {offset}: {what}. If the node needs these bytes, it repairs \
+                 them from another replica; otherwise they remain until the segment is freed"
+            );
+            (None, Vec::new(), Some(damage))
+        }
         Err(error) => (None, Vec::new(), Some(error.to_string())),
     };
     let identity = identity.map(|bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect());
