@@ -211,7 +211,7 @@ fn corrupt_all_nodes(t: &TestCluster, part: Part) {
 /// Reads go to the disk, and the log keeps all entries.
 fn uncached(shape: &mut Shape) {
     shape.config.cache.tail = 0;
-    shape.config.raft.keep_entries = 1000;
+    shape.config.raft.keep_entries = shape.config.raft.snapshot_entries;
 }
 
 fn without_logs(shape: &mut Shape) {

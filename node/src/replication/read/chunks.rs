@@ -146,11 +146,7 @@ impl StateMachine {
 
 /// Reads chunks from the journal. Calls the disk, so it must run where that may block. `unshared`: for bytes that are kept for long, so
 /// that none keeps the memory of others.
-pub(crate) async fn read_from_journal(
-    journal: &Journal,
-    chunks: &[Chunk],
-    unshared: bool,
-) -> Result<Vec<Bytes>, ReadError> {
+async fn read_from_journal(journal: &Journal, chunks: &[Chunk], unshared: bool) -> Result<Vec<Bytes>, ReadError> {
     let mut read = Vec::with_capacity(chunks.len());
     for run in neighbours(chunks) {
         let must_copy = unshared && run.len() > 1;
