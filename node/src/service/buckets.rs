@@ -105,12 +105,10 @@ impl Buckets {
         let not_stored = |because: String| WriteError::NoLeader { because };
         let groups = &self.leaders.groups;
         if at_least > 0 {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match rt::timeout(left, groups.wait_applied(REGISTRY_GROUP, at_least)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(because)) => return Err(not_stored(because)),
-                Err(rt::Elapsed) => return Err(not_stored("this node has not caught up with the buckets".into())),
-            }
+            let applied = self
+                .leaders
+                .wait_applied(REGISTRY_GROUP, at_least, Instant::now(), deadline);
+            applied.await.map_err(|error| not_stored(error.to_string()))?;
         }
         let mut confirmed = false;
         loop {
@@ -301,7 +299,7 @@ pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
         if groups.leader(REGISTRY_GROUP) != Leader::ThisNode {
             continue;
         }
-        let under_way = match groups.view(REGISTRY_GROUP).deleting(DELETIONS_MAX) {
+        let under_way = match groups.view(REGISTRY_GROUP).bucket_deletions(DELETIONS_MAX) {
             Ok(under_way) => under_way,
             Err(error) => {
                 tracing::warn!(%error, "deletions of buckets cannot be read");
