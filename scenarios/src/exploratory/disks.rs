@@ -1,7 +1,7 @@
 //! Disks that are slow, that fail, and that lose data.
 //!
 //! After a failed sync the state of earlier writes is unknown, so the node ends. A bit that flips on the way from the disk, or on the disk
-//! itself, is detected and never served.
+//! itself, is detected and never served. Corrupt records are repaired from other replicas.
 
 use jepsen::checker::every_client_answered;
 use jepsen::workload::{appenders, closers, producers, readers, recreators};
@@ -77,6 +77,33 @@ pub(super) fn worn_disks() -> Scenario {
         ..Scenario::new("worn-disks")
     };
     scenario.shape.config.cache.tail = 8 << 10;
+    scenario
+}
+
+/// Different records are corrupted on all nodes, which repair them from each other: while they run, when they all start at once, and from
+/// chunks where the logs are purged.
+pub(super) fn corrupt_records() -> Scenario {
+    let corruption = faults(["corrupt-record everyone", "corrupt-record leader-of-0"]);
+    let outages = faults([
+        "power-loss everyone",
+        "crash anyone",
+        "die-in-operation anyone after 10",
+        "isolate follower-of-0",
+    ]);
+    let mut clients = vec![appenders(3), producers(1), readers(2)];
+    clients.iter_mut().for_each(|workload| workload.long_one_in = 0);
+    let mut scenario = Scenario {
+        clients,
+        nemeses: vec![
+            inject_and_heal(corruption, 300..1500, 100..200),
+            inject_and_heal(outages, 2000..6000, 100..3000),
+        ],
+        ..Scenario::new("corrupt-records")
+    };
+    let config = &mut scenario.shape.config;
+    config.cache.tail = 8 << 10;
+    config.raft.snapshot_entries = 40;
+    config.raft.keep_entries = 20;
     scenario
 }
 
