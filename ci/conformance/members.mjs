@@ -1,5 +1,5 @@
 // node members.mjs BINARY FOLDER PORT...: the nodes of a cluster change while official producers write and official readers follow by
-// server-sent events. One node becomes three, a disk is lost and replaced, a journal is damaged, a fourth node joins, the first leaves, and
+// server-sent events. One node becomes three, a disk is lost and replaced, an index is corrupt, a fourth node joins, the first leaves, and
 // all restart. Fails unless every message is stored once and in order on every node, and every reader was given all of them.
 import { execFile, spawn } from "node:child_process"
 import { existsSync, mkdirSync, openSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
@@ -15,19 +15,16 @@ const origin = (node) => `http://127.0.0.1:${ports[node - 1]}`
 
 const nodes = new Map()
 const place = (node) => `${folder}/members-${node}`
-function start(node) {
-  const routes = node === 1 ? [] : [1, 2, 3, 4].filter((other) => other !== node).map((other) => `"127.0.0.1:${ports[other - 1]}"`)
+function start(node, alone = false) {
+  const routes = [1, 2, 3, 4].filter((other) => other !== node).map((other) => `"127.0.0.1:${ports[other - 1]}"`)
+  const cluster = `[cluster]\nname = "members"\nbootstrap_node_id = 1\nroutes = [${routes.join(", ")}]\n`
   writeFileSync(`${place(node)}.toml`, `version = 1
 [server]
 node_id = ${node}
 listen = "127.0.0.1:${ports[node - 1]}"
 advertise = "127.0.0.1:${ports[node - 1]}"
 data_dir = "${place(node)}.data"
-[cluster]
-name = "members"
-bootstrap_node_id = 1
-routes = [${routes.join(", ")}]
-`)
+${alone ? "" : cluster}`)
   const log = openSync(`${place(node)}.server.log`, "a")
   const child = spawn(binary, ["serve", "--config", `${place(node)}.toml`], { stdio: ["ignore", log, log], env: { ...process.env, HOLDFAST_LOG: "info" } })
   nodes.set(node, child)
@@ -82,6 +79,10 @@ for (const node of [1, 2, 3, 4]) {
   rmSync(`${place(node)}.server.log`, { force: true })
 }
 mkdirSync(folder, { recursive: true })
+start(1, true)
+await ready(1)
+nodes.get(1).kill("SIGTERM")
+await until("node 1 has not exited", async () => !nodes.has(1))
 start(1)
 await ready(1)
 
@@ -126,17 +127,15 @@ say("a lost disk is replaced")
 
 nodes.get(3).kill("SIGTERM")
 await until("node 3 has not ended", async () => !nodes.has(3))
-const journal = `${place(3)}.data/journal`
-const segment = `${journal}/${readdirSync(journal).sort()[0]}`
-const bytes = readFileSync(segment)
-// The rest of the segment is zeros. A loop over them would block the producers for seconds.
-const middle = bytes.indexOf(Buffer.alloc(16384)) >> 1
-bytes[bytes.findIndex((byte, at) => at > middle && byte !== 0)] ^= 4
-writeFileSync(segment, bytes)
+// A flipped bit would be repaired in place. A corrupt index is beyond repair.
+const index = `${place(3)}.data/index`
+for (const name of readdirSync(index).filter((name) => name.startsWith("MANIFEST"))) {
+  writeFileSync(`${index}/${name}`, readFileSync(`${index}/${name}`).map((byte, at) => (at === 20 ? byte ^ 4 : byte)))
+}
 start(3)
 await until("node 3 has not found the damage", async () => existsSync(`${place(3)}.data/damaged/identity`))
 await voters([1, 2, 3])
-say("a node with a damaged journal is filled again")
+say("a node with a corrupt index is rebuilt")
 
 start(4)
 await voters([1, 2, 3], 4)
