@@ -15,7 +15,8 @@ const PROPERTY: &str = "met-what-it-is-about";
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
-const OF_EACH_RUN: [Requirement; 4] = [
+const OF_EACH_RUN: [Requirement; 5] = [
+    ("lifecycle", |met| met.procedures, "the operator completed no procedure"),
     ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),
     (
         "old-bytes-move",

@@ -155,6 +155,25 @@ impl TestCluster {
         self.cluster.s3().expect("the shape says that there is one")
     }
 
+    /// Has the operator carry out a procedure, and waits until the cluster has converged.
+    ///
+    /// # Panics
+    /// When the procedure does not apply to the cluster, or does not end.
+    pub async fn carry_out(&self, procedure: &str) {
+        let completed = || self.cluster.completed_procedures().values().sum::<u64>();
+        let before = completed();
+        self.inject(procedure.parse().expect("it is a fault"));
+        self.converge().await;
+        assert_eq!(completed(), before + 1, "`{procedure}` was skipped");
+        self.transport.reconnect();
+    }
+
+    /// How many corrupt records were injected.
+    #[must_use]
+    pub fn corrupted_records(&self) -> usize {
+        self.cluster.corrupted_records()
+    }
+
     /// How many objects were uploaded.
     #[must_use]
     pub fn uploads(&self) -> u64 {

@@ -25,6 +25,7 @@ pub mod engine;
 mod execution;
 pub mod exploratory;
 pub mod explore;
+mod ledger;
 pub mod nemesis;
 mod one_history;
 pub mod page;

@@ -34,6 +34,9 @@ pub struct Parameters {
     /// Whether all nodes begin as an earlier version, see [`Shape::begins_old`].
     #[serde(default, skip_serializing_if = "is_default", alias = "old")]
     pub earlier_version: bool,
+    /// Whether the cluster begins as a single node, see [`Shape::begins_alone`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub begins_alone: bool,
     /// How long faults are injected, in milliseconds.
     #[serde(alias = "storm_ms")]
     pub fault_phase_ms: u64,
@@ -125,6 +128,7 @@ impl Parameters {
             streams: scenario.streams,
             tiering,
             earlier_version: shape.begins_old,
+            begins_alone: shape.begins_alone,
             fault_phase_ms: us(scenario.fault_phase) / 1000,
             recovery_phase_ms: us(scenario.recovery_phase) / 1000,
             calls: scenario.calls,
@@ -153,6 +157,7 @@ impl Parameters {
                 cold: scenario.shape.cold,
                 index: scenario.shape.index,
                 begins_old: self.earlier_version,
+                begins_alone: self.begins_alone,
                 ..self.default_shape()
             },
             streams: self.streams,
@@ -249,6 +254,9 @@ impl fmt::Display for Parameters {
         }
         if self.earlier_version {
             f.write_str(", begins as an earlier version")?;
+        }
+        if self.begins_alone {
+            f.write_str(", begins as a single node")?;
         }
         f.write_str(&titled("clients", self.clients.iter().map(ToString::to_string)))?;
         let turns = self.turns.chunk_by(|one, next| one.0 == next.0);

@@ -194,6 +194,9 @@ pub struct Coverage {
     pub taken_over: u64,
     /// Nodes that did not return from damage beyond repair.
     pub stayed_down: u64,
+    /// Procedures that the operator completed.
+    #[serde(default)]
+    pub procedures: u64,
 }
 
 impl std::fmt::Display for Coverage {
@@ -206,6 +209,7 @@ impl std::fmt::Display for Coverage {
             (self.on_disks, "commits found on the disks of a majority"),
             (self.cuts, "reads of forks that begin within a record"),
             (self.moved, "objects uploaded"),
+            (self.procedures, "procedures completed"),
         ];
         let counts = counts.iter().filter(|(count, _)| *count > 0);
         let words: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();

@@ -7,8 +7,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jepsen::checker::{healthy_servers_answer, something_happened};
-use jepsen::history::{Event, History, Recorder, Track};
+use jepsen::checker::{
+    acknowledged_appends_stay, every_client_answered, healthy_servers_answer, nothing_read_that_nobody_wrote,
+    something_happened,
+};
+use jepsen::history::{Ending, Event, History, Recorder, Track};
 use jepsen::verdict::{self, CheckResult, Property, Verdict};
 use jepsen::workload::RunState;
 use sim::cluster::Cluster;
@@ -57,6 +60,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         calls: scenario.calls,
         without: scenario.without.clone(),
         loss: scenario.loss,
+        has_ledger: scenario.has_ledger,
         record: record.clone(),
     };
     let execution = execution.run(
@@ -165,6 +169,7 @@ fn coverage_of(cluster: &Cluster, history: &History, record: &Record, rare_event
         moved,
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
         stayed_down: record.stayed_down,
+        procedures: cluster.completed_procedures().values().sum(),
     }
 }
 
@@ -192,12 +197,41 @@ fn check(
         law: healthy_servers_answer::NAME.into(),
         verdict: healthy_servers_answer::check(history, healthy_until_ns),
     });
-    results.extend(verdict::check(&properties, history));
+    match cluster.rollbacks().first() {
+        None => results.extend(verdict::check(&properties, history)),
+        Some(rollback) => results.extend(check_until(rollback.at_ns, properties, history)),
+    }
     let at = match ended {
         Ok(()) => results.len(),
         Err(_) => usize::from(cluster.broken().is_some()),
     };
     results.insert(at, check_cluster(cluster, record, ended));
+    results
+}
+
+/// Checks a history in which acknowledged writes may have been lost at this time. From then on the [ledger](crate::ledger) checks the data.
+fn check_until(rollback_ns: u64, properties: Vec<Property>, history: &History) -> Vec<CheckResult> {
+    let survives = [
+        nothing_read_that_nobody_wrote::PROPERTY.name,
+        something_happened::PROPERTY.name,
+    ];
+    let (whole, mut before): (Vec<_>, Vec<_>) = properties.into_iter().partition(|it| survives.contains(&it.name));
+    before.retain(|property| property.name != every_client_answered::PROPERTY.name);
+    let mut earlier = history.clone();
+    earlier.calm_from = None;
+    for events in [&mut earlier.events, &mut earlier.forks] {
+        events.retain(|event| event.invoked.ns < rollback_ns);
+        let is_late = |event: &&mut Event| event.returned.is_none_or(|returned| returned.ns >= rollback_ns);
+        for event in events.iter_mut().filter(is_late) {
+            event.ending = Ending::Unknown("the cluster was rolled back".into());
+        }
+    }
+    let mut results = verdict::check(&before, &earlier);
+    // No read may have followed the last appends.
+    results.retain(|result| {
+        result.law != acknowledged_appends_stay::PROPERTY.name || !matches!(result.verdict, Verdict::Unknown { .. })
+    });
+    results.extend(verdict::check(&whole, history));
     results
 }
 

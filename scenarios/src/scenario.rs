@@ -41,6 +41,8 @@ pub struct Scenario {
     pub without: Vec<String>,
     /// What is lost beyond what a majority can repair.
     pub loss: Option<Loss>,
+    /// Whether the ledger runs beside the clients: the one client that is checked across restores and forced recoveries.
+    pub has_ledger: bool,
     /// Settings of the simulated network.
     pub net: NetOptions,
     /// Settings of the executor.
@@ -87,6 +89,7 @@ impl Scenario {
             turns: Vec::new(),
             without: Vec::new(),
             loss: None,
+            has_ledger: false,
             net: NetOptions::default(),
             engine: engine::Options::default(),
         }

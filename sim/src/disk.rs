@@ -34,6 +34,9 @@ use crate::{events::EventSink, thread_bound::ThreadBound};
 /// acknowledged. Clients write shorter records where disks are damaged.
 const TAIL_BYTES: u64 = 2 * PAGE;
 
+/// The size of every disk, in bytes. Files stay far smaller: only [`SimulatedDisk::fill`] makes space scarce.
+const CAPACITY: u64 = 16 << 30;
+
 /// A simulated disk. Clones are the same disk.
 #[derive(Clone)]
 pub struct SimulatedDisk {
@@ -184,6 +187,39 @@ impl SimulatedDisk {
         self.shared.lock().store.names.contains_key(path)
     }
 
+    /// Creates an empty file durably and at once, unless it exists.
+    pub fn touch(&self, path: &str) {
+        let store = &mut self.shared.lock().store;
+        if !store.names.contains_key(path) {
+            let inode = store.place();
+            store.inodes.entry(inode).or_default();
+            store.names.insert(path.to_owned(), inode);
+            store.durable_names.insert(path.to_owned(), inode);
+        }
+    }
+
+    /// The first file that was created, removed or changed since a copy was taken.
+    #[must_use]
+    pub fn first_change_since(&self, copy: &DiskCopy) -> Option<String> {
+        let (now, before) = (&self.shared.lock().store, &copy.0);
+        let is_changed = |path: &&String| match (now.content(path), before.content(path)) {
+            (Some(now), Some(before)) => !now.same_content(before),
+            _ => true,
+        };
+        now.names.keys().chain(before.names.keys()).find(is_changed).cloned()
+    }
+
+    /// Whether corruption at this offset could look like a torn write: little synced data follows it, in its file and in later ones of
+    /// the same folder.
+    #[must_use]
+    pub fn is_near_end(&self, path: &str, offset: u64) -> bool {
+        let store = &self.shared.lock().store;
+        let files = store.durable_names.range(path.to_owned()..);
+        let files = files.filter(|(other, _)| folder_of(other) == folder_of(path));
+        let ends = files.filter_map(|(_, inode)| Some(store.inodes.get(inode)?.durable.end()));
+        ends.sum::<u64>() < offset + TAIL_BYTES
+    }
+
     /// The machine lost power: as [`SimulatedDisk::process_crash`], and unsynced changes are lost in some way that a
     /// real disk allows.
     pub fn power_loss(&self, how: PowerLoss) -> Loss {
@@ -219,6 +255,12 @@ impl SimulatedDisk {
     pub fn fill(&self, room: u64) {
         let mut state = self.shared.lock();
         state.store.pages_max = Some(state.store.pages() + room / PAGE);
+    }
+
+    /// Whether [`SimulatedDisk::fill`] limits the space.
+    #[must_use]
+    pub fn is_filled(&self) -> bool {
+        self.shared.lock().store.pages_max.is_some()
     }
 
     /// All operations hang from now on.

@@ -34,6 +34,7 @@ impl Execution {
         let looks = CONVERGES_WITHIN.as_millis() / LOOK.as_millis();
         let (mut pending, mut marks) = (None, self.cluster.highest_applied());
         let (mut look, mut looks_at_operations) = (0, 0);
+        let mut completed = self.cluster.completed_procedures();
         while look < looks {
             // Under load over slow links, replicas never end at the same entry at the same time. It is enough that each has what the
             // foremost had a second ago.
@@ -51,6 +52,12 @@ impl Execution {
                 self.cluster.inject(Fault::Restart(Target::Everyone));
             }
             self.cluster.sleep(LOOK).await;
+            // Each procedure has the time of an operation.
+            if completed != self.cluster.completed_procedures() {
+                completed = self.cluster.completed_procedures();
+                looks_at_operations = 0;
+                marks = self.cluster.highest_applied();
+            }
             // Operations that were ordered during the faults are carried out one after the other.
             if self.cluster.unfinished_operation().is_some()
                 && looks_at_operations < OPERATIONS_WITHIN.as_millis() / LOOK.as_millis()

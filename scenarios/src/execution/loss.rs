@@ -18,14 +18,15 @@ impl Execution {
     pub(super) async fn damage_majority(&self, manager: &mut Client) -> bool {
         let cluster = &self.cluster;
         cluster.allow_majority_damage();
-        self.inject(damage(
-            &mut self.control.rng().stream("beyond repair"),
-            cluster.shape().nodes,
-        ));
+        let (rng, nodes) = (&mut self.control.rng().stream("beyond repair"), cluster.shape().nodes);
+        self.inject(damage(rng, nodes));
         cluster.inject(Fault::PowerLoss(Target::Everyone));
+        // Flipped bits alone are mostly repaired.
+        cluster.delete_index(rng.random_range(1..=nodes));
         cluster.sleep(LOOK).await;
         cluster.inject(Fault::Restart(Target::Everyone));
-        cluster.sleep(CONVERGES_WITHIN).await;
+        // A starting node first waits for its peers to repair its log.
+        cluster.sleep(CONVERGES_WITHIN * 2).await;
         self.reconnect();
         workload::final_reads(manager, &self.state).await;
         let down = cluster.down();

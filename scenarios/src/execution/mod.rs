@@ -13,6 +13,7 @@ use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
+use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
@@ -53,6 +54,17 @@ pub(crate) struct Record {
     pub(crate) failure: Option<ClusterFailure>,
 }
 
+impl Record {
+    /// Records a failure of the cluster as a whole, if it is the first.
+    fn fail(&mut self, property: &'static str, because: String, at_ns: u64) {
+        self.failure.get_or_insert(ClusterFailure {
+            property,
+            because,
+            at_ns,
+        });
+    }
+}
+
 /// A failure of the cluster as a whole: the violated property, the reason, and when.
 pub(crate) struct ClusterFailure {
     pub(crate) property: &'static str,
@@ -77,6 +89,7 @@ pub(crate) struct Execution {
     /// Kinds of faults that are not injected.
     pub(crate) without: Vec<String>,
     pub(crate) loss: Option<Loss>,
+    pub(crate) has_ledger: bool,
     pub(crate) record: SharedRecord,
 }
 
@@ -96,8 +109,16 @@ impl Execution {
         if !self.start(&mut manager).await {
             return;
         }
+        let ledger = match self.spawn_ledger().await {
+            Ok(ledger) => ledger,
+            Err((property, because)) => {
+                self.fail(property, because);
+                return;
+            }
+        };
         lock(&self.record).faults_from_ns = self.control.now_ns();
-        let clients = self.spawn_clients(&clients);
+        let mut clients = self.spawn_clients(&clients);
+        clients.extend(ledger);
         if self.inject_faults(nemeses, fault_phase).await
             && self.recover(clients, recovery_phase).await
             && self.check_the_end(&mut manager).await
@@ -116,6 +137,24 @@ impl Execution {
         }
         // A group without a complete backup can't be restored.
         self.loss != Some(Loss::AllNodesUnderLoad) || self.leaves_nothing_behind().await
+    }
+
+    /// Ages the data, and starts the ledger, if the scenario has one.
+    async fn spawn_ledger(&self) -> Result<Option<JoinHandle<()>>, ledger::Failure> {
+        if !self.has_ledger {
+            return Ok(None);
+        }
+        let transport = Arc::new(SimTransport::new(&self.control, &self.cluster));
+        lock(&self.record).transports.push(transport.clone());
+        let mut ledger = Ledger::new(self.cluster.clone(), transport);
+        ledger.age_data().await?;
+        let (state, control, record) = (self.state.clone(), self.control.clone(), self.record.clone());
+        let run = async move {
+            if let Err((property, because)) = ledger.run(state).await {
+                lock(&record).fail(property, because, control.now_ns());
+            }
+        };
+        Ok(Some(self.control.spawn_on(self.cluster.clients()[0], "ledger", run)))
     }
 
     /// The fault phase; whether the cluster could be restored, if the scenario loses it.
@@ -180,6 +219,9 @@ impl Execution {
             && self.check_transfers(&transfers)
             && self.leaves_nothing_behind().await
             && self.frees_reservations().await;
+        if is_healthy {
+            self.cluster.check_chunks().await;
+        }
         // A short run may not have looked before.
         self.cluster.check_durability().await;
         self.check_exits();
@@ -268,12 +310,7 @@ impl Execution {
 
     /// Records a failure of the cluster as a whole, if it is the first. Always `false`.
     fn fail(&self, property: &'static str, because: impl Into<String>) -> bool {
-        let (at_ns, because) = (self.control.now_ns(), because.into());
-        lock(&self.record).failure.get_or_insert(ClusterFailure {
-            property,
-            because,
-            at_ns,
-        });
+        lock(&self.record).fail(property, because.into(), self.control.now_ns());
         false
     }
 }

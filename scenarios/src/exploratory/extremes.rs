@@ -54,6 +54,7 @@ const EXTREMES: [Extreme; 16] = [
         config.http.max_body = 128 << 10;
         config.journal.segment = rng.random_range(192..400) << 10;
         config.journal.queue = 192 << 10;
+        config.raft.keep_bytes = config.journal.segment / 2;
     }),
     // Live readers read from the disk, too.
     ("no tail in memory", 120, |scenario, _| {

@@ -13,6 +13,7 @@ pub(super) fn members_come_and_go() -> Scenario {
         "replace-disk anyone",
         "replace-disk leader-of-0",
         "damage-journal anyone",
+        "lose-index anyone",
         "leave-and-rejoin anyone",
         "leave-and-rejoin leader-of-0",
     ]);

@@ -19,6 +19,7 @@ mod fair_weather;
 mod faults_meet;
 mod forks_under_partitions;
 mod leader_churn;
+mod lifecycle;
 mod limits;
 mod members;
 mod minority_partition;
@@ -91,6 +92,8 @@ scenarios! {
     "failing-disk" = |_| disks::failing_disk(), "failed syncs, full disks, bits that flip on reads";
     "worn-disks" = |_| disks::worn_disks(),
         "bit rot, misplaced writes, lost disks, few operations a second; a majority of the disks is intact";
+    "corrupt-records" = |_| disks::corrupt_records(),
+        "different records are corrupted on all nodes, and repaired from the other replicas";
     "beyond-repair" = |_| disks::beyond_repair(),
         "a majority of the disks is damaged: the loss is reported, and no reader is shown a shorter stream";
     "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one after the other under load";
@@ -104,6 +107,8 @@ scenarios! {
         "streams expire while clocks are off by any amount, and none returns";
     "streams-forget" = |_| retention::streams_forget(),
         "retention by size and age, while leaders change and clocks are a little wrong";
+    "journal-compaction" = retention::journal_compaction,
+        "journals are compacted while machines lose power and followers need snapshots";
     "forgotten-votes" = |_| elections::forgotten_votes(), "power fails during an election";
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
         "nodes restart while an isolated leader may still answer reads";
@@ -157,6 +162,8 @@ scenarios! {
         "nodes are drained, restarted, moved and replaced, and operations cancelled, while machines fail";
     "few-large-entries" = |_| members::few_large_entries(),
         "a lost disk is replaced while few entries hold all data, and the network is slow";
+    "lifecycle" = lifecycle::lifecycle,
+        "one node with tiered data is grown, shrunk, restored and recovered, with crashes, corruption and mistakes";
     "older-copy" = older_copy::older_copy,
         "a machine returns with an older copy of its disk: the loss is reported, and one history served";
 }

@@ -9,14 +9,15 @@ use std::time::Duration;
 use jepsen::checker::every_client_answered::GRACE_NS;
 use jepsen::workload::{Workload, WorkloadKind};
 use net::rng::{RngSource, RngStream};
-use node::config::OnSnapshot;
+use node::config::{GROUPS_DEFAULT, OnSnapshot};
 use rand::RngExt;
 use sim::cluster::{Shape, access};
 use sim::fault::{Fault, Target};
 
 use super::extremes::extremes;
+use super::lifecycle::{corruption, full_disks};
 use super::tiering::{object_store_faults, sample_reference};
-use crate::nemesis::{MeetingFaults, Nemesis, RollingRestart, Schedule, faults, inject_and_heal, millis};
+use crate::nemesis::{MeetingFaults, Nemesis, Procedures, RollingRestart, Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
 pub(super) fn swarm(source: &RngSource) -> Scenario {
@@ -60,8 +61,17 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
         scenario.shape.config.access.rules = Some(access::rules());
     }
     upgrade(&mut scenario, source);
-    members(&mut scenario, source);
+    let has_operators = members(&mut scenario, source);
     extremes(&mut scenario, source);
+    if !has_operators && !scenario.shape.begins_old {
+        procedures(&mut scenario, source);
+    }
+    corrupt_records(&mut scenario, source);
+    if source.stream("swarm: free space").random_bool(0.1) {
+        scenario
+            .nemeses
+            .push(inject_and_heal(full_disks(), 1000..4000, 500..4000));
+    }
     // Every nemesis injects its first fault within this time.
     scenario.fault_phase = scenario.fault_phase.max(Duration::from_secs(5));
     scenario
@@ -241,11 +251,15 @@ fn upgrade(scenario: &mut Scenario, source: &RngSource) {
 }
 
 /// In some runs operators work on the cluster: disks are replaced, and nodes leave and join again. Not while nodes of an earlier version are left.
-fn members(scenario: &mut Scenario, source: &RngSource) {
-    if scenario.shape.nodes > 1 && !scenario.shape.begins_old && source.stream("swarm: members").random_bool(0.4) {
+/// Returns whether they do.
+fn members(scenario: &mut Scenario, source: &RngSource) -> bool {
+    let has_operators =
+        scenario.shape.nodes > 1 && !scenario.shape.begins_old && source.stream("swarm: members").random_bool(0.4);
+    if has_operators {
         let changes = faults([
             "replace-disk anyone",
             "damage-journal anyone",
+            "lose-index anyone",
             "leave-and-rejoin anyone",
             "leave-and-rejoin leader-of-0",
             "drain-and-activate anyone",
@@ -254,6 +268,34 @@ fn members(scenario: &mut Scenario, source: &RngSource) {
             "cancel-operation",
         ]);
         scenario.nemeses.push(inject_and_heal(changes, 500..5000, 2000..8000));
+    }
+    has_operators
+}
+
+/// In some runs an operator carries out the procedures of `lifecycle`. A single node gets machines to grow to.
+fn procedures(scenario: &mut Scenario, source: &RngSource) {
+    if !source.stream("swarm: procedures").random_bool(0.2) {
+        return;
+    }
+    let shape = &mut scenario.shape;
+    if shape.nodes == 1 {
+        shape.nodes = 3;
+        shape.groups = GROUPS_DEFAULT;
+        shape.begins_alone = true;
+    }
+    // Without rollbacks: the checkers of these clients cannot tell what one may lose.
+    scenario.nemeses.push(Box::new(Procedures::of(shape)));
+}
+
+/// In some runs single records are corrupted, on any number of nodes.
+fn corrupt_records(scenario: &mut Scenario, source: &RngSource) {
+    if scenario.shape.nodes > 1
+        && !scenario.shape.begins_old
+        && source.stream("swarm: corrupt records").random_bool(0.1)
+    {
+        scenario
+            .nemeses
+            .push(inject_and_heal(corruption(), 1000..4000, 500..4000));
     }
 }
 

@@ -12,7 +12,8 @@ use crate::corpus::{Failure, TimedFault};
 use crate::nemesis::{any_fault, log_uniform};
 
 /// Faults that need a certain cluster: one of an earlier version, or one of today's.
-const OF_OPERATORS: [&str; 6] = [
+const OF_OPERATORS: [&str; 7] = [
+    "corrupt-record",
     "old-index",
     "leave-and-rejoin",
     "drain-and-activate",
@@ -102,5 +103,5 @@ fn fits(fault: &Fault, nodes: u32) -> bool {
         .targets_mut()
         .iter()
         .all(|target| target.ids().iter().all(|id| *id <= nodes));
-    has_its_nodes && !fault.damages() && !OF_OPERATORS.contains(&fault.kind().as_str())
+    has_its_nodes && !fault.damages() && !fault.is_procedure() && !OF_OPERATORS.contains(&fault.kind().as_str())
 }

@@ -11,6 +11,7 @@ use sim::fault::Fault;
 
 mod fault_cycle;
 mod meeting;
+mod procedures;
 mod rolling_restart;
 mod schedule;
 mod sequence;
@@ -18,6 +19,7 @@ mod sequence;
 pub use fault_cycle::{inject_and_heal, inject_and_heal_after};
 pub use meeting::MeetingFaults;
 pub(crate) use meeting::{any_fault, log_uniform};
+pub use procedures::Procedures;
 pub use rolling_restart::RollingRestart;
 pub use schedule::Schedule;
 pub use sequence::Sequence;

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::clock::Clock;
+use node::config::ColdBackend;
 use node::objects::named;
 use node::stream::ObjectId;
 use storage::cold::ColdStore;
 
 use super::Cluster;
+use super::machine::Machine;
 use crate::cold::ColdFaults;
 use crate::invariant::{
     OfGroup, Referring, Violation, cold_keeps_what_is_referred_to, incomplete_backup, unowned_object,
@@ -105,13 +107,23 @@ impl Cluster {
         self.0.cold.objects().keys()
     }
 
+    /// The names in the object store that the node on this machine was started with.
+    pub(super) fn objects_within_reach(&self, machine: &Machine) -> BTreeSet<String> {
+        let backend = machine.state().backend;
+        match backend {
+            Some(ColdBackend::S3) => self.cold_names(),
+            Some(ColdBackend::Local) => machine.local_store().objects().keys(),
+            Some(ColdBackend::None) | None => BTreeSet::new(),
+        }
+    }
+
     /// The first inconsistency between the cold store and the running nodes: a dangling reference, an unreferenced object, or a missing
     /// backup. After recovery and the grace period there is none.
     #[must_use]
     pub fn cold_store_problem(&self) -> Option<String> {
-        let stored = self.0.cold.objects().keys();
         self.0.machines.iter().find_map(|machine| {
             let node = machine.node()?;
+            let stored = self.objects_within_reach(machine);
             let cluster = node.status().membership.cluster?.0;
             let groups = node.groups();
             for group in 0..groups.count() {
@@ -123,7 +135,7 @@ impl Cluster {
             }
             let referred = (0..groups.count()).map(|group| groups.view(group).objects());
             let applied = (0..groups.count()).map(|group| groups.applied(group).map(|id| id.index));
-            let records = self.0.shape.config.cold.has_backup();
+            let records = self.has_backup();
             let not_backed_up = || incomplete_backup(cluster, &applied.collect::<Vec<_>>(), &stored);
             let wrong = cold_keeps_what_is_referred_to(cluster, &referred.collect::<Vec<_>>(), &stored)
                 .or_else(|| records.then(not_backed_up).flatten())?;
@@ -158,7 +170,7 @@ impl Cluster {
         // No node runs that could delete anything, or name the cluster.
         let Some(cluster) = running else { return Ok(()) };
         let stored = self.0.cold.objects().keys();
-        if self.0.shape.config.cold.has_backup()
+        if self.has_backup()
             && let Some(key) = unowned_object(&stored)
         {
             return Err(Violation {

@@ -23,6 +23,10 @@ impl Cluster {
             // Its operator does not expect a second loss.
             return false;
         }
+        if state.lifecycle.has_begun || self.0.shape.begins_alone || !state.corruption.machines.is_empty() {
+            // Procedures and corrupt records use up the redundancy.
+            return false;
+        }
         let may = state.may_damage_all || state.damaged.contains(&id) || state.damaged.len() < most;
         if may {
             state.damaged.insert(id);
@@ -35,12 +39,20 @@ impl Cluster {
         self.state().may_damage_all = true;
     }
 
+    /// Deletes the index of a stopped node. Once its log was purged, the node cannot start, and no peer can repair that in place.
+    pub fn delete_index(&self, id: u32) {
+        if self.may_damage(id) {
+            self.machine(id).index.wipe();
+        }
+    }
+
     /// Whether this node is damaged, or any node has forgotten what it acknowledged: then others may come to contradict each other, which
     /// they must detect by themselves.
     pub(super) fn is_damaged(&self, id: u32) -> bool {
         let is_new = self.is_new_member(self.machine(id));
         let state = self.state();
-        state.has_forgotten || state.damaged.contains(&id) && !is_new
+        let has_lost_data = state.damaged.contains(&id) || state.renewed.contains_key(&id);
+        state.has_forgotten || has_lost_data && !is_new
     }
 
     /// Whether a node has had a reason to end by itself so far: its own disk has failed, or one may have forgotten what it acknowledged.
@@ -51,7 +63,8 @@ impl Cluster {
             fault.may_stop_node()
                 && (concerns_all || fault.targets_mut().iter().any(|target| target.ids().contains(&id)))
         };
-        self.injected_faults().into_iter().any(|(_, fault)| is_reason(fault))
+        let is_expected = self.state().lifecycle.may_exit.contains(&id) || self.cannot_recall(self.machine(id));
+        is_expected || self.injected_faults().into_iter().any(|(_, fault)| is_reason(fault))
     }
 
     /// The first node that ended by itself, or refused to start, without such a reason.
@@ -99,7 +112,8 @@ impl Cluster {
     /// The nodes that don't run now, by id, and whether each has given a reason.
     #[must_use]
     pub fn down(&self) -> Vec<(u32, bool)> {
-        let down = self.0.machines.iter().filter(|machine| machine.node().is_none());
+        let is_down = |machine: &&Machine| machine.node().is_none() && !machine.state().is_spare;
+        let down = self.0.machines.iter().filter(is_down);
         down.map(|machine| (machine.id, !machine.exit_reasons().is_empty()))
             .collect()
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use node::Node;
 use node::keys::Key;
 use node::replication::{GroupStatus, applied_index};
-use storage::journal::{self, Journal, RecordKind, RecoveredRecord};
+use storage::journal::{self, Journal, JournalError, RecordKind, RecoveredRecord};
 
 use super::Cluster;
 use super::machine::Machine;
@@ -59,6 +59,9 @@ impl Committed {
 impl Cluster {
     /// Reads the disks now. Right before a power loss, data that was only written would be missed.
     pub async fn check_durability(&self) {
+        if self.state().restoring {
+            return;
+        }
         if let Err(broken) = self.check_disks().await {
             self.record_violation(broken);
         }
@@ -117,8 +120,8 @@ impl Cluster {
     }
 
     /// What a power loss would certainly leave of each group on a disk. `None` if the disk is damaged: it had what it acknowledged.
-    async fn durable_on(&self, machine: &Machine) -> Option<BTreeMap<u32, Durable>> {
-        if self.is_damaged(machine.id) {
+    pub(super) async fn durable_on(&self, machine: &Machine) -> Option<BTreeMap<u32, Durable>> {
+        if self.is_damaged(machine.id) || self.state().corruption.machines.contains(&machine.id) {
             return None;
         }
         let mut found = BTreeMap::new();
@@ -133,8 +136,12 @@ impl Cluster {
         let disk = machine.disk.durable_snapshot(&self.0.control.rng()).mount();
         let mut visit = |record: RecoveredRecord| collect(&mut found, &record);
         let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
-        // An unreadable journal holds nothing for certain; a majority must still have everything.
-        Some(if replayed.is_ok() { found } else { BTreeMap::new() })
+        match replayed {
+            Ok(()) => Some(found),
+            Err(JournalError::Damaged { .. }) if self.state().may_damage_all => None,
+            // An unreadable journal holds nothing for certain; a majority must still have everything.
+            Err(_) => Some(BTreeMap::new()),
+        }
     }
 }
 

@@ -26,6 +26,8 @@ enum Property {
     DamagesData,
     /// A node may find that its disk can't be trusted any more, and stop by itself.
     MayStopNode,
+    /// An operator carries it out, after the procedures before it.
+    Procedure,
 }
 
 impl Fault {
@@ -46,6 +48,12 @@ impl Fault {
     #[must_use]
     pub fn may_stop_node(&self) -> bool {
         self.damages() || self.properties().contains(&Property::MayStopNode)
+    }
+
+    /// Whether it is a procedure or a mistake of an operator, which waits for those before it.
+    #[must_use]
+    pub fn is_procedure(&self) -> bool {
+        self.properties().contains(&Property::Procedure)
     }
 
     /// Whether it repairs something instead of breaking it.
@@ -97,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 60] = [
+    const ALL: [&str; 80] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -135,11 +143,31 @@ mod tests {
         "older-disk n1,n3",
         "replace-disk n1,n3",
         "damage-journal n1,n3",
+        "lose-index n1,n3",
         "leave-and-rejoin n1,n3",
         "drain-and-activate n1,n3",
         "restart-in-turn",
         "cancel-operation",
         "change-address n1,n3",
+        "corrupt-record n1,n3",
+        "fill-disk n1,n3 to 100MiB",
+        "grow to 3",
+        "grow to 3 without-routes",
+        "shrink n1",
+        "shrink n1 lost",
+        "replace-node n1",
+        "replace-node n1 without-routes",
+        "rebuild-node n1",
+        "reconfigure",
+        "add-bucket",
+        "restore to 3",
+        "force-recovery n1",
+        "misconfigure n1",
+        "clone-node n1",
+        "start-former-member",
+        "kill-when-healthy n1",
+        "strand-leader",
+        "interrupt-removal n1",
         "lying-sync n1,n3",
         "limit-disk n1,n3 to 200iops",
         "slow-index-flush n1,n3 by 2000ms",

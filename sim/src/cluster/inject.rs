@@ -17,7 +17,7 @@ use crate::net::Link;
 
 impl Cluster {
     /// Injects a fault, and returns it with its targets resolved. One that this engine doesn't support is skipped, see
-    /// [`Cluster::left_out`].
+    /// [`Cluster::left_out`]. So is one that comes while a procedure checks the effect of a single failure.
     pub fn inject(&self, mut fault: Fault) -> Fault {
         let engine = self.engine();
         if let Some(why) = self.links().lacks(&fault) {
@@ -25,9 +25,20 @@ impl Cluster {
             engine.tell(HostId::WORLD, 0x1ef7, format_args!("skips unsupported fault: {fault}"));
             return fault;
         }
+        if let Some(deferred) = &mut self.state().lifecycle.deferred_repairs
+            && !fault.is_procedure()
+        {
+            deferred.extend(fault.is_repair().then(|| fault.clone()));
+            return fault;
+        }
         let damages = fault.damages();
         for target in fault.targets_mut() {
+            let is_role = !matches!(target, Target::Nodes(_));
             let mut ids = self.resolve(target);
+            if is_role {
+                let deployed: BTreeSet<u32> = ids.into_iter().map(|id| self.or_deployed(id)).collect();
+                ids = deployed.into_iter().collect();
+            }
             if damages {
                 ids.retain(|id| self.may_damage(*id));
             }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rng::RngSource;
-use node::{Ending, Environment, Node};
+use node::config::ColdBackend;
+use node::{Ending, Node};
 
 use super::Cluster;
 use crate::clock::SimulatedClock;
+use crate::cold::SimulatedColdStore;
 use crate::disk::{DiskCopy, PowerLoss, SimulatedDisk};
 use crate::engine::{Down, HostId};
 use crate::environment::EngineHandle;
@@ -36,7 +38,7 @@ pub(crate) struct Machine {
     pub(crate) disk: SimulatedDisk,
     pub(crate) index: SimulatedIndex,
     pub(crate) clock: SimulatedClock,
-    rng: RngSource,
+    pub(super) rng: RngSource,
     state: Arc<ThreadBound<State>>,
 }
 
@@ -55,6 +57,14 @@ pub(super) struct State {
     pub(super) is_rejected: bool,
     /// Whether it never runs again.
     pub(super) removed: bool,
+    /// Whether it is not part of the deployment.
+    pub(super) is_spare: bool,
+    /// Whether the operator keeps its node stopped.
+    pub(super) is_held: bool,
+    /// The `cold.backend` that its node was last started with.
+    pub(super) backend: Option<ColdBackend>,
+    /// The object store in its data directory, once it is used.
+    local_store: Option<SimulatedColdStore>,
     /// Whether it runs an earlier version.
     pub(super) runs_old_version: bool,
     pub(super) exit_reasons: Vec<String>,
@@ -100,6 +110,13 @@ impl Machine {
         self.state().exit_reasons.clone()
     }
 
+    /// The object store in its data directory, which no other node can read.
+    pub(super) fn local_store(&self) -> SimulatedColdStore {
+        let latency = Duration::from_micros(50)..Duration::from_millis(2);
+        let new = || SimulatedColdStore::new(&self.rng, EventSink::none()).with_latency(latency);
+        self.state().local_store.get_or_insert_with(new).clone()
+    }
+
     /// Copies the present content of the disk.
     pub(crate) fn copy_disk(&self) {
         self.state().copy = Some((self.disk.copy(), self.index.copy()));
@@ -132,6 +149,7 @@ impl Machine {
         self.index.wipe();
         let mut state = self.state();
         (state.identity, state.member, state.is_rejected) = (None, None, false);
+        state.local_store = None;
     }
 
     pub(super) fn state(&self) -> RefMut<'_, State> {
@@ -152,7 +170,7 @@ impl Cluster {
         let machine = self.machine(id);
         {
             let mut state = machine.state();
-            if state.should_run || state.removed {
+            if state.should_run || state.removed || state.is_spare || state.is_held {
                 return;
             }
             state.should_run = true;
@@ -193,17 +211,10 @@ impl Cluster {
                     return;
                 }
             }
-            let environment = Environment {
-                disk: machine.disk.mount(),
-                index: machine.index.mount(),
-                cold: Some(self.mount_cold(machine.clock.mount())),
-                clock: machine.clock.mount(),
-                rng: machine.rng.fork(&format!("life {incarnation}")),
-                access: super::access::access(&self.0.shape.config.access),
-                encryption: None,
-                traces: None,
-            };
-            let (config, state, cluster) = (self.config(id), machine.state.clone(), self.clone());
+            let config = self.config(id);
+            let environment = self.environment(machine, &config);
+            machine.state().backend = Some(config.cold.backend);
+            let (state, cluster) = (machine.state.clone(), self.clone());
             let (drain, host) = (config.server.drain, machine.host);
             let run = control.spawn_on(machine.host, "node", async move {
                 match Node::start(config, environment).await {
@@ -261,7 +272,10 @@ impl Cluster {
 
     /// Takes a node down at once; it stays down until [`Cluster::boot`].
     pub(crate) fn kill(&self, id: u32, how: Down) {
-        let machine = self.machine(id);
+        self.kill_machine(self.machine(id), how);
+    }
+
+    pub(super) fn kill_machine(&self, machine: &Machine, how: Down) {
         let node = {
             let mut state = machine.state();
             (state.should_run, state.is_stopping) = (false, false);

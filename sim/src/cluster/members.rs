@@ -6,7 +6,7 @@ use node::replication::GroupStatus;
 use super::Cluster;
 use super::machine::Machine;
 use super::watch::place;
-use crate::invariant::{Violation, enough_copies, only_members_count};
+use crate::invariant::{Violation, enough_copies, intact_copies_are_kept, only_members_count};
 
 impl Cluster {
     /// The machine gets an empty disk.
@@ -19,10 +19,14 @@ impl Cluster {
         let applied = self.highest_applied();
         self.machine(id).state().member = None;
         self.state().renewed.insert(id, applied);
+        self.state().corruption.machines.remove(&id);
     }
 
     /// The member whose log is on the disk of this machine, if there is one.
     pub(super) fn member_on(&self, machine: &Machine) -> Option<u64> {
+        if machine.state().is_spare {
+            return None;
+        }
         let first = u64::from(machine.id);
         let member = machine.state().member;
         if self.state().renewed.contains_key(&machine.id) {
@@ -50,11 +54,33 @@ impl Cluster {
         directory.map_or(Ok(()), |directory| self.state().directories.observe(member, directory))
     }
 
+    /// Checks that the other nodes can do without one that quarantines its directory.
+    pub(super) fn check_quarantine(&self, id: u32) {
+        // Outside of procedures, a disk may be lost right after its node has confirmed the quarantine.
+        if !self.state().lifecycle.has_begun {
+            return;
+        }
+        let has_data = |machine: &&Machine| machine.id != id && !self.state().refilling.contains(&machine.id);
+        let others = self.0.machines.iter().filter(has_data);
+        let holders = others.filter_map(|machine| self.member_on(machine)).collect();
+        let voters = self.state().voters.clone();
+        let mut groups = voters.iter();
+        if let Err(violation) =
+            groups.try_for_each(|(group, voters)| intact_copies_are_kept(id, *group, voters, &holders))
+        {
+            self.record_violation(violation);
+        }
+    }
+
     /// The first group that has other voters than one on each machine.
     pub(super) fn first_misplaced(&self) -> Option<String> {
+        // A procedure waits for the voters that it leads to.
+        if self.state().lifecycle.has_begun {
+            return None;
+        }
         self.members().find_map(|machine| {
             let node = machine.node()?;
-            let (member, count) = (node.member_id(), self.0.machines.len());
+            let (member, count) = (node.member_id(), self.deployed().len());
             let mut groups = node.groups().status().into_iter();
             let misplaced = groups.find(|status| !status.voters.contains(&member) || status.voters.len() != count)?;
             let (group, voters) = (misplaced.group, misplaced.voters);

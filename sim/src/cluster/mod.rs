@@ -3,6 +3,9 @@
 //! | file | holds |
 //! |---|---|
 //! | `mod.rs` | size, settings and state of a cluster |
+//! | `deployment.rs` | which machines are in use, and their configuration |
+//! | `lifecycle/` | procedures and mistakes of an operator |
+//! | `chunks.rs` | corruption of single records; whether every chunk can be read |
 //! | `machine.rs` | start, stop and restart of nodes |
 //! | `inject.rs`, `overload.rs` | fault injection; more clients than a node has room for |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
@@ -15,14 +18,17 @@
 
 pub mod access;
 mod at_rest;
+mod chunks;
 mod cold;
 mod damage;
+mod deployment;
 mod durability;
 pub mod fault;
 mod forks;
 mod inject;
 mod leases;
 mod levels;
+mod lifecycle;
 pub mod links;
 mod machine;
 mod members;
@@ -41,7 +47,7 @@ use std::time::Duration;
 
 use net::rng::{RngSource, RngStream};
 use node::Node;
-use node::config::{Cluster as ClusterSection, ColdBackend, Config};
+use node::config::{ColdBackend, Config, GROUPS_DEFAULT};
 
 use crate::cluster::fault::Fault;
 use crate::cluster::links::Links;
@@ -50,17 +56,20 @@ use crate::disk::SimulatedDisk;
 use crate::engine::{Control, HostId};
 use crate::environment::EngineHandle;
 use crate::events::EventSink;
-use crate::invariant::{ColdStaysForTheGrace, Invariants, LeasesArePromised, OneLogPerReplicaId, Violation};
+use crate::invariant::{
+    AtMostOneCluster, ColdStaysForTheGrace, Invariants, LeasesArePromised, OneLogPerReplicaId, Violation,
+};
 use crate::net::{Net, NetOptions};
 use crate::thread_bound::ThreadBound;
 pub use at_rest::Transfers;
 pub use cold::ColdLevel;
+use deployment::Deployment;
 pub use levels::Level;
+pub use lifecycle::Rollback;
 use machine::Machine;
 pub use rare::Rare;
 use spans::Spans;
 pub use spans::{Span, SpanKind};
-use upgrade::OLD_LOG_FORMAT;
 
 /// Size and settings of a cluster.
 #[derive(Clone, Debug)]
@@ -79,6 +88,9 @@ pub struct Shape {
     pub index: IndexLevel,
     /// Whether all nodes start as an earlier version, each until [`Fault::OldIndex`].
     pub begins_old: bool,
+    /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The other machines
+    /// are spare until [`Fault::Grow`].
+    pub begins_alone: bool,
 }
 
 /// What the simulated index of each node is compared with.
@@ -160,6 +172,7 @@ impl Shape {
             cold: ColdLevel::default(),
             index: IndexLevel::default(),
             begins_old: false,
+            begins_alone: false,
         }
     }
 }
@@ -173,6 +186,11 @@ struct Inner {
     net: Arc<dyn Links>,
     shape: Shape,
     machines: Vec<Machine>,
+    /// A machine outside of the cluster, for nodes that are started by mistake.
+    outsider: Machine,
+    deployment: ThreadBound<Deployment>,
+    /// Held during a procedure. It is granted in the order of requests.
+    procedure_turn: tokio::sync::Mutex<()>,
     /// The cold store of all nodes, used if they are configured so.
     cold: SimulatedColdStore,
     #[cfg(feature = "sdk")]
@@ -232,6 +250,15 @@ struct State {
     /// Whether a node came back with an older copy of its disk: committed entries may be forgotten, and histories
     /// diverge.
     has_forgotten: bool,
+    clusters: AtMostOneCluster,
+    /// The highest entry of each group that was seen applied, since the last restore or forced recovery.
+    applied_marks: BTreeMap<u32, u64>,
+    /// The voters of each group, as of that entry.
+    voters: BTreeMap<u32, Vec<u64>>,
+    /// The term of each entry that was seen as the last applied one, by group and index.
+    applied_terms: BTreeMap<(u32, u64), u64>,
+    corruption: chunks::Corruption,
+    lifecycle: lifecycle::Lifecycle,
 }
 
 impl Cluster {
@@ -263,10 +290,10 @@ impl Cluster {
         &self.0.clients
     }
 
-    /// `host:port` of a node, by its index from 0.
+    /// `host:port` of a node, by its index from 0. For a spare machine it is that of another node, as behind a load balancer.
     #[must_use]
     pub fn authority(&self, at: usize) -> String {
-        self.0.machines[at].authority()
+        self.machine(self.or_deployed(at as u32 + 1)).authority()
     }
 
     /// The node with this index from 0, if it runs.
@@ -310,40 +337,20 @@ impl Cluster {
     fn rng(&self) -> RefMut<'_, RngStream> {
         self.0.rng.borrow_mut()
     }
-
-    /// The configuration of one node.
-    fn config(&self, id: u32) -> Config {
-        let Inner { shape, machines, .. } = &*self.0;
-        let mut config = shape.config.clone();
-        let own = machines[id as usize - 1].authority();
-        config.server.node_id = u64::from(id);
-        config.server.listen.clone_from(&own);
-        config.server.advertise = Some(own);
-        let others = machines
-            .iter()
-            .filter(|machine| machine.id != id)
-            .map(Machine::authority);
-        config.cluster = Some(ClusterSection {
-            name: "sim".into(),
-            bootstrap_node_id: 1,
-            routes: others.collect(),
-            groups: Some(shape.groups),
-            ..ClusterSection::default()
-        });
-        if machines[id as usize - 1].state().runs_old_version {
-            config.raft.log_format = OLD_LOG_FORMAT;
-        }
-        config
-    }
 }
 
 impl Inner {
-    fn new(control: EngineHandle, net: Arc<dyn Links>, shape: Shape) -> Self {
+    fn new(control: EngineHandle, net: Arc<dyn Links>, mut shape: Shape) -> Self {
+        if shape.begins_alone {
+            shape.groups = GROUPS_DEFAULT;
+        }
         let rng: RngSource = control.rng().fork("cluster");
         let machines: Vec<_> = (1..=shape.nodes).map(|id| Machine::new(&control, &rng, id)).collect();
-        machines
-            .iter()
-            .for_each(|machine| machine.state().runs_old_version = shape.begins_old);
+        for machine in &machines {
+            let mut state = machine.state();
+            state.runs_old_version = shape.begins_old;
+            state.is_spare = shape.begins_alone && machine.id > 1;
+        }
         #[cfg(feature = "rocks")]
         if shape.index == IndexLevel::ComparedWithRocksDb {
             machines.iter().for_each(|machine| machine.index.compare_with_rocksdb());
@@ -355,6 +362,9 @@ impl Inner {
         };
         let cold = SimulatedColdStore::new(&rng, EventSink::for_host(&control, HostId::WORLD));
         Self {
+            outsider: Machine::new(&control, &rng, shape.nodes + 1),
+            deployment: ThreadBound::new(Deployment::of(&shape)),
+            procedure_turn: tokio::sync::Mutex::default(),
             cold,
             #[cfg(feature = "sdk")]
             s3: None,

@@ -82,7 +82,7 @@ impl Cluster {
         });
     }
 
-    async fn remove_set_aside(&self, id: u32) -> io::Result<()> {
+    pub(super) async fn remove_set_aside(&self, id: u32) -> io::Result<()> {
         let disk = self.machine(id).disk.mount();
         for folder in [format!("{}/journal", refill::FOLDER), refill::FOLDER.into()] {
             for name in disk.list(&folder).await? {
@@ -97,6 +97,7 @@ impl Cluster {
         let machine = self.machine(id);
         let disk = machine.disk.mount();
         if refill::is_ordered(&*disk).await? {
+            self.check_quarantine(id);
             machine.index.wipe();
             refill::set_aside(disk).await?;
             self.note_renewed(id);
@@ -216,12 +217,12 @@ impl Cluster {
         self.state().rejoining.contains(&id)
     }
 
-    fn spawn_operator(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn_operator(&self, work: impl Future<Output = ()> + Send + 'static) {
         drop(self.0.control.spawn_on(HostId::WORLD, "operator", work));
     }
 
     /// The nodes that run, except this one.
-    fn others(&self, id: u32) -> Vec<(HostId, Node)> {
+    pub(super) fn others(&self, id: u32) -> Vec<(HostId, Node)> {
         let others = self.0.machines.iter().filter(|machine| machine.id != id);
         others
             .filter_map(|machine| Some((machine.host, machine.node()?)))
@@ -285,7 +286,7 @@ impl Cluster {
     }
 
     /// Gives an order to the other nodes, one after the other. Returns whether one took it.
-    async fn place_order(&self, id: u32, order: &Order) -> bool {
+    pub(super) async fn place_order(&self, id: u32, order: &Order) -> bool {
         for (host, node) in self.others(id) {
             let control = &self.0.control;
             let ordered = order.clone();
@@ -308,7 +309,7 @@ impl Cluster {
     }
 
     /// Whether a node with an empty disk has become a member. Such a member has an epoch in its id.
-    fn has_joined(&self, id: u32) -> bool {
+    pub(super) fn has_joined(&self, id: u32) -> bool {
         let node = self.machine(id).node();
         node.is_some_and(|node| node.member_id() != u64::from(id))
     }
@@ -348,7 +349,7 @@ impl Cluster {
     }
 
     /// Whether a majority confirms that no operation is open. After a loss of power, nodes know of none until they have a leader.
-    async fn has_no_operation(&self) -> bool {
+    pub(super) async fn has_no_operation(&self) -> bool {
         for machine in &self.0.machines {
             if self.is_settled(machine.id).await {
                 return true;
@@ -368,6 +369,9 @@ impl Cluster {
     /// The operation that a running node knows to be unfinished, or a node that is yet to become a member again.
     #[must_use]
     pub fn unfinished_operation(&self) -> Option<String> {
+        if let Some(procedure) = self.unfinished_procedure() {
+            return Some(procedure);
+        }
         if let Some(id) = self.state().rejoining.first() {
             return Some(format!("n{id} is not a member again"));
         }
@@ -378,7 +382,7 @@ impl Cluster {
     }
 
     /// The operation that a running node knows to be unfinished.
-    fn open_operation(&self) -> Option<String> {
+    pub(super) fn open_operation(&self) -> Option<String> {
         let mut machines = self.0.machines.iter();
         machines.find_map(|machine| machine.node()?.open_operation())
     }

@@ -21,7 +21,16 @@ impl Cluster {
         for machine in &self.0.machines {
             self.kill(machine.id, Down::PowerLoss);
             machine.replace();
+            self.state().corruption.machines.remove(&machine.id);
         }
+        self.forget_members();
+        self.0
+            .control
+            .tell(HostId::WORLD, 0x105, format_args!("all nodes are lost"));
+    }
+
+    /// The cluster has ended. The members of the one that succeeds it may have the same ids.
+    pub(super) fn forget_members(&self) {
         let mut state = self.state();
         state.restoring = true;
         state.invariants.all_lost();
@@ -30,10 +39,8 @@ impl Cluster {
         state.leases.all_lost();
         state.renewed.clear();
         state.last_leaders.fill(None);
-        drop(state);
-        self.0
-            .control
-            .tell(HostId::WORLD, 0x105, format_args!("all nodes are lost"));
+        state.refilling.clear();
+        state.applied_terms.clear();
     }
 
     /// Prepares the first node to restore the cluster, and repeats it if it fails or its machine goes down.
@@ -74,6 +81,7 @@ impl Cluster {
                     let mut state = self.state();
                     for group in found.groups {
                         state.invariants.comes_back(group.group, group.index);
+                        state.applied_marks.insert(group.group, group.index);
                     }
                     return Ok(());
                 }

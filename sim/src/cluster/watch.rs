@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use node::Node;
+use node::config::ColdBackend;
 use node::replication::{EntryId, GroupStatus};
 
 use super::machine::Machine;
 use super::spans::{Span, SpanKind};
 use super::{Cluster, Level, Rare};
 use crate::engine::HostId;
-use crate::invariant::{Ballot, Observation, Violation};
+use crate::invariant::{Ballot, Observation, Violation, objects_are_reachable};
 
 /// How often the cold store is checked, in simulated time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -133,6 +134,7 @@ impl Cluster {
             if let Some(first) = node.groups().journal().segments().first() {
                 self.state().seen.journal((machine.id, incarnation), first.id);
             }
+            self.check_node(machine, &node)?;
             let statuses = node.groups().status();
             if !self.is_damaged(machine.id) {
                 statuses
@@ -176,6 +178,7 @@ impl Cluster {
         groups: Vec<GroupStatus>,
     ) -> Result<Vec<Observation>, Violation> {
         self.check_directory(id, node, &groups)?;
+        self.mark_applied(&groups);
         if self.is_damaged(id) {
             return Ok(Vec::new());
         }
@@ -205,6 +208,33 @@ impl Cluster {
             all.push(seen);
         }
         Ok(all)
+    }
+
+    fn mark_applied(&self, groups: &[GroupStatus]) {
+        let mut state = self.state();
+        for status in groups {
+            let mark = state.applied_marks.get(&status.group).copied();
+            if let Some(entry) = status.applied.filter(|entry| Some(entry.index) > mark) {
+                state.applied_marks.insert(status.group, entry.index);
+                state.applied_terms.insert((status.group, entry.index), entry.term);
+                state.voters.entry(status.group).or_default().clone_from(&status.voters);
+            }
+        }
+    }
+
+    /// Checks which cluster a node belongs to, and that it has an object store if it needs one.
+    fn check_node(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
+        // After the loss of every disk, nothing is left to tell a new cluster from a second one.
+        if let Some(cluster) = node.status().membership.cluster
+            && !self.state().may_damage_all
+        {
+            self.state().clusters.observe(machine.id, cluster.0)?;
+        }
+        let has_store = machine.state().backend != Some(ColdBackend::None);
+        (0..node.groups().count()).try_for_each(|group| {
+            let objects = node.groups().view(group).tier_sizes().objects;
+            objects_are_reachable(machine.id, group, objects, has_store)
+        })
     }
 
     /// Keeps the first violation.
@@ -292,11 +322,13 @@ impl Cluster {
         None
     }
 
-    /// The machines that were not removed, nor stopped for good after a node had forgotten acknowledged entries.
+    /// The deployed machines that were not removed, nor stopped for good after a node had forgotten acknowledged entries.
     pub(super) fn members(&self) -> impl Iterator<Item = &Machine> {
         let has_forgotten = self.state().has_forgotten;
-        let is_in =
-            move |machine: &&Machine| !(machine.state().removed || has_forgotten && machine.is_permanently_stopped());
+        let is_in = move |machine: &&Machine| {
+            let is_out = machine.state().removed || has_forgotten && machine.is_permanently_stopped();
+            !is_out && !machine.state().is_spare
+        };
         self.0.machines.iter().filter(is_in)
     }
 
@@ -305,6 +337,9 @@ impl Cluster {
     fn first_unavailable(&self) -> Option<String> {
         if self.has_reported_divergence() && self.members().count() <= self.0.machines.len() / 2 {
             return None;
+        }
+        if let Some(procedure) = self.unfinished_procedure() {
+            return Some(procedure);
         }
         for machine in self.members() {
             let Some(node) = machine.node() else {

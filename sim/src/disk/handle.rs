@@ -166,6 +166,11 @@ impl Disk for Mounted {
             self.now(|state| state.sync_dir(&folder, upto))
         })
     }
+
+    fn space(&self) -> Fut<'_, io::Result<Option<storage::disk::Space>>> {
+        // The operating system knows it without the device.
+        Box::pin(async { self.now(|state| Ok(Some(state.store.space()))) })
+    }
 }
 
 impl File for FileHandle {

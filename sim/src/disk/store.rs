@@ -7,7 +7,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use storage::disk::Space;
 
+use super::CAPACITY;
 use super::image::{Image, PAGE};
 
 /// A file, apart from its names.
@@ -121,6 +123,19 @@ impl Store {
 
     pub(super) fn pages(&self) -> u64 {
         self.inodes.values().map(|inode| inode.cached.pages()).sum()
+    }
+
+    /// What reads see of a file.
+    pub(super) fn content(&self, path: &str) -> Option<&Image> {
+        Some(&self.inodes.get(self.names.get(path)?)?.cached)
+    }
+
+    pub(super) fn space(&self) -> Space {
+        let pages_max = self.pages_max.unwrap_or(CAPACITY / PAGE);
+        Space {
+            free: pages_max.saturating_sub(self.pages()) * PAGE,
+            total: CAPACITY,
+        }
     }
 
     pub(super) fn create(&mut self, path: &str) -> io::Result<u64> {

@@ -22,7 +22,12 @@
 //! | a member has one data directory for ever | Raft assumes it | [`one_log_per_replica_id`] |
 //! | what a leader counts as stored by a member is in that member's log | Raft assumes it | [`only_members_count`] |
 //! | a member that replaces another has caught up before it votes | `docs/clusters.md` | [`enough_copies`] |
+//! | every replica can read every byte that it refers to | `docs/clusters.md` | [`chunks_are_readable`] |
+//! | at most one cluster is bootstrapped | `docs/internals/membership.md` | [`at_most_one_cluster`] |
+//! | a directory is quarantined only while a quorum has its data | `docs/internals/membership.md` | [`intact_copies_are_kept`] |
 
+pub mod at_most_one_cluster;
+pub mod chunks_are_readable;
 pub mod cold_keeps_what_is_referred_to;
 pub mod cold_stays_for_the_grace;
 pub mod committed_is_on_a_majority;
@@ -30,6 +35,7 @@ pub mod committed_never_changes;
 pub mod enough_copies;
 pub mod flushed_is_durable;
 pub mod forks_leak_nothing;
+pub mod intact_copies_are_kept;
 pub mod leases_are_promised;
 pub mod log_terms_grow;
 pub mod nothing_goes_back;
@@ -40,12 +46,15 @@ pub mod same_applied_same_digest;
 
 use std::collections::BTreeMap;
 
+pub use at_most_one_cluster::AtMostOneCluster;
+pub use chunks_are_readable::{chunks_are_readable, objects_are_reachable};
 pub use cold_keeps_what_is_referred_to::{cold_keeps_what_is_referred_to, incomplete_backup, unowned_object};
 pub use cold_stays_for_the_grace::{ColdStaysForTheGrace, OfGroup, Referring};
 pub use committed_is_on_a_majority::{Durable, committed_is_on_a_majority};
 pub use enough_copies::enough_copies;
 pub use flushed_is_durable::flushed_is_durable;
 pub use forks_leak_nothing::forks_leak_nothing;
+pub use intact_copies_are_kept::intact_copies_are_kept;
 pub use leases_are_promised::{Confirmed, LeasesArePromised};
 pub use one_log_per_replica_id::OneLogPerReplicaId;
 pub use only_members_count::only_members_count;

@@ -27,8 +27,8 @@ const NOTHING: &[Fault] = &[];
 const JOURNAL: &str = "journal";
 
 /// The words of all faults that break something.
-pub const KINDS: [&str; 47] = {
-    let (mut kinds, mut next, mut row) = ([""; 47], 0, 0);
+pub const KINDS: [&str; 64] = {
+    let (mut kinds, mut next, mut row) = ([""; 64], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -189,7 +189,10 @@ faults! { |cluster|
         ppm: u32 = "{}ppm",
     } = "fail-write", healed by DISK, MayStopNode => cluster.each(whom, |it| {
         it.disk.change(|faults| faults.fail_write_chance = probability(*ppm));
-        it.index.change(|faults| faults.fail_write_chance = probability(*ppm));
+        it.index.change(|faults| {
+            faults.fail_write_chance = probability(*ppm);
+            faults.fail_flush_chance = probability(*ppm);
+        });
     });
 
     /// The machine loses power in the middle of a disk operation.
@@ -203,8 +206,16 @@ faults! { |cluster|
     /// Writes fail for lack of space, and so do flushes of the index, which is on the same disk.
     FullDisk(whom: Target) = "full-disk", healed by DISK, MayStopNode => cluster.each(whom, |it| {
         it.disk.fill(0);
-        it.index.change(|faults| faults.fail_flush_chance = 1.0);
+        it.index.change(|faults| faults.is_disk_full = true);
     });
+
+    /// Other files take the free space of the disk, except for so much.
+    FillDisk {
+        /// The nodes.
+        whom: Target = "{}",
+        /// What stays free.
+        free_mib: u64 = "to {}MiB",
+    } = "fill-disk", healed by DISK => cluster.each(whom, |it| it.disk.fill(free_mib << 20));
 
     /// Syncs fail.
     FailSync {
@@ -223,6 +234,9 @@ faults! { |cluster|
     /// One bit of the stored journal flips for good.
     RotBit(whom: Target) = "rot-bit", healed by DISK, DamagesData
         => cluster.each(whom, |it| drop(it.disk.rot_somewhere(JOURNAL)));
+
+    /// One bit of a record flips for good, which all other members hold intact. Any number of nodes may be hit, each in another record.
+    CorruptRecord(whom: Target) = "corrupt-record", healed by NOTHING => cluster.each(whom, |it| cluster.corrupt_record(it));
 
     /// One of the next writes to the journal is misdirected: it lands at another offset of the file.
     AstrayWrite {
@@ -274,10 +288,14 @@ faults! { |cluster|
     /// As `lose-disk`, but an operator lets the empty disk take the lost one's place in the cluster.
     ReplaceDisk(whom: Target) = "replace-disk", healed by DISK, DamagesData => cluster.each(whom, |it| cluster.replace_disk(it));
 
-    /// A machine loses power, and its journal is damaged. Its node finds that out, and the others fill it again.
+    /// A machine loses power, and a bit of its journal flips. Its node repairs that, or is rebuilt from its peers.
     DamageJournal(whom: Target) = "damage-journal", healed by DISK, DamagesData => cluster.each(whom, |it| {
         cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
+
+    /// A machine loses power, and its index. If its log was purged, its node quarantines the directory, and is rebuilt from its peers.
+    LoseIndex(whom: Target) = "lose-index", healed by DISK, DamagesData
+        => cluster.each(whom, |it| cluster.refill_after(it, || it.index.wipe()));
 
     /// An operator removes the node from the cluster. When it has left, it comes back with an empty disk, and asks to join.
     LeaveAndRejoin(whom: Target) = "leave-and-rejoin", healed by NOTHING => cluster.each(whom, |it| cluster.leave_and_rejoin(it));
@@ -294,6 +312,76 @@ faults! { |cluster|
 
     /// The node restarts at another address.
     ChangeAddress(whom: Target) = "change-address", healed by NOTHING => cluster.each(whom, |it| cluster.change_address(it));
+
+    // Procedures and mistakes of an operator, one after the other.
+
+    /// Spare machines join the cluster. A single node gets a `[cluster]` section first.
+    Grow {
+        /// How many nodes there are afterwards.
+        nodes: u32 = "to {}",
+        /// Whether the single node has no `cluster.routes` at first.
+        without_routes: bool = "without-routes",
+    } = "grow", healed by NOTHING, Procedure => cluster.queue("grow the cluster", cluster.clone().grow(*nodes, *without_routes));
+
+    /// A node is removed, and its machine becomes spare.
+    Shrink {
+        /// The node.
+        whom: Target = "{}",
+        /// Whether its machine is gone before.
+        lost: bool = "lost",
+    } = "shrink", healed by NOTHING, Procedure => cluster.queue("remove a node", cluster.clone().shrink(whom.clone(), *lost));
+
+    /// A node loses its disk, and is replaced.
+    ReplaceNode {
+        /// The node.
+        whom: Target = "{}",
+        /// Whether it is first started as a bootstrap node without `cluster.routes`.
+        without_routes: bool = "without-routes",
+    } = "replace-node", healed by NOTHING, Procedure
+        => cluster.queue("replace a node", cluster.clone().replace_node(whom.clone(), *without_routes));
+
+    /// A node loses its index, or any bit of its journal flips. It is repaired, or rebuilt from its peers.
+    RebuildNode(whom: Target) = "rebuild-node", healed by NOTHING, Procedure
+        => cluster.queue("rebuild a node", cluster.clone().rebuild_node(whom.clone()));
+
+    /// All nodes restart with other settings, and some at another address.
+    Reconfigure = "reconfigure", healed by NOTHING, Procedure
+        => cluster.queue("change the configuration", cluster.clone().reconfigure());
+
+    /// A cluster without an S3 bucket gets one.
+    AddBucket = "add-bucket", healed by NOTHING, Procedure => cluster.queue("add an S3 bucket", cluster.clone().add_bucket());
+
+    /// All nodes are lost, and the cluster is restored from its backup. The latest writes may be lost.
+    Restore {
+        /// How many nodes there are afterwards.
+        nodes: u32 = "to {}",
+    } = "restore", healed by NOTHING, Procedure => cluster.queue("restore the cluster", cluster.clone().restore(*nodes));
+
+    /// All other nodes are lost, and this one is recovered by force. The latest writes may be lost.
+    ForceRecovery(whom: Target) = "force-recovery", healed by NOTHING, Procedure
+        => cluster.queue("force a recovery", cluster.clone().force_recovery(whom.clone()));
+
+    /// A node is started with a wrong configuration, which must fail and change nothing.
+    Misconfigure(whom: Target) = "misconfigure", healed by NOTHING, Procedure
+        => cluster.queue("start a misconfigured node", cluster.clone().misconfigure(whom.clone()));
+
+    /// A clone of a running node is started, and must exit.
+    CloneNode(whom: Target) = "clone-node", healed by NOTHING, Procedure
+        => cluster.queue("start a clone", cluster.clone().clone_node(whom.clone()));
+
+    /// The data directory that left the cluster last is started again, and must exit.
+    StartFormerMember = "start-former-member", healed by NOTHING, Procedure
+        => cluster.queue("start a former member", cluster.clone().start_former_member());
+
+    /// A node is killed as soon as the status is healthy. The others must accept writes.
+    KillWhenHealthy(whom: Target) = "kill-when-healthy", healed by NOTHING, Procedure => cluster.kill_when_healthy(whom);
+
+    /// A leader reaches only one follower, which belongs to a connected quorum. That quorum must accept writes.
+    StrandLeader = "strand-leader", healed by NOTHING, Procedure => cluster.queue("strand a leader", cluster.clone().strand_leader());
+
+    /// A voter is removed, and a leader fails at the end of the joint configuration. The others must accept writes.
+    InterruptRemoval(whom: Target) = "interrupt-removal", healed by NOTHING, Procedure
+        => cluster.queue("interrupt a removal", cluster.clone().interrupt_removal(whom.clone()));
 
     // Clocks.
 

@@ -1,0 +1,222 @@
+//! The ledger: a client whose streams are checked through the whole life of a cluster.
+//!
+//! The checkers of `jepsen` assume that no acknowledged write is ever lost, so they end at the first restore or forced recovery. The
+//! ledger knows what these guarantee to keep, and goes on.
+//!
+//! | property | meaning |
+//! |---|---|
+//! | `ledger-is-intact` | a stream holds every record that was acknowledged or read, in order, unless a rollback may lose it |
+//! | `etag-identifies-bytes` | responses to the same request with the same `ETag` have the same body, also across a rollback |
+
+mod model;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use jepsen::transport::Transport;
+use jepsen::workload::RunState;
+use node::stream::{StreamName, group_of};
+use sim::cluster::Cluster;
+
+use crate::transport::SimTransport;
+use model::StreamModel;
+
+const INTACT: &str = "ledger-is-intact";
+const ETAG: &str = "etag-identifies-bytes";
+
+/// The length of the records of each stream. It is fixed, so that after a rollback other bytes get the same offsets.
+const RECORD_LENS: [usize; 3] = [16, 200, EXTERNAL_BODY];
+
+/// A body of this length is uploaded before its log entry, if `cold.reference` is no larger.
+pub(crate) const EXTERNAL_BODY: usize = 1 << 10;
+
+/// The pause between two appends.
+const PACE: Duration = Duration::from_millis(200);
+
+/// How long data stays in the journal, with the settings of `lifecycle`.
+const TIERED_WITHIN: Duration = Duration::from_secs(5);
+
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// How often a request is sent to a cluster without faults: a connection may have died during the faults.
+const ATTEMPTS: usize = 3;
+
+/// A violated property, and the reason.
+pub(crate) type Failure = (&'static str, String);
+
+/// See the [module](self).
+pub(crate) struct Ledger {
+    cluster: Cluster,
+    transport: Arc<SimTransport>,
+    streams: [StreamModel; RECORD_LENS.len()],
+    /// The body of each response, by request target and `ETag`.
+    tagged: BTreeMap<(String, String), Bytes>,
+    /// How many rollbacks the models know of.
+    rollbacks: usize,
+}
+
+fn name(stream: usize) -> String {
+    format!("ledger-{stream}")
+}
+
+fn body(stream: usize, record: u32) -> Bytes {
+    format!("{record:08}").repeat(RECORD_LENS[stream] / 8).into()
+}
+
+/// The numbers of the records in these bytes; `None` if they are no records.
+fn parse(stream: usize, bytes: &[u8]) -> Option<Vec<u32>> {
+    let record = |bytes: &[u8]| {
+        let record = str::from_utf8(bytes.get(..8)?).ok()?.parse().ok()?;
+        (body(stream, record) == bytes).then_some(record)
+    };
+    bytes.chunks(RECORD_LENS[stream]).map(record).collect()
+}
+
+fn header<'a>(response: &'a Response<Bytes>, name: &str) -> Option<&'a str> {
+    response.headers().get(name)?.to_str().ok()
+}
+
+impl Ledger {
+    pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>) -> Self {
+        Self {
+            cluster,
+            transport,
+            streams: Default::default(),
+            tagged: BTreeMap::new(),
+            rollbacks: 0,
+        }
+    }
+
+    /// Leaves tiered data, external bodies, and a stream that was deleted after it was tiered.
+    pub(crate) async fn age_data(&mut self) -> Result<(), Failure> {
+        const DELETED: &str = "ledger-deleted";
+        for stream in 0..RECORD_LENS.len() {
+            self.append(0, stream).await;
+        }
+        let mut is_done = true;
+        for (method, stream) in [(Method::PUT, 0), (Method::POST, 1), (Method::POST, 2)] {
+            is_done &= self.succeeds(0, method, DELETED, body(stream, 0)).await;
+        }
+        self.cluster.sleep(TIERED_WITHIN).await;
+        is_done &= self.succeeds(0, Method::DELETE, DELETED, Bytes::new()).await;
+        let failure = || ("comes-up", format!("a write to {DELETED} failed"));
+        is_done.then_some(()).ok_or_else(failure)
+    }
+
+    /// Appends and reads until the run is stopped. Then every node must serve every stream.
+    pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
+        let mut turn = 0;
+        while !state.is_stopped() {
+            let stream = turn % RECORD_LENS.len();
+            let node = turn / RECORD_LENS.len() % state.nodes;
+            self.append(node, stream).await;
+            self.read((node + 1) % state.nodes, stream).await?;
+            self.cluster.sleep(PACE).await;
+            turn += 1;
+        }
+        // The cluster has not converged, which is reported.
+        if self.cluster.unfinished_operation().is_some() {
+            return Ok(());
+        }
+        for id in self.cluster.deployed() {
+            for stream in 0..RECORD_LENS.len() {
+                self.expect_read(id as usize - 1, stream).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn expect_read(&mut self, node: usize, stream: usize) -> Result<(), Failure> {
+        for _ in 0..ATTEMPTS {
+            if self.read(node, stream).await? {
+                return Ok(());
+            }
+        }
+        Err((INTACT, format!("n{} does not serve {}", node + 1, name(stream))))
+    }
+
+    async fn append(&mut self, node: usize, stream: usize) {
+        self.follow_rollbacks();
+        let record = self.streams[stream].send();
+        let response = self.call(node, Method::POST, &name(stream), body(stream, record)).await;
+        match response.map(|response| response.status()) {
+            Some(StatusCode::NOT_FOUND) => drop(self.succeeds(node, Method::PUT, &name(stream), Bytes::new()).await),
+            Some(status) if status.is_success() && !self.follow_rollbacks() => {
+                let bound = self.cluster.applied_bound(self.group(stream));
+                self.streams[stream].acknowledge(record, bound);
+            }
+            _ => {}
+        }
+    }
+
+    /// Reads and checks a whole stream. Returns whether the node served it.
+    async fn read(&mut self, node: usize, stream: usize) -> Result<bool, Failure> {
+        self.follow_rollbacks();
+        let (mut bytes, mut offset) = (Vec::new(), "-1".to_owned());
+        loop {
+            let target = format!("{}?offset={offset}", name(stream));
+            let response = match self.call(node, Method::GET, &target, Bytes::new()).await {
+                Some(response) if response.status() == StatusCode::OK => response,
+                Some(response) if response.status() == StatusCode::NOT_FOUND => break,
+                _ => return Ok(false),
+            };
+            self.check_etag(target, &response)?;
+            bytes.extend_from_slice(response.body());
+            match header(&response, "Stream-Next-Offset") {
+                Some(next) if header(&response, "Stream-Up-To-Date").is_none() => offset = next.to_owned(),
+                _ => break,
+            }
+        }
+        if self.follow_rollbacks() {
+            return Ok(false);
+        }
+        let bound = self.cluster.applied_bound(self.group(stream));
+        let records = parse(stream, &bytes).ok_or_else(|| "it holds bytes that were never sent".to_owned());
+        let checked = records.and_then(|records| self.streams[stream].read(records, bound));
+        checked.map_err(|reason| (INTACT, format!("{} on n{}: {reason}", name(stream), node + 1)))?;
+        Ok(true)
+    }
+
+    fn check_etag(&mut self, target: String, response: &Response<Bytes>) -> Result<(), Failure> {
+        let Some(etag) = header(response, "ETag") else {
+            return Ok(());
+        };
+        let first = self.tagged.entry((target.clone(), etag.to_owned()));
+        if first.or_insert_with(|| response.body().clone()) == response.body() {
+            return Ok(());
+        }
+        Err((ETAG, format!("{target}: two different bodies have the ETag {etag}")))
+    }
+
+    /// Tells the models of new rollbacks. Returns whether there were any: a response may then be from before or after them.
+    fn follow_rollbacks(&mut self) -> bool {
+        let rollbacks = self.cluster.rollbacks();
+        let new = &rollbacks[std::mem::replace(&mut self.rollbacks, rollbacks.len())..];
+        for rollback in new {
+            for stream in 0..RECORD_LENS.len() {
+                let kept = rollback.kept.get(&self.group(stream)).copied();
+                self.streams[stream].roll_back(kept.unwrap_or(0));
+            }
+        }
+        !new.is_empty()
+    }
+
+    fn group(&self, stream: usize) -> u32 {
+        let name = StreamName::flat(&name(stream)).expect("the names of the ledger are valid");
+        group_of(&name, self.cluster.shape().groups)
+    }
+
+    async fn succeeds(&self, node: usize, method: Method, target: &str, body: Bytes) -> bool {
+        let response = self.call(node, method, target, body).await;
+        response.is_some_and(|response| response.status().is_success())
+    }
+
+    async fn call(&self, node: usize, method: Method, target: &str, body: Bytes) -> Option<Response<Bytes>> {
+        let request = Request::builder().method(method).uri(format!("/v1/stream/{target}"));
+        let request = request.header("Content-Type", "text/plain").body(body).ok()?;
+        self.transport.call(node, request, DEADLINE).await.ok()
+    }
+}

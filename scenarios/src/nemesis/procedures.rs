@@ -1,0 +1,179 @@
+//! A random sequence of the operator's procedures and mistakes.
+
+use std::time::Duration;
+
+use rand::{Rng, RngExt};
+use sim::cluster::Shape;
+use sim::fault::{Fault, Target};
+
+use super::{Injection, Nemesis, millis, sample};
+
+/// Chooses procedures that apply to the cluster as the earlier ones have left it.
+#[derive(Clone, Debug)]
+pub struct Procedures {
+    machines: u32,
+    nodes: u32,
+    /// Whether more than three nodes vote, as they do only if the cluster was bootstrapped with them.
+    has_many_voters: bool,
+    can_add_bucket: bool,
+    has_backup: bool,
+    has_former_member: bool,
+    may_roll_back: bool,
+    /// The procedure that follows the last one at once.
+    follow_up: Option<Fault>,
+    is_first: bool,
+}
+
+impl Procedures {
+    /// For a cluster of this shape, without procedures that may lose acknowledged writes.
+    #[must_use]
+    pub fn of(shape: &Shape) -> Self {
+        let nodes = if shape.begins_alone { 1 } else { shape.nodes };
+        let has_backup = shape.config.cold.has_backup();
+        Self {
+            machines: shape.nodes,
+            nodes,
+            has_many_voters: nodes > 3,
+            can_add_bucket: !has_backup && shape.config.s3.bucket.is_some(),
+            has_backup,
+            has_former_member: false,
+            may_roll_back: false,
+            follow_up: None,
+            is_first: true,
+        }
+    }
+
+    /// The same with restores and forced recoveries.
+    #[must_use]
+    pub fn with_rollbacks(self) -> Self {
+        Self {
+            may_roll_back: true,
+            ..self
+        }
+    }
+
+    /// The procedures, each with its weight; 0 if it does not apply.
+    fn choices(&self, rng: &mut dyn Rng) -> Vec<(u32, Fault)> {
+        let Self { machines, nodes, .. } = *self;
+        let when = |applies: bool, weight: u32| if applies { weight } else { 0 };
+        let anyone = || Target::Anyone;
+        let grown = rng.random_range((nodes + 1).max(3).min(machines)..=machines);
+        let restored = [1, 3, machines, machines][rng.random_range(0..4)].min(machines);
+        let shrink = Fault::Shrink {
+            whom: anyone(),
+            lost: rng.random_bool(0.4),
+        };
+        let grow = Fault::Grow {
+            nodes: grown,
+            without_routes: nodes == 1 && rng.random_bool(0.15),
+        };
+        let replace = Fault::ReplaceNode {
+            whom: anyone(),
+            without_routes: rng.random_bool(0.25),
+        };
+        let is_redundant = nodes >= 3;
+        vec![
+            (when(nodes < machines, if is_redundant { 3 } else { 30 }), grow),
+            (when(nodes > 1, if is_redundant { 3 } else { 15 }), shrink),
+            (when(is_redundant, 4), replace),
+            (when(is_redundant, 2), Fault::RebuildNode(anyone())),
+            (2, Fault::Reconfigure),
+            (when(self.can_add_bucket, 2), Fault::AddBucket),
+            (
+                when(self.may_roll_back && self.has_backup, 5),
+                Fault::Restore { nodes: restored },
+            ),
+            (when(self.may_roll_back && nodes > 1, 5), Fault::ForceRecovery(anyone())),
+            (1, Fault::Misconfigure(anyone())),
+            (when(is_redundant, 2), Fault::CloneNode(anyone())),
+            (when(self.has_former_member, 4), Fault::StartFormerMember),
+            (when(is_redundant, 1), Fault::KillWhenHealthy(anyone())),
+            (
+                when(is_redundant, if self.has_many_voters { 15 } else { 1 }),
+                Fault::StrandLeader,
+            ),
+            (when(nodes > 3, 3), Fault::InterruptRemoval(anyone())),
+        ]
+    }
+
+    fn follow(&mut self, procedure: &Fault) {
+        match procedure {
+            Fault::Grow { nodes, .. } => self.nodes = *nodes,
+            Fault::Shrink { .. } | Fault::InterruptRemoval(_) => {
+                self.nodes -= 1;
+                self.has_many_voters = false;
+                self.has_former_member = true;
+            }
+            Fault::ReplaceNode { .. } => self.has_former_member = true,
+            Fault::Restore { nodes } => {
+                self.has_former_member = self.nodes >= 3;
+                self.has_many_voters = *nodes > 3;
+                self.nodes = *nodes;
+            }
+            Fault::ForceRecovery(_) => {
+                self.has_former_member = true;
+                self.has_many_voters = false;
+                self.nodes = 1;
+            }
+            Fault::AddBucket => {
+                self.can_add_bucket = false;
+                self.has_backup = true;
+            }
+            Fault::Reconfigure | Fault::StartFormerMember => self.has_former_member = false,
+            _ => {}
+        }
+    }
+}
+
+impl Nemesis for Procedures {
+    fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection> {
+        if let Some(fault) = self.follow_up.take() {
+            let after = sample(rng, &(Duration::ZERO..millis(500)));
+            return Some(Injection { after, fault });
+        }
+        let choices = self.choices(rng);
+        let mut drawn = rng.random_range(0..choices.iter().map(|(weight, _)| weight).sum::<u32>());
+        let (_, fault) = choices.into_iter().find(|(weight, _)| {
+            let is_chosen = drawn < *weight;
+            drawn = drawn.saturating_sub(*weight);
+            is_chosen
+        })?;
+        self.follow(&fault);
+        // The status matters most while a node catches up.
+        if matches!(fault, Fault::ReplaceNode { .. } | Fault::RebuildNode(_)) && rng.random_bool(0.3) {
+            self.follow_up = Some(Fault::KillWhenHealthy(Target::Anyone));
+        }
+        let pause = match std::mem::take(&mut self.is_first) {
+            true => millis(500)..millis(3000),
+            false => millis(2000)..millis(5000),
+        };
+        let after = sample(rng, &pause);
+        Some(Injection { after, fault })
+    }
+
+    fn describe(&self) -> String {
+        "an operator's procedures and mistakes, one after the other".into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use net::rng::RngSource;
+
+    use super::*;
+
+    #[test]
+    fn the_cluster_keeps_a_node_and_is_rolled_back_only_on_request() {
+        let plain = Procedures::of(&Shape::of(5, 4).with_cold());
+        for (mut procedures, may_roll_back) in [(plain.clone(), false), (plain.with_rollbacks(), true)] {
+            let mut rng = RngSource::from_seed(1).stream("test");
+            let mut is_restored = false;
+            for _ in 0..500 {
+                let next = procedures.next(&mut rng).expect("some procedure always applies");
+                is_restored |= matches!(next.fault, Fault::Restore { .. });
+                assert!((1..=5).contains(&procedures.nodes));
+            }
+            assert_eq!(is_restored, may_roll_back);
+        }
+    }
+}

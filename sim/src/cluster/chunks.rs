@@ -1,0 +1,151 @@
+//! Chunks in the indexes of the nodes: whether each can be read, and corruption of single ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use node::keys::{Chunk, Key, Location, number};
+use node::objects::key_of;
+use node::stream::Offset;
+use rand::RngExt;
+
+use super::Cluster;
+use super::machine::Machine;
+use crate::engine::HostId;
+use crate::invariant::{Violation, chunks_are_readable};
+
+/// Identifies the same bytes on all replicas: group, incarnation of the stream, and end offset.
+type ChunkId = (u32, u64, Offset);
+
+/// The fewest nodes with which a record may be corrupted: an intact copy must survive the loss of another disk.
+const COPIES_MIN: usize = 3;
+
+/// The records that were corrupted.
+#[derive(Default)]
+pub(super) struct Corruption {
+    /// No chunk is corrupted twice, so each keeps its other copies.
+    chunks: BTreeSet<ChunkId>,
+    /// The machines whose present journal was corrupted.
+    pub(super) machines: BTreeSet<u32>,
+    /// Whether the procedure in progress leaves no copies to spare.
+    pub(super) is_suspended: bool,
+}
+
+/// The chunks of the current generation of each group.
+fn chunks_in(rows: &BTreeMap<Bytes, Bytes>) -> BTreeMap<ChunkId, Chunk> {
+    let current = |group| {
+        let row = rows.get(&Key::Generation { group }.encode());
+        row.and_then(|row| number::decode(row).ok()).unwrap_or(0)
+    };
+    let chunk = |(key, value): (&Bytes, &Bytes)| match Key::decode(key).ok()? {
+        Key::Chunk {
+            group,
+            generation,
+            incarnation,
+            end,
+        } if generation == current(group) => Some(((group, incarnation, end), Chunk::decode(value).ok()?)),
+        _ => None,
+    };
+    rows.iter().filter_map(chunk).collect()
+}
+
+fn segment_path(segment: u64) -> String {
+    format!("journal/{segment:016x}.seg")
+}
+
+/// Whether a chunk is in the synced journal of a machine, and matches its checksum.
+fn is_intact(machine: &Machine, chunk: &Chunk) -> bool {
+    let Location::Journal(at) = chunk.location else {
+        return false;
+    };
+    let range = at.offset..at.offset + u64::from(chunk.len);
+    let bytes = machine.disk.durable_range(&segment_path(at.segment), range);
+    bytes.is_some_and(|bytes| crc32c::crc32c(&bytes) == chunk.crc32c)
+}
+
+impl Cluster {
+    /// Flips a bit in a record that all other members hold intact. Does nothing if there is none.
+    pub(crate) fn corrupt_record(&self, machine: &Machine) {
+        let deployed = self.deployed();
+        if deployed.len() < COPIES_MIN || self.state().corruption.is_suspended || self.has_unplanned_loss() {
+            return;
+        }
+        let is_source = |id: &u32| *id != machine.id && !self.state().renewed.contains_key(id);
+        let sources: Vec<u32> = deployed.into_iter().filter(is_source).collect();
+        let mut candidates = chunks_in(&machine.index.durable_rows());
+        for source in &sources {
+            let theirs = chunks_in(&self.machine(*source).index.durable_rows());
+            candidates.retain(|id, _| theirs.contains_key(id));
+        }
+        let candidates: Vec<_> = candidates
+            .into_iter()
+            // One chunk of each append, so that no log entry is corrupted twice either.
+            .filter(|(id, chunk)| chunk.ends && !self.state().corruption.chunks.contains(id))
+            .filter_map(|(id, chunk)| match chunk.location {
+                Location::Journal(at) if is_intact(machine, &chunk) => Some((id, at, u64::from(chunk.len))),
+                _ => None,
+            })
+            .filter(|(_, at, len)| !machine.disk.is_near_end(&segment_path(at.segment), at.offset + len))
+            .collect();
+        if sources.is_empty() || candidates.is_empty() {
+            return;
+        }
+        let (id, at, len) = candidates[self.rng().random_range(0..candidates.len())];
+        let offset = at.offset + self.rng().random_range(0..len);
+        let bit = self.rng().random_range(0..8);
+        machine.disk.rot(&segment_path(at.segment), offset, bit);
+        let line = format_args!("n{}: the chunk {id:?} is corrupt", machine.id);
+        self.engine().tell(HostId::WORLD, 0xc022, line);
+        let corruption = &mut self.state().corruption;
+        corruption.chunks.insert(id);
+        corruption.machines.insert(machine.id);
+    }
+
+    /// How many records `corrupt-record` has hit.
+    #[must_use]
+    pub fn corrupted_records(&self) -> usize {
+        self.state().corruption.chunks.len()
+    }
+
+    /// Checks that every running replica can read every chunk in its index. The cluster must have converged, and be free of faults.
+    pub async fn check_chunks(&self) {
+        let machines: Vec<&Machine> = self.members().collect();
+        for machine in machines {
+            if let Err(violation) = self.check_chunks_of(machine).await {
+                return self.record_violation(violation);
+            }
+        }
+    }
+
+    async fn check_chunks_of(&self, machine: &Machine) -> Result<(), Violation> {
+        let Some(node) = machine.node().filter(|_| !self.is_damaged(machine.id)) else {
+            return Ok(());
+        };
+        let cluster = node.status().membership.cluster.map_or(0, |cluster| cluster.0);
+        let objects = self.objects_within_reach(machine);
+        let mut failures = BTreeMap::new();
+        for (id @ (group, incarnation, end), chunk) in chunks_in(&machine.index.rows()) {
+            let is_in_place = match chunk.location {
+                Location::Journal(_) => is_intact(machine, &chunk),
+                Location::Cold(at) => objects.contains(&key_of(cluster, group, at.object)),
+            };
+            if is_in_place {
+                continue;
+            }
+            // The node may repair it.
+            let (view, run) = (node.groups().view(group), [(end, chunk.clone())]);
+            let read = async move { view.run_bytes(incarnation, &run).await };
+            if let Ok(Err(error)) = self.engine().spawn_on(machine.host, "read chunk", read).await {
+                failures.insert(id, (chunk, error.to_string()));
+            }
+        }
+        if failures.is_empty() {
+            return Ok(());
+        }
+        // A chunk may have been deleted or moved meanwhile.
+        let referred = chunks_in(&machine.index.rows());
+        failures.retain(|id, (chunk, _)| referred.get(id) == Some(chunk));
+        let unreadable = failures.into_iter();
+        let unreadable = unreadable.map(|((group, incarnation, end), (_, error))| (group, incarnation, end.0, error));
+        chunks_are_readable(machine.id, unreadable)
+    }
+}

@@ -1,0 +1,138 @@
+//! Deployment: which machines belong to the cluster, and the configuration and environment that each node starts with.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::Environment;
+use node::config::{Cluster as ClusterSection, ColdBackend, Config};
+use storage::cold::ColdStore;
+
+use super::machine::Machine;
+use super::upgrade::OLD_LOG_FORMAT;
+use super::{Cluster, Shape};
+
+/// The file that stands for the directory of a node-local object store.
+const LOCAL_STORE: &str = "cold";
+
+/// What the operator has written into the configuration files. A node reads it when it starts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deployment {
+    /// Whether there is a `[cluster]` section.
+    pub(super) is_clustered: bool,
+    pub(super) bootstrap_node: u32,
+    /// The node that takes itself for the bootstrap node, and has no `cluster.routes`.
+    pub(super) without_routes: Option<u32>,
+    pub(super) backend: ColdBackend,
+    /// Whether sizes and intervals differ from those of the [`Shape`].
+    pub(super) is_retuned: bool,
+}
+
+impl Deployment {
+    pub(super) fn of(shape: &Shape) -> Self {
+        Self {
+            is_clustered: !shape.begins_alone,
+            bootstrap_node: 1,
+            without_routes: None,
+            backend: shape.config.cold.backend,
+            is_retuned: false,
+        }
+    }
+}
+
+impl Cluster {
+    pub(super) fn deployment(&self) -> Deployment {
+        *self.0.deployment.borrow_mut()
+    }
+
+    pub(super) fn change_deployment(&self, change: impl FnOnce(&mut Deployment)) {
+        change(&mut self.0.deployment.borrow_mut());
+    }
+
+    /// The ids of the machines that belong to the cluster, or are joining it.
+    #[must_use]
+    pub fn deployed(&self) -> Vec<u32> {
+        let deployed = self.0.machines.iter().filter(|machine| !machine.state().is_spare);
+        deployed.map(|machine| machine.id).collect()
+    }
+
+    /// The machine itself if it is deployed, or else one that is.
+    pub(super) fn or_deployed(&self, id: u32) -> u32 {
+        if !self.machine(id).state().is_spare {
+            return id;
+        }
+        let deployed = self.deployed();
+        deployed[id as usize % deployed.len()]
+    }
+
+    /// Whether groups are backed up to the S3 bucket.
+    pub(super) fn has_backup(&self) -> bool {
+        self.deployment().backend == ColdBackend::S3 && !self.0.shape.config.cold.record_every.is_zero()
+    }
+
+    /// Whether a node lacks the free space to recall its node-local object store, and so does not start.
+    pub(super) fn cannot_recall(&self, machine: &Machine) -> bool {
+        self.deployment().backend == ColdBackend::None && machine.disk.has(LOCAL_STORE) && machine.disk.is_filled()
+    }
+
+    /// The configuration of one node.
+    pub(super) fn config(&self, id: u32) -> Config {
+        let deployment = self.deployment();
+        let machine = self.machine(id);
+        let mut config = self.0.shape.config.clone();
+        config.server.node_id = u64::from(id);
+        config.server.listen = machine.authority();
+        config.server.advertise = Some(machine.authority());
+        config.cold.backend = deployment.backend;
+        let has_routes = deployment.without_routes != Some(id);
+        let others = self.deployed().into_iter().filter(|other| has_routes && *other != id);
+        let routes: Vec<String> = others.map(|other| self.machine(other).authority()).collect();
+        let bootstrap_node = if routes.is_empty() {
+            id
+        } else {
+            deployment.bootstrap_node
+        };
+        config.cluster = deployment.is_clustered.then(|| ClusterSection {
+            name: "sim".into(),
+            bootstrap_node_id: bootstrap_node.into(),
+            routes,
+            groups: Some(self.0.shape.groups),
+            ..ClusterSection::default()
+        });
+        if deployment.is_retuned {
+            config.journal.segment *= 2;
+            config.index.flush_interval = Duration::from_millis(300);
+            config.cache.tail = 8 << 10;
+            config.raft.snapshot_entries = (config.raft.snapshot_entries / 4).max(config.raft.keep_entries).max(10);
+        }
+        if machine.state().runs_old_version {
+            config.raft.log_format = OLD_LOG_FORMAT;
+        }
+        config
+    }
+
+    /// What `holdfast serve` hands to a node that starts on this machine now.
+    pub(super) fn environment(&self, machine: &Machine, config: &Config) -> Environment {
+        Environment {
+            disk: machine.disk.mount(),
+            index: machine.index.mount(),
+            cold: self.object_store(machine, config),
+            clock: machine.clock.mount(),
+            rng: machine.rng.fork(&format!("life {}", machine.incarnation())),
+            access: super::access::access(&config.access),
+            encryption: None,
+            traces: None,
+        }
+    }
+
+    fn object_store(&self, machine: &Machine, config: &Config) -> Option<Arc<dyn ColdStore>> {
+        match config.cold.backend {
+            ColdBackend::S3 => Some(self.mount_cold(machine.clock.mount())),
+            ColdBackend::Local => {
+                machine.disk.touch(LOCAL_STORE);
+                Some(machine.local_store().mount())
+            }
+            // The node recalls what an earlier configuration has tiered.
+            ColdBackend::None => machine.disk.has(LOCAL_STORE).then(|| machine.local_store().mount()),
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Failures that leave a connected quorum, which must accept writes while they last. No other faults are injected meanwhile.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use net::rt::Instant;
+use node::Node;
+use node::operations::Order;
+use node::stream::{self, Append, Command, Create, Lifetime, Op, Retention, StreamName, group_of};
+use rand::seq::SliceRandom;
+
+use super::{Cluster, Outcome, POLL, Skipped, Target, VOTERS, require};
+use crate::cluster::watch::leads;
+use crate::engine::Down;
+
+/// How many election timeouts an outage may last: a leader without a quorum must notice that, and several elections may fail.
+const OUTAGE_ELECTIONS: u32 = 12;
+
+/// How long one attempt to write may take.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a node may take to notice that its disk is full.
+const SPACE_POLL: Duration = Duration::from_secs(3);
+
+/// How long the operator waits for a joint configuration, and how often it polls.
+const JOINT_WITHIN: Duration = Duration::from_secs(5);
+const JOINT_POLL: Duration = Duration::from_millis(10);
+
+const QUORUM_MAKES_PROGRESS: &str = "connected-quorum-makes-progress";
+
+impl Cluster {
+    /// The operator kills a node as soon as the status is healthy, also in the middle of another procedure.
+    pub(crate) fn kill_when_healthy(&self, target: &Target) {
+        self.state().lifecycle.kill_when_healthy = target.ids().first().copied();
+        let cluster = self.clone();
+        self.queue("kill a node of a healthy cluster", async move {
+            cluster.kill_if_healthy().await;
+            let unused = cluster.state().lifecycle.kill_when_healthy.take();
+            require(unused.is_none(), "the status tolerates no failure")
+        });
+    }
+
+    /// Checks that a healthy status keeps its promise, if [`Cluster::kill_when_healthy`] asks for that.
+    pub(super) async fn kill_if_healthy(&self) {
+        let Some(victim) = self.state().lifecycle.kill_when_healthy else {
+            return;
+        };
+        if self.state().lifecycle.deferred_repairs.is_some() || self.is_stopping() {
+            return;
+        }
+        self.pause_faults();
+        self.end_transient_faults().await;
+        if self.is_reported_healthy().await {
+            self.state().lifecycle.kill_when_healthy = None;
+            let victim = self.or_deployed(victim);
+            self.note(format_args!("kills n{victim}, since the status is healthy"));
+            self.machine(victim).state().is_held = true;
+            self.kill(victim, Down::PowerLoss);
+            let failure = format!("the status was healthy, and n{victim} was killed");
+            self.expect_writes("healthy-status-tolerates-a-failure", &failure, &self.deployed())
+                .await;
+            self.release(victim);
+        }
+        self.resume_faults();
+    }
+
+    /// Ends the faults that strike at random, which no status can foresee. Stopped nodes and full disks stay so.
+    async fn end_transient_faults(&self) {
+        self.repair_network();
+        self.repair_cold();
+        let mut is_any_full = false;
+        for machine in &self.0.machines {
+            self.engine().thaw(machine.host);
+            if machine.disk.is_filled() {
+                is_any_full = true;
+                machine.disk.change(|faults| *faults = Default::default());
+            } else {
+                machine.repair_disk();
+            }
+        }
+        if is_any_full {
+            self.sleep(SPACE_POLL).await;
+        }
+    }
+
+    /// Whether a random node reports that the cluster is healthy, and tolerates a failure.
+    async fn is_reported_healthy(&self) -> bool {
+        let mut nodes = self.others(0);
+        nodes.shuffle(&mut *self.rng());
+        let Some((host, node)) = nodes.pop() else { return false };
+        let health = async move { node.cluster_health().await };
+        let health = self.engine().spawn_on(host, "status", health).await;
+        health.is_ok_and(|health| health.is_healthy && health.tolerated_failures > 0)
+    }
+
+    /// The leader of group 0 keeps its link to one follower only, and all voters stop that the others do not need for a quorum.
+    pub(crate) async fn strand_leader(self) -> Outcome {
+        require(self.voters().len() >= VOTERS, "no quorum would be left")?;
+        self.quiesce().await;
+        let leader = self.leaders()[0].ok_or(Skipped("group 0 has no leader"))?;
+        let mut quorum = self.voters();
+        let size = quorum.len() / 2 + 1;
+        quorum.retain(|id| *id != leader);
+        quorum.shuffle(&mut *self.rng());
+        let stopped = quorum.split_off(size);
+        stopped.iter().for_each(|id| self.kill(*id, Down::PowerLoss));
+        self.cut_except(leader, quorum[0]);
+        // Until then the leader may not have noticed.
+        self.sleep(self.0.shape.config.raft.election_min).await;
+        let failure = format!("the leader n{leader} reaches only n{}", quorum[0]);
+        self.expect_writes(QUORUM_MAKES_PROGRESS, &failure, &quorum).await;
+        self.repair_all();
+        Ok(())
+    }
+
+    /// A voter is removed. A leader fails when only that voter has received the entry that ends the joint configuration.
+    pub(crate) async fn interrupt_removal(self, target: Target) -> Outcome {
+        require(self.deployed().len() > VOTERS, "no quorum would be left")?;
+        self.quiesce().await;
+        let voters = self.voters();
+        let leaving = voters[self.member_for(&target) as usize % voters.len()];
+        self.state().lifecycle.may_exit.insert(leaving);
+        let order = Order::Remove {
+            node: leaving.into(),
+            lost: false,
+        };
+        self.place_order(leaving, &order).await;
+        if let Some(leader) = self.leader_of_joint_configuration(leaving).await {
+            self.cut_except(leader, leaving);
+            self.sleep(self.0.shape.config.raft.heartbeat * 2).await;
+            self.kill(leader, Down::PowerLoss);
+            let failure = format!("the leader n{leader} failed during the removal of n{leaving}");
+            self.expect_writes(QUORUM_MAKES_PROGRESS, &failure, &self.deployed())
+                .await;
+            self.repair_all();
+        }
+        self.resume_faults();
+        self.remove(leaving, false).await;
+        Ok(())
+    }
+
+    /// Waits until a node other than `leaving` leads a group whose joint configuration is committed.
+    async fn leader_of_joint_configuration(&self, leaving: u32) -> Option<u32> {
+        let leads_joint = |node: Node| {
+            let mut led = node.groups().status().into_iter().filter(leads);
+            led.any(|status| node.groups().applied_members(status.group).0.len() > 1)
+        };
+        for _ in 0..JOINT_WITHIN.as_millis() / JOINT_POLL.as_millis() {
+            let mut staying = self.deployed().into_iter().filter(|id| *id != leaving);
+            if let Some(leader) = staying.find(|id| self.machine(*id).node().is_some_and(leads_joint)) {
+                return Some(leader);
+            }
+            self.sleep(JOINT_POLL).await;
+        }
+        None
+    }
+
+    /// Cuts the links of a node to all others but one.
+    fn cut_except(&self, id: u32, kept: u32) {
+        self.note(format_args!("leaves n{id} a link to n{kept} only"));
+        let others = self.deployed().into_iter().filter(|other| ![id, kept].contains(other));
+        others.for_each(|other| self.links().cut(self.machine(id).host, self.machine(other).host));
+    }
+
+    /// Records a violation unless every group accepts a write through one of these nodes.
+    async fn expect_writes(&self, invariant: &'static str, failure: &str, nodes: &[u32]) {
+        self.state().lifecycle.waiting_for = format!("{failure}, and writes have not resumed");
+        let within = self.0.shape.config.raft.election_max * OUTAGE_ELECTIONS;
+        let groups = (0..self.0.shape.groups).map(|group| self.accepts_write(group, nodes, within));
+        if let Some(group) = join_all(groups).await.iter().position(|accepts| !accepts) {
+            let because = format!("{failure}; group {group} accepted no write for {within:?}");
+            self.report(invariant, because);
+        }
+    }
+
+    async fn accepts_write(&self, group: u32, nodes: &[u32], within: Duration) -> bool {
+        let began_ns = self.engine().now_ns();
+        for id in nodes.iter().cycle() {
+            if Duration::from_nanos(self.engine().now_ns() - began_ns) > within {
+                break;
+            }
+            let machine = self.machine(*id);
+            if let Some(node) = machine.node() {
+                let write = write(node, stream_in(group, self.0.shape.groups));
+                if matches!(self.engine().spawn_on(machine.host, "probe", write).await, Ok(true)) {
+                    return true;
+                }
+            }
+            self.sleep(POLL).await;
+        }
+        false
+    }
+}
+
+/// A stream of this group that no client uses.
+fn stream_in(group: u32, groups: u32) -> StreamName {
+    let mut names = (0_u32..).filter_map(|number| StreamName::flat(&format!("probe-{number}")).ok());
+    let name = names.find(|name| group_of(name, groups) == group);
+    name.expect("names are spread over all groups")
+}
+
+/// Creates a stream, and appends to it. Returns whether that was acknowledged.
+async fn write(node: Node, stream: StreamName) -> bool {
+    const CONTENT_TYPE: &str = "text/plain";
+    let create = Op::Create(Create {
+        content_type: CONTENT_TYPE.into(),
+        closed: false,
+        if_match: None,
+        lifetime: Lifetime::default(),
+        retention: Retention::default(),
+        retention_default: Retention::default(),
+        registry_index: 0,
+    });
+    let append = Op::Append(Append {
+        content_type: Some(CONTENT_TYPE.into()),
+        close: false,
+        producer: None,
+        seq: None,
+        if_match: None,
+    });
+    let submit = |op, body| {
+        let command = Command {
+            now_ms: 0,
+            stream: stream.clone(),
+            op,
+            external_body: None,
+            body: Bytes::from_static(body),
+        };
+        node.write(command, Instant::now() + WRITE_TIMEOUT)
+    };
+    submit(create, b"").await.is_ok() && matches!(submit(append, b".").await, Ok(stream::Outcome::Appended { .. }))
+}

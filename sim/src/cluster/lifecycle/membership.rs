@@ -1,0 +1,152 @@
+//! Procedures that change the members: `docs/clusters.md`, and "A node is lost" in `docs/operations.md`.
+
+use node::config::ColdBackend;
+use node::operations::Order;
+
+use super::{Cluster, Outcome, Target, VOTERS, require};
+use crate::engine::Down;
+
+impl Cluster {
+    /// Starts spare machines until the cluster has so many nodes. `without_routes`: a single node gets no `cluster.routes` at first.
+    pub(crate) async fn grow(self, nodes: u32, without_routes: bool) -> Outcome {
+        let members = self.deployed();
+        let spare = (1..=self.0.shape.nodes).filter(|id| !members.contains(id));
+        let joining: Vec<u32> = spare.take((nodes as usize).saturating_sub(members.len())).collect();
+        require(!joining.is_empty(), "it has as many nodes")?;
+        let single = members.first().copied().filter(|_| members.len() == 1);
+        if let Some(single) = single {
+            self.shut_down(single).await;
+            self.change_deployment(|deployment| {
+                deployment.is_clustered = true;
+                deployment.bootstrap_node = single;
+                deployment.without_routes = without_routes.then_some(single);
+                if deployment.backend == ColdBackend::Local {
+                    deployment.backend = ColdBackend::None;
+                }
+            });
+        }
+        for id in &joining {
+            self.renew(self.machine(*id));
+            self.machine(*id).state().is_spare = false;
+        }
+        single.iter().chain(&joining).for_each(|id| self.release(*id));
+        if let Some(single) = single.filter(|_| without_routes) {
+            self.expose_admission_without_routes(single, &joining).await;
+            self.add_routes(single).await;
+        }
+        Ok(())
+    }
+
+    /// Removes a node. `is_lost`: its machine is gone before.
+    pub(crate) async fn shrink(self, target: Target, is_lost: bool) -> Outcome {
+        let members = self.deployed();
+        require(members.len() > 1, "it has one node")?;
+        let mut id = self.member_for(&target);
+        if self.voters() == [id] {
+            id = members.iter().copied().find(|other| *other != id).unwrap_or(id);
+        }
+        if members.len() <= VOTERS {
+            self.scrub().await;
+        }
+        let is_lost = is_lost && members.len() >= VOTERS;
+        if is_lost {
+            self.retire(id);
+        }
+        self.remove(id, is_lost).await;
+        Ok(())
+    }
+
+    /// Orders the removal of a node until it is done, and wipes its machine.
+    pub(super) async fn remove(&self, id: u32, lost: bool) {
+        self.state().lifecycle.may_exit.insert(id);
+        let order = Order::Remove { node: id.into(), lost };
+        let has_forgotten = |other: u32| {
+            let node = self.machine(other).node();
+            node.is_some_and(|node| !node.status().membership.members.contains(&id.into()))
+        };
+        while !self.deployed().into_iter().all(|it| it == id || has_forgotten(it)) {
+            if self.open_operation().is_none() {
+                self.place_order(id, &order).await;
+            }
+            self.wait_for(format!("n{id} is still a member")).await;
+        }
+        if !lost {
+            self.retire(id);
+        }
+    }
+
+    /// Takes a machine out of the deployment, and wipes it.
+    pub(super) fn retire(&self, id: u32) {
+        self.lose_directory(id);
+        self.machine(id).state().is_spare = true;
+    }
+
+    pub(super) fn lose_directory(&self, id: u32) {
+        self.kill(id, Down::PowerLoss);
+        self.keep_former_member(id);
+        self.renew(self.machine(id));
+    }
+
+    /// A node loses its disk, and an empty one takes its place. `without_routes`: it first starts as a bootstrap node without routes.
+    pub(crate) async fn replace_node(self, target: Target, without_routes: bool) -> Outcome {
+        require(self.deployed().len() >= VOTERS, "the others would have no quorum")?;
+        let id = self.member_for(&target);
+        if without_routes {
+            self.wipe_bootstrap_node_without_routes(id).await;
+        } else {
+            self.lose_directory(id);
+        }
+        self.replace_directory(id).await;
+        Ok(())
+    }
+
+    /// Starts a node with an empty directory, and orders its replacement until it is a member.
+    async fn replace_directory(&self, id: u32) {
+        self.release(id);
+        while !self.has_joined(id) {
+            self.wait_for(format!("n{id} is not a member again")).await;
+            if self.open_operation().is_none() {
+                self.place_order(id, &Order::Replace { node: id.into() }).await;
+            }
+        }
+    }
+
+    /// A node loses its index, or any bit of its journal flips. It repairs that, or quarantines its directory and is rebuilt from its peers.
+    pub(crate) async fn rebuild_node(self, target: Target) -> Outcome {
+        require(self.deployed().len() >= VOTERS, "the others would have no quorum")?;
+        let id = self.member_for(&target);
+        if self.chance(0.5) {
+            self.lose_index(id);
+        } else {
+            self.scrub().await;
+            self.corrupt_journal(id);
+        }
+        self.release(id);
+        self.settle().await;
+        self.scrub().await;
+        while let Err(error) = self.remove_set_aside(id).await {
+            self.wait_for(format!("the quarantined data of n{id} cannot be deleted: {error}"))
+                .await;
+        }
+        Ok(())
+    }
+
+    pub(super) fn lose_index(&self, id: u32) {
+        self.kill(id, Down::PowerLoss);
+        self.machine(id).index.wipe();
+        self.expect_corrupt_data(id);
+    }
+
+    fn corrupt_journal(&self, id: u32) {
+        self.kill(id, Down::PowerLoss);
+        self.machine(id).disk.rot_somewhere("journal");
+        self.state().corruption.machines.insert(id);
+        self.expect_corrupt_data(id);
+    }
+
+    fn expect_corrupt_data(&self, id: u32) {
+        let mut state = self.state();
+        state.refilling.insert(id);
+        state.lifecycle.may_exit.insert(id);
+    }
+}

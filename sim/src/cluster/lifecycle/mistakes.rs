@@ -1,0 +1,173 @@
+//! Operator mistakes. None may harm the cluster.
+
+use std::time::Duration;
+
+use net::rt;
+use node::config::{Cluster as ClusterSection, Config};
+use node::{Ending, Node};
+use rand::RngExt;
+
+use super::{Cluster, Outcome, Skipped, Target, require};
+use crate::cluster::machine::Machine;
+use crate::disk::DiskCopy;
+use crate::engine::Down;
+use crate::index::IndexCopy;
+use crate::invariant::Violation;
+
+/// How long a node that must exit may run.
+const EXITS_WITHIN: Duration = Duration::from_secs(30);
+
+/// How long a node runs without routes: longer than it waits for peers before it bootstraps a cluster.
+const MISTAKE_LASTS: Duration = Duration::from_secs(5);
+
+/// A copy of a data directory, and the configuration of its node.
+pub(super) struct DirectoryCopy {
+    config: Config,
+    disk: DiskCopy,
+    index: IndexCopy,
+}
+
+impl Cluster {
+    fn copy_directory(&self, id: u32) -> DirectoryCopy {
+        let machine = self.machine(id);
+        DirectoryCopy {
+            config: self.config(id),
+            disk: machine.disk.copy(),
+            index: machine.index.copy(),
+        }
+    }
+
+    /// Keeps the directory of a node that leaves the cluster, for [`Cluster::start_former_member`].
+    pub(super) fn keep_former_member(&self, id: u32) {
+        let copy = self.copy_directory(id);
+        self.state().lifecycle.former_member = Some(copy);
+    }
+
+    /// A node is started with a configuration that contradicts its data directory, and then with the right one.
+    pub(crate) async fn misconfigure(self, target: Target) -> Outcome {
+        let id = self.member_for(&target);
+        self.quiesce().await;
+        self.shut_down(id).await;
+        let mut config = self.config(id);
+        let section = config.cluster.clone().unwrap_or_else(|| ClusterSection {
+            name: "sim".into(),
+            bootstrap_node_id: id.into(),
+            ..ClusterSection::default()
+        });
+        let mistake = self.rng().random_range(0..3);
+        match mistake {
+            0 => config.server.node_id += 10,
+            1 if self.deployed().len() > 1 => {
+                let name = "other".into();
+                config.cluster = Some(ClusterSection { name, ..section });
+            }
+            _ => {
+                let groups = Some(self.0.shape.groups + 1);
+                config.cluster = Some(ClusterSection { groups, ..section });
+            }
+        }
+        let machine = self.machine(id);
+        let before = machine.disk.copy();
+        if !self.exits(machine, config).await {
+            self.report("wrong-configuration-is-rejected", format!("n{id} runs with it"));
+        } else if let Some(path) = machine.disk.first_change_since(&before) {
+            self.report("failed-startup-changes-nothing", format!("n{id} has changed `{path}`"));
+        }
+        self.release(id);
+        Ok(())
+    }
+
+    /// A bootstrap node without routes loses its disk, and starts empty. It must learn from its peers that the cluster exists.
+    pub(super) async fn wipe_bootstrap_node_without_routes(&self, id: u32) {
+        // Without any contact to them, it could not tell this from its first start.
+        self.quiesce().await;
+        self.lose_directory(id);
+        self.change_deployment(|deployment| deployment.without_routes = Some(id));
+        self.boot(id);
+        self.sleep(MISTAKE_LASTS).await;
+        self.add_routes(id).await;
+        self.resume_faults();
+    }
+
+    /// A bootstrap node without routes has no way to find its cluster again, so it must admit no other nodes. If it does, it loses its disk
+    /// while they are unreachable, which shows the second cluster.
+    pub(super) async fn expose_admission_without_routes(&self, id: u32, joining: &[u32]) {
+        self.sleep(MISTAKE_LASTS).await;
+        if joining.iter().any(|other| self.has_joined(*other)) {
+            self.quiesce().await;
+            self.cut(&Target::node(id), &self.node_hosts());
+            self.lose_directory(id);
+            self.boot(id);
+            self.sleep(MISTAKE_LASTS).await;
+            self.repair_network();
+        }
+    }
+
+    pub(super) async fn add_routes(&self, id: u32) {
+        self.shut_down(id).await;
+        self.change_deployment(|deployment| deployment.without_routes = None);
+        self.release(id);
+    }
+
+    /// A copy of the directory of a running node is started on another machine.
+    pub(crate) async fn clone_node(self, target: Target) -> Outcome {
+        // The clone of a sole voter has a quorum by itself.
+        require(self.voters().len() > 1, "one node votes")?;
+        let id = self.member_for(&target);
+        self.quiesce().await;
+        if !self.copy_exits(self.copy_directory(id)).await {
+            self.report("clone-is-rejected", format!("a clone of n{id} still runs"));
+        }
+        Ok(())
+    }
+
+    /// The directory that was last removed, replaced or given up for lost is started again on another machine.
+    pub(crate) async fn start_former_member(self) -> Outcome {
+        let former = self.state().lifecycle.former_member.take();
+        let former = former.ok_or(Skipped("there is none"))?;
+        let id = former.config.server.node_id;
+        self.quiesce().await;
+        if !self.copy_exits(former).await {
+            self.report("former-member-is-fenced", format!("the former n{id} still runs"));
+        }
+        Ok(())
+    }
+
+    async fn copy_exits(&self, copy: DirectoryCopy) -> bool {
+        let DirectoryCopy {
+            mut config,
+            disk,
+            index,
+        } = copy;
+        let machine = &self.0.outsider;
+        machine.disk.restore_copy(&disk);
+        machine.index.restore_copy(&index);
+        config.server.listen = machine.authority();
+        config.server.advertise = Some(machine.authority());
+        self.exits(machine, config).await
+    }
+
+    /// Runs a node that no invariant observes and no init system restarts. Returns whether it fails to start, or exits.
+    async fn exits(&self, machine: &Machine, config: Config) -> bool {
+        self.state().lifecycle.waiting_for = "a node that was started by mistake still runs".into();
+        machine.state().incarnation += 1;
+        self.engine().boot(machine.host);
+        let environment = self.environment(machine, &config);
+        let run = async move {
+            match Node::start(config, environment).await {
+                Ok(node) => node.fatal().await,
+                Err(error) => Ending::Failed(error.to_string()),
+            }
+        };
+        let run = self.engine().spawn_on(machine.host, "node", run);
+        let ending = rt::timeout(EXITS_WITHIN, run).await;
+        self.kill_machine(machine, Down::Crash);
+        let Ok(Ok(ending)) = ending else { return false };
+        self.note(format_args!("sees the node exit: {ending}"));
+        true
+    }
+
+    pub(super) fn report(&self, invariant: &'static str, because: String) {
+        self.record_violation(Violation { invariant, because });
+    }
+}

@@ -1,0 +1,292 @@
+//! Lifecycle of a cluster: an operator carries out the documented procedures, one after the other, while faults go on.
+//!
+//! A procedure begins and ends with a settled cluster. One that does not apply to the cluster as it is then is skipped.
+//!
+//! | file | procedures |
+//! |---|---|
+//! | `membership.rs` | grow, shrink, replace a disk, rebuild a node from its peers |
+//! | `configuration.rs` | restart with other settings, add an S3 bucket |
+//! | `recovery.rs` | restore from a backup, forced recovery |
+//! | `mistakes.rs` | a wrong configuration, a clone, a former member |
+//! | `availability.rs` | failures that must not cause an outage |
+
+mod availability;
+mod configuration;
+mod membership;
+mod mistakes;
+mod recovery;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::Cluster;
+use super::fault::{Fault, Target};
+use crate::engine::{Down, HostId};
+use mistakes::DirectoryCopy;
+pub use recovery::Rollback;
+
+/// The pause between two polls of the operator.
+const POLL: Duration = Duration::from_millis(200);
+
+/// How many nodes vote in a cluster that has grown, and how many a cluster needs to survive the loss of one.
+const VOTERS: usize = 3;
+
+/// The state of the operator.
+#[derive(Default)]
+pub(super) struct Lifecycle {
+    /// Whether any procedure was queued. From then on only procedures take disks away.
+    pub(super) has_begun: bool,
+    /// The procedures that are queued or in progress.
+    pending: u32,
+    /// The procedure in progress.
+    current: &'static str,
+    /// What it waits for.
+    waiting_for: String,
+    /// The nodes that it gives a reason to exit.
+    pub(super) may_exit: BTreeSet<u32>,
+    /// While a check needs to know every fault, others are skipped, and their repairs wait here.
+    pub(super) deferred_repairs: Option<Vec<Fault>>,
+    /// The node to kill as soon as the status is healthy.
+    kill_when_healthy: Option<u32>,
+    /// The data directory that left the cluster last.
+    former_member: Option<DirectoryCopy>,
+    rollbacks: Vec<Rollback>,
+    /// How often each procedure was completed.
+    completed: BTreeMap<&'static str, u64>,
+}
+
+/// A procedure does not apply to the cluster as it is, for this reason.
+pub(crate) struct Skipped(&'static str);
+
+/// The result of a procedure.
+type Outcome = Result<(), Skipped>;
+
+fn require(condition: bool, otherwise: &'static str) -> Outcome {
+    condition.then_some(()).ok_or(Skipped(otherwise))
+}
+
+impl Cluster {
+    /// Queues a procedure.
+    pub(crate) fn queue(&self, name: &'static str, procedure: impl Future<Output = Outcome> + Send + 'static) {
+        if self.has_unplanned_loss() {
+            return;
+        }
+        self.state().lifecycle.has_begun = true;
+        self.state().lifecycle.pending += 1;
+        let cluster = self.clone();
+        self.spawn_operator(async move {
+            let _turn = cluster.0.procedure_turn.lock().await;
+            cluster.state().lifecycle.current = name;
+            cluster.settle().await;
+            cluster.note(format_args!("begins to {name}"));
+            match procedure.await {
+                Ok(()) => {
+                    cluster.settle().await;
+                    cluster.note(format_args!("has finished to {name}"));
+                    *cluster.state().lifecycle.completed.entry(name).or_default() += 1;
+                }
+                Err(Skipped(reason)) => cluster.note(format_args!("does not {name}: {reason}")),
+            }
+            cluster.end_procedure();
+        });
+    }
+
+    fn end_procedure(&self) {
+        self.resume_faults();
+        for machine in &self.0.machines {
+            machine.disk.change(|faults| faults.hang_after = None);
+            machine.disk.thaw();
+        }
+        let mut state = self.state();
+        state.renewed.clear();
+        state.corruption.is_suspended = false;
+        state.lifecycle.may_exit.clear();
+        state.lifecycle.pending -= 1;
+    }
+
+    /// Whether faults outside of procedures have taken copies or members away, or nodes of an earlier version may run.
+    pub(super) fn has_unplanned_loss(&self) -> bool {
+        let state = self.state();
+        let has_damage = state.has_forgotten || state.may_damage_all || !state.damaged.is_empty();
+        has_damage || !state.rejoining.is_empty() || self.0.shape.begins_old
+    }
+
+    /// The procedure in progress, and what it waits for.
+    pub(super) fn unfinished_procedure(&self) -> Option<String> {
+        let Lifecycle {
+            pending,
+            current,
+            waiting_for,
+            ..
+        } = &self.state().lifecycle;
+        (*pending > 0).then(|| format!("the operator has yet to {current}: {waiting_for}"))
+    }
+
+    /// How often each procedure was completed.
+    #[must_use]
+    pub fn completed_procedures(&self) -> BTreeMap<&'static str, u64> {
+        self.state().lifecycle.completed.clone()
+    }
+
+    fn note(&self, what: std::fmt::Arguments<'_>) {
+        let line = format_args!("the operator {what}");
+        self.engine().tell(HostId::WORLD, 0x11fe, line);
+    }
+
+    /// Waits for one poll.
+    async fn wait_for(&self, what: impl Into<String>) {
+        self.state().lifecycle.waiting_for = what.into();
+        self.sleep(POLL).await;
+        self.kill_if_healthy().await;
+    }
+
+    /// Waits until every deployed node is a member of every group, and has applied what is committed now.
+    async fn settle(&self) {
+        let marks = self.state().applied_marks.clone();
+        loop {
+            match self.first_unsettled(&marks) {
+                Some(reason) => self.wait_for(reason).await,
+                None if self.has_no_operation().await => return,
+                None => self.wait_for("no quorum confirms that all operations are done").await,
+            }
+        }
+    }
+
+    fn first_unsettled(&self, marks: &BTreeMap<u32, u64>) -> Option<String> {
+        let mut nodes = Vec::new();
+        for id in self.deployed() {
+            let Some(node) = self.machine(id).node() else {
+                return Some(format!("n{id} does not run"));
+            };
+            nodes.push((id, node));
+        }
+        let wanted: BTreeSet<u64> = nodes.iter().map(|(_, node)| node.member_id()).collect();
+        let voters_min = if wanted.len() >= VOTERS { VOTERS } else { 1 };
+        for (id, node) in &nodes {
+            if !node.status().membership.bootstrapped {
+                return Some(format!("n{id} waits for {:?}", node.status().membership.waiting_for));
+            }
+            for status in node.groups().status() {
+                let group = status.group;
+                let (voters, all) = node.groups().applied_members(group);
+                if all != wanted || !matches!(&voters[..], [voters] if voters.len() >= voters_min) {
+                    return Some(format!("group {group} has the voters {voters:?} of {all:?} on n{id}"));
+                }
+                if status.leader.is_none() {
+                    return Some(format!("group {group} has no leader on n{id}"));
+                }
+                if status.applied.map(|entry| entry.index) < marks.get(&group).copied() {
+                    return Some(format!("n{id} is behind in group {group}"));
+                }
+            }
+        }
+        self.open_operation()
+    }
+
+    /// Scrubs every journal that was corrupted until nothing is left to repair. No more records are corrupted during this procedure.
+    async fn scrub(&self) {
+        self.state().corruption.is_suspended = true;
+        let corrupted = self.state().corruption.machines.clone();
+        for id in corrupted {
+            while !self.is_intact_after_scrub(id).await {
+                self.wait_for(format!("n{id} has corrupt records")).await;
+            }
+        }
+    }
+
+    async fn is_intact_after_scrub(&self, id: u32) -> bool {
+        let machine = self.machine(id);
+        let Some(node) = machine.node() else {
+            return machine.state().is_spare;
+        };
+        let scrub = async move { node.groups().scrub().await };
+        let scrubbed = self.engine().spawn_on(machine.host, "scrub", scrub).await;
+        matches!(scrubbed, Ok(Ok(report)) if report.corrupt == 0)
+    }
+
+    /// The machines that vote in group 0, as a running node has it.
+    fn voters(&self) -> Vec<u32> {
+        let node = self.0.machines.iter().find_map(|machine| machine.node());
+        let voters = node.map(|node| node.groups().status_of(0).voters);
+        let number = |member| node::identity::node_number(member) as u32;
+        voters.into_iter().flatten().map(number).collect()
+    }
+
+    /// The deployed machine that a resolved target stands for now.
+    fn member_for(&self, target: &Target) -> u32 {
+        self.or_deployed(target.ids().first().copied().unwrap_or(1))
+    }
+
+    fn chance(&self, probability: f64) -> bool {
+        self.rng().random_bool(probability)
+    }
+
+    /// Stops a node, cleanly or not, and keeps it down until [`Cluster::release`].
+    async fn shut_down(&self, id: u32) {
+        let machine = self.machine(id);
+        machine.state().is_held = true;
+        if self.chance(0.6) {
+            self.stop(id);
+            let mut waited = Duration::ZERO;
+            while machine.node().is_some() && waited < self.0.shape.config.server.drain * 2 {
+                self.sleep(POLL / 4).await;
+                waited += POLL / 4;
+            }
+        }
+        let how = if self.chance(0.5) { Down::Crash } else { Down::PowerLoss };
+        self.kill(id, how);
+    }
+
+    /// Starts a node. Its machine may lose power during the startup.
+    fn release(&self, id: u32) {
+        self.machine(id).state().is_held = false;
+        self.maybe_lose_power_soon(id);
+        self.boot(id);
+    }
+
+    /// At random, a machine loses power within one of its next disk operations, and is started again.
+    fn maybe_lose_power_soon(&self, id: u32) {
+        if !self.chance(0.3) {
+            return;
+        }
+        let operations_max = 1 << self.rng().random_range(4..9);
+        let after = self.rng().random_range(0..operations_max);
+        let (cluster, disk) = (self.clone(), self.machine(id).disk.clone());
+        disk.change(|faults| faults.hang_after = Some(after));
+        self.spawn_operator(async move {
+            if disk.hangs().await {
+                cluster.kill(id, Down::PowerLoss);
+                disk.thaw();
+                cluster.sleep(POLL).await;
+                cluster.boot(id);
+            }
+        });
+    }
+
+    /// Skips the faults of nemeses until the procedure ends.
+    fn pause_faults(&self) {
+        self.state().lifecycle.deferred_repairs.get_or_insert_default();
+    }
+
+    fn resume_faults(&self) {
+        let repairs = self.state().lifecycle.deferred_repairs.take();
+        for repair in repairs.into_iter().flatten() {
+            self.inject(repair);
+        }
+    }
+
+    /// Pauses faults, ends those in effect, and waits until the cluster has settled.
+    async fn quiesce(&self) {
+        self.pause_faults();
+        self.repair_all();
+        while self.is_stopping() {
+            self.sleep(POLL).await;
+        }
+        self.repair_all();
+        // A node whose disk has just failed is about to exit.
+        self.sleep(POLL).await;
+        self.settle().await;
+    }
+}

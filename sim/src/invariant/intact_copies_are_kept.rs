@@ -1,0 +1,41 @@
+//! If an intact copy of a committed record exists, the cluster never discards it. A node that quarantines its directory discards all its
+//! records, most of which are intact. So a quorum of every group must still have its data: only a quorum is certain to hold every
+//! committed record, and only a quorum can rebuild the node.
+
+use std::collections::BTreeSet;
+
+use super::Violation;
+
+/// Checks a node that quarantines its directory. `holders` are the other members whose directories can be started.
+///
+/// # Errors
+/// If they are no quorum of the voters of this group.
+pub fn intact_copies_are_kept(node: u32, group: u32, voters: &[u64], holders: &BTreeSet<u64>) -> Result<(), Violation> {
+    let holding = voters.iter().filter(|voter| holders.contains(voter)).count();
+    if holding > voters.len() / 2 {
+        return Ok(());
+    }
+    Violation::of(
+        "intact-copies-are-kept",
+        format!(
+            "n{node} quarantined its directory, though only {holding} of the {} voters of group {group} have their data",
+            voters.len()
+        ),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quarantine_needs_a_quorum_of_other_voters() {
+        let check = |voters: &[u64], holders: &[u64]| {
+            intact_copies_are_kept(1, 0, voters, &holders.iter().copied().collect()).is_ok()
+        };
+        assert!(check(&[1, 2, 3], &[2, 3]));
+        assert!(!check(&[1, 2, 3], &[3]));
+        assert!(!check(&[1, 2, 3], &[3, 4]), "a learner does not count");
+        assert!(!check(&[1, 2], &[2]));
+    }
+}
