@@ -114,22 +114,6 @@ impl GroupView {
         self.machine.rows(&self.machine.state()).streams_in(bucket)
     }
 
-    /// Up to `limit` buckets that are being deleted, each with its deletion, the oldest first. (In group 0.)
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub fn deleting(&self, limit: usize) -> io::Result<Vec<(u64, String)>> {
-        let generation = self.machine.state().generation;
-        let range = KeyRange::deleting(self.machine.group, generation);
-        let mut found = Vec::new();
-        for (key, value) in self.machine.index.scan(&range.from, &range.to, limit)? {
-            if let Key::Deleting { begun, .. } = Key::decode(&key)? {
-                found.push((begun, String::from_utf8_lossy(&value).into_owned()));
-            }
-        }
-        Ok(found)
-    }
-
     /// Up to `limit` streams of a bucket whose names begin with `prefix` and sort behind `after`, by name.
     ///
     /// # Errors
