@@ -49,7 +49,7 @@ pub(super) fn journal_compaction(source: &RngSource) -> Scenario {
         "cut-off follower-of-1",
     ]);
     let delays = faults([
-        "slow-disk everyone by 100ms",
+        "slow-disk anyone by 150ms",
         "slow-link follower-of-0 by 100ms jitter 50ms",
         "slow-link follower-of-1 by 100ms jitter 50ms",
     ]);
@@ -62,8 +62,8 @@ pub(super) fn journal_compaction(source: &RngSource) -> Scenario {
         clients: vec![
             sized(appenders(1), 200),
             sized(producers(1), 200),
-            sized(retention(3), 8000),
-            sized(recreators(2), 8000),
+            sized(retention(3), 14_000),
+            sized(recreators(2), 14_000),
             sized(forkers(1), 200),
             readers(2),
         ],
@@ -80,13 +80,14 @@ pub(super) fn journal_compaction(source: &RngSource) -> Scenario {
         (scenario.engine.suspend, scenario.engine.stall_max) = (0.1, millis(100));
     }
     let config = &mut scenario.shape.config;
-    config.http.max_body = 32 << 10;
+    config.http.max_body = 16 << 10;
     // Forks must be abandoned within the run.
     config.http.request_deadline = millis(3000);
-    config.journal.segment = 96 << 10;
+    config.journal.segment = 80 << 10;
     config.index.flush_interval = millis(rng.random_range(150..700));
     config.cache.tail = 0;
-    config.raft.keep_bytes = rng.random_range(0..128 << 10);
+    config.raft.keep_bytes = rng.random_range(0..64 << 10);
+    config.raft.keep_entries = rng.random_range(10..30);
     config.raft.snapshot_chunk = 4 << 10;
     scenario
 }
