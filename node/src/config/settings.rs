@@ -310,7 +310,8 @@ settings! {
         reference: u64 = 4 * MIB, Size(0..=512 * MIB);
         /// How often a leader looks for objects without references.
         sweep_every: Duration = mins(10), Time(ms(100)..=days(7));
-        /// How long such an object is kept for reads in progress and for nodes that lag.
+        /// How long such an object is kept for reads in progress and for nodes that lag. With "local", only seconds while less than
+        /// 30 % of the disk is free.
         grace: Duration = hours(1), Time(ms(100)..=days(90));
         /// How often a leader backs up its group, with `cold.backend = "s3"`. A lost cluster can be restored to its last backup.
         /// 0s disables backups.

@@ -73,7 +73,7 @@ pub(super) struct Group {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) snapshots: SnapshotReceiver,
     pub(super) history: HistoryCheck,
-    /// Entries that openraft leaves in the log when it purges it.
+    /// Entries that are left in the log when it is purged.
     pub(super) keep_entries: u64,
     /// Dead bytes of the journal beyond which fewer are left.
     pub(super) keep_bytes: u64,
@@ -301,7 +301,8 @@ fn config(settings: &Settings) -> Config {
         max_payload_entries: raft.batch_entries,
         // `maintenance` reports what is flushed as a snapshot.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: raft.keep_entries,
+        // It also requests every purge.
+        max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         // Bounded by the proposals and the peer requests that may be under way.
         api_channel_size: Some(8192),

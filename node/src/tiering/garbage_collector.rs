@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use net::rt::Instant;
 
+use super::local_space::GarbageTiming;
 use crate::objects::Store;
 use crate::objects::key_of;
 use crate::objects::{ToDelete, first_listed};
@@ -35,6 +36,8 @@ const DEADLINE: Duration = Duration::from_secs(5);
 pub(super) struct GarbageCollector {
     /// When the objects were last listed.
     listed_at: Option<Instant>,
+    /// How long that took.
+    listing: Duration,
     /// Since when each object is known to be garbage, or its deletion last failed; and the last entry applied by then.
     garbage: BTreeMap<ObjectId, (Instant, u64)>,
     /// Objects that are to be deleted now.
@@ -45,7 +48,11 @@ impl GarbageCollector {
     /// Whether it is time to list the objects.
     pub(super) fn is_due(&self, service: &Service) -> bool {
         self.listed_at
-            .is_none_or(|listed_at| listed_at.elapsed() >= service.config.cold.sweep_every)
+            .is_none_or(|listed_at| listed_at.elapsed() >= self.timing(service).sweep_every)
+    }
+
+    fn timing(&self, service: &Service) -> GarbageTiming {
+        GarbageTiming::new(&service.config.cold, service.groups.journal().space(), self.listing)
     }
 
     /// Finds garbage, if it is time to, and deletes what has been garbage for long enough.
@@ -62,7 +69,7 @@ impl GarbageCollector {
     async fn find(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, term: u64) {
         // Entries before this one are in the backup.
         let written = service.config.cold.has_backup().then(|| store.recorded(group));
-        let grace = service.config.cold.grace;
+        let grace = self.timing(service).grace;
         match self.list(service, store, group, term).await {
             Ok(()) => self.listed_at = Some(Instant::now()),
             Err(because) => return tracing::debug!(group, because, "garbage could not be listed for now"),
@@ -117,7 +124,9 @@ impl GarbageCollector {
     }
 
     async fn list(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, term: u64) -> Result<(), String> {
+        let began = Instant::now();
         let stored = store.objects_of(group).await?;
+        self.listing = began.elapsed();
         // After the list, and before the rows: each object uploaded by now is either an open name or in the rows.
         let unsettled = service.names.unsettled(group, term);
         // After the list, so that everything committed by then has been applied here.

@@ -6,9 +6,11 @@
 //! | `packing` | chunks become runs, and runs an object |
 //! | `compaction` | compaction of objects that are mostly garbage |
 //! | `garbage_collector` | garbage collection of objects that nothing refers to |
+//! | `local_space` | free space for a store that shares the disk of the journal |
 
 mod compaction;
 mod garbage_collector;
+mod local_space;
 mod packing;
 mod worker;
 

@@ -13,6 +13,7 @@ use net::rt::{self, Instant};
 use rand::RngExt;
 
 use super::garbage_collector::GarbageCollector;
+use super::local_space::has_space_to_tier;
 use super::packing::{ObjectBuilder, next_run};
 use crate::objects::Put;
 use crate::objects::Store;
@@ -113,7 +114,7 @@ impl GroupRound<'_> {
             let now_ms = self.service.groups.now_ms(self.group);
             let due = view.streams_to_tier(now_ms, bounds, STREAMS);
             let due = due.map_err(|error| error.to_string())?;
-            if due.is_empty() {
+            if due.is_empty() || !has_space_to_tier(self.service).await {
                 return Ok(false);
             }
             if began.elapsed() >= TURN {

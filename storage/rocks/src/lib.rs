@@ -93,6 +93,8 @@ impl Options {
         native.set_keep_log_file_num(2);
         native.set_max_log_file_size(1 << 20);
         native.set_max_manifest_file_size(4 << 20);
+        // The default is 4 MiB, for each of two manifests at a start: a node must start on a nearly full disk to delete anything.
+        native.set_manifest_preallocation_size(64 << 10);
         native
     }
 }

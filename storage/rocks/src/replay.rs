@@ -16,7 +16,7 @@ const COUNT_AT: usize = 8;
 const HEADER_BYTES: usize = 12;
 
 /// Space that opening RocksDB may need: for its manifest, options and log.
-const OPEN_BYTES: u64 = 5 << 20;
+const OPEN_BYTES: u64 = 2 << 20;
 
 /// The newest batches since the last flush, encoded.
 pub(crate) struct ReplayBuffer {

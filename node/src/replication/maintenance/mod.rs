@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use net::rt;
 use storage::error::is_disk_full;
 use storage::index::Index;
@@ -125,22 +126,12 @@ impl Maintenance {
         if self.journal.is_full() && unused.is_empty() && !has_due_purge {
             return Ok(());
         }
-        // What had to wait for its backup. After the next flush there may again be more than is backed up by then.
-        for group in &self.groups {
-            // openraft must read the present position, and not the one that the flush below sets.
-            if group.due_purge(&usage).is_none()
-                && group.may_purge()
-                && let Err(error) = group.report_flush().await
-            {
-                group.failed(error);
-            }
-        }
         let points: Vec<_> = self.groups.iter().map(|group| group.machine.flush_point()).collect();
         let has_work = self
             .groups
             .iter()
             .zip(&points)
-            .any(|(group, point)| group.machine.state().flushed.applied != point.applied || group.may_purge());
+            .any(|(group, point)| group.machine.state().flushed.applied != point.applied);
         if unused.is_empty() && !has_work && !has_due_purge && !self.index.is_full() {
             return Ok(());
         }
@@ -151,10 +142,8 @@ impl Maintenance {
             group.machine.set_flushed(point);
             group.machine.log.note_committed();
             group.machine.log.forget_flushed();
-            if let Err(error) = group.purge(group.due_purge(&usage)).await {
-                group.failed(error);
-            }
         }
+        join_all(self.groups.iter().map(|group| group.purge_if_due(&usage))).await;
         self.free(unused).await
     }
 

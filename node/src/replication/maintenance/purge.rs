@@ -1,7 +1,7 @@
 //! Purging: tells openraft how much is flushed, so that it purges the log below.
 //!
 //! openraft purges only up to its last snapshot. Here such a snapshot holds nothing: it reports the position up to which the index is
-//! durable.
+//! durable. Its own policy for purges is off: it could lower the target of a purge that waits for a follower.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::replication::{adapter::types::Types, group::Group, log::codec::next_i
 /// How long openraft may take to note what is flushed.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A purge beyond what `raft.keep_entries` calls for.
+/// A purge that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Purge {
     /// The last entry to purge.
@@ -26,31 +26,38 @@ pub(super) struct Purge {
 }
 
 impl Group {
-    /// The purge that the limits on bytes or stalled followers call for, if any.
+    /// The purge that the limits on entries and bytes or stalled followers call for, if any.
     pub(super) fn due_purge(&self, usage: &JournalUsage) -> Option<Purge> {
         let last_before = |segment| self.machine.log.last_before(segment);
         let first_held = usage.first_held(self.machine.retention.hold_bytes());
         let forced_upto = first_held.and_then(last_before).max(self.purge_for_stalled_followers());
-        let not_kept = usage.first_kept(self.keep_bytes).and_then(last_before);
+        let flushed_next = next_index(self.machine.state().flushed.applied);
+        let by_entries = flushed_next.checked_sub(self.keep_entries + 1);
+        let first = self.machine.log.state().first;
+        let by_entries = by_entries.filter(|upto| *upto >= first);
+        let not_kept = usage.first_kept(self.keep_bytes).and_then(last_before).max(by_entries);
         let not_kept = not_kept.and_then(|upto| self.machine.last_not_retained(upto));
-        let upto = forced_upto.max(not_kept)?;
+        // A purge that waits for a follower keeps its target, or a follower that always lags would never pass it.
+        let requested = self.purge_requested.load(Ordering::Relaxed).checked_sub(1);
+        let pending = requested.filter(|upto| *upto >= first);
+        let upto = forced_upto.max(pending.or(not_kept))?;
         Some(Purge { upto, forced_upto })
     }
 
     /// Purges the log as far as is due, and as far as the index is flushed.
-    pub(super) async fn purge(&self, due: Option<Purge>) -> Result<(), Fatal<Types>> {
-        let Some(Purge { upto, forced_upto }) = due else {
-            if self.may_purge() {
-                self.raft.trigger().snapshot().await?;
-            }
-            return Ok(());
-        };
-        // A new report would make openraft forget a purge that waits for a follower, and keep again what is shortly before the report.
-        let may_report = !self.is_purge_pending() || self.may_purge();
-        if may_report && self.reported_next() <= upto && self.has_unreported_flush() {
+    pub(super) async fn purge_if_due(&self, usage: &JournalUsage) {
+        if let Some(due) = self.due_purge(usage)
+            && let Err(error) = self.purge(due).await
+        {
+            self.failed(error);
+        }
+    }
+
+    async fn purge(&self, Purge { upto, forced_upto }: Purge) -> Result<(), Fatal<Types>> {
+        if self.has_unreported_flush() {
             self.report_flush().await?;
         }
-        let reported_next = self.reported_next();
+        let reported_next = next_index(self.raft.metrics().borrow_watched().snapshot);
         self.raft.trigger().purge_log(upto).await?;
         self.purge_requested
             .fetch_max(reported_next.min(upto + 1), Ordering::Relaxed);
@@ -64,26 +71,6 @@ impl Group {
         Ok(())
     }
 
-    fn is_purge_pending(&self) -> bool {
-        self.purge_requested.load(Ordering::Relaxed) > next_index(self.machine.log.state().purged)
-    }
-
-    /// One past the last entry that openraft knows to be flushed.
-    fn reported_next(&self) -> u64 {
-        next_index(self.raft.metrics().borrow_watched().snapshot)
-    }
-
-    /// Whether the log may be purged further, and openraft would do so if it knew how much is flushed.
-    pub(super) fn may_purge(&self) -> bool {
-        let flushed = next_index(self.machine.state().flushed.applied);
-        let purged = next_index(self.machine.log.state().purged);
-        let purged = purged.max(self.purge_requested.load(Ordering::Relaxed));
-        flushed > purged + self.keep_entries
-            && self.has_unreported_flush()
-            && !self.machine.is_log_kept()
-            && !self.machine.needs_backup_below(flushed - self.keep_entries)
-    }
-
     /// Whether more is flushed than openraft knows.
     ///
     /// Read from openraft each time: it ignores a call to take a snapshot while it is taking one.
@@ -93,8 +80,8 @@ impl Group {
         self.raft.metrics().borrow_watched().snapshot < flushed
     }
 
-    /// Tells openraft how much is flushed, and waits briefly until it knows. It then purges all but `raft.keep_entries` of that.
-    pub(super) async fn report_flush(&self) -> Result<(), Fatal<Types>> {
+    /// Tells openraft how much is flushed, and waits briefly until it knows.
+    async fn report_flush(&self) -> Result<(), Fatal<Types>> {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
         self.raft.trigger().snapshot().await?;
         let until = Instant::now() + REPORT_TIMEOUT;
