@@ -88,6 +88,10 @@ pub(super) fn journal_compaction(source: &RngSource) -> Scenario {
     config.cache.tail = 0;
     config.raft.keep_bytes = rng.random_range(0..64 << 10);
     config.raft.keep_entries = rng.random_range(10..30);
+    if rng.random_bool(0.5) {
+        // Followers that were cut off need snapshots.
+        config.raft.hold_bytes = config.journal.segment;
+    }
     config.raft.snapshot_chunk = 4 << 10;
     scenario
 }

@@ -96,8 +96,8 @@ pub(crate) struct Limits {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "group {group} has data in the cold store (object {}-{}), and this node has none: set `cold.backend` to the object store \
-     that the data was tiered to. If this cluster was grown from a single node, copy the directory `cold` of that node into \
-     this node's data directory instead, and restart",
+     that the data was tiered to. If this cluster was grown from a single node, copy the directory `cold` (or \
+     `cold.recalled`) of that node to `cold` in this node's data directory instead, and restart",
     object.term, object.sequence
 )]
 pub(crate) struct NoColdStore {

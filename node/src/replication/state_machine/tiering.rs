@@ -59,9 +59,7 @@ impl GroupView {
         let first = self.machine.state().live_segments().next();
         let kept = first.map_or(0, |segment| self.machine.journal_bytes_from(segment));
         let mut state = self.machine.state();
-        let roster = self
-            .machine
-            .row(&mut state, &StreamName::from_parts("__ds", "cluster"))?;
+        let roster = self.machine.row(&mut state, &StreamName::roster())?;
         let roster = roster.map(|row| row.incarnation);
         let may_move = |incarnation: &u64| Some(*incarnation) != roster;
         let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
