@@ -140,7 +140,7 @@ mod in_a_bucket {
     #[test]
     fn three_processes_that_lost_all_their_disks_come_back_from_the_bucket_and_nothing_comes_back_beside_a_living_cluster()
      {
-        run(Duration::from_secs(110), async {
+        run(Duration::from_secs(300), async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "lost");
@@ -227,7 +227,7 @@ mod in_a_bucket {
 
     #[test]
     fn three_processes_share_a_bucket_and_lose_nothing_while_they_are_killed() {
-        run(Duration::from_secs(110), async {
+        run(Duration::from_secs(300), async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "three");

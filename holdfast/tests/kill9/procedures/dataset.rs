@@ -88,7 +88,7 @@ async fn fill(node: &Node, name: &str, appends: usize) -> String {
     text
 }
 
-pub(super) fn etag(response: &Response<Bytes>) -> Option<String> {
+fn etag(response: &Response<Bytes>) -> Option<String> {
     Some(response.headers().get("etag")?.to_str().unwrap().to_owned())
 }
 
@@ -188,20 +188,14 @@ impl Dataset {
     /// Checks that every started node serves every byte, with the same `ETag` as before.
     pub(super) async fn verify(&mut self, cluster: &Cluster) {
         for node in cluster.started() {
-            self.verify_at(node, "linearizable").await;
+            self.verify_at(node).await;
         }
     }
 
     /// The same for one node. An unavailable node is asked again; a wrong response fails the test at once.
-    pub(super) async fn verify_at(&mut self, node: &Node, consistency: &str) {
+    async fn verify_at(&mut self, node: &Node) {
         for expected in &mut self.reads {
-            let separator = if expected.path.contains('?') { '&' } else { '?' };
-            let path = format!("{}{separator}consistency={consistency}", expected.path);
-            let response = eventually(&format!("{} serves {path}", node.authority()), async || {
-                let response = send(node, "GET", &path, &[], "").await?;
-                ensure(!response.status().is_server_error(), format!("{response:?}")).map(|()| response)
-            })
-            .await;
+            let response = read(node, &expected.path, &[]).await;
             let (status, body) = (response.status().as_u16(), response.body());
             let observed = Read {
                 path: expected.path.clone(),
@@ -218,6 +212,47 @@ impl Dataset {
     pub(super) fn forget_etags(&mut self) {
         self.reads.iter_mut().for_each(|read| read.etag = None);
     }
+}
+
+/// An append that was acknowledged and read, and that a restore or a forced recovery then loses.
+pub(super) struct LostAppend {
+    stream: String,
+    etag: String,
+}
+
+impl LostAppend {
+    /// Appends to an empty stream that will survive.
+    pub(super) async fn write(node: &Node, stream: &str) -> Self {
+        append(node, stream, 0, "lost").await;
+        let response = read(node, stream, &[]).await;
+        assert_eq!(response.body(), "lost");
+        Self {
+            stream: stream.to_owned(),
+            etag: etag(&response).expect("an ETag"),
+        }
+    }
+
+    /// Writes other bytes at the same offsets, and checks that no node confirms a cached copy of the lost ones.
+    pub(super) async fn check_etag_is_stale(&self, cluster: &Cluster) {
+        append(cluster.started().next().unwrap(), &self.stream, 0, "anew").await;
+        for node in cluster.started() {
+            let response = read(node, &self.stream, &[("if-none-match", &self.etag)]).await;
+            assert_eq!(response.status(), 200, "{} at {}", self.etag, node.authority());
+            assert_eq!(response.body(), "anew");
+            let current = etag(&response).expect("an ETag");
+            let revalidated = read(node, &self.stream, &[("if-none-match", &current)]).await;
+            assert_eq!(revalidated.status(), 304);
+        }
+    }
+}
+
+/// Repeats a GET while the node is unavailable.
+async fn read(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response<Bytes> {
+    eventually(&format!("{} serves {path}", node.authority()), async || {
+        let response = send(node, "GET", path, headers, "").await?;
+        ensure(!response.status().is_server_error(), format!("{response:?}")).map(|()| response)
+    })
+    .await
 }
 
 /// Waits until most bytes are in the object store.

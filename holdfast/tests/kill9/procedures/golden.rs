@@ -4,18 +4,20 @@
 //! |---|---|
 //! | `single` | a killed single node with locally tiered data and its whole log |
 //! | `cluster` | three killed nodes with purged logs and a roster; node 3 was replaced |
+//! | `recovered` | node 3 of `cluster`, killed after a forced recovery |
 //! | `grown-without-cold-data` | `single` after `a21c4be` grew it to three: nodes 2 and 3 refer to objects that only node 1 has |
 //!
-//! To add the first two for a new version, run the ignored test of `binary/golden.rs`, and then the one here.
+//! To add the first three for a new version, run the ignored test of `binary/golden.rs`, and then the one here. Keep the kinds whose
+//! format has changed: each adds some seconds to the tests.
 
 use std::{
-    env, fs,
+    fs,
     net::TcpListener,
     path::{Path, PathBuf},
 };
 
 use super::{cluster::Cluster, dataset::Dataset, directory, run};
-use crate::process::{BINARY, eventually};
+use crate::process::eventually;
 
 /// The addresses of a golden cluster are stored in its data, so they are fixed: this port plus the node id. Tests take turns by
 /// listening on the port itself. All four lie below the range of `ports`.
@@ -23,11 +25,6 @@ const GOLDEN_PORT: u64 = 9470;
 
 /// The expected responses, next to the data directories.
 const DATASET: &str = "dataset.json";
-
-/// The binary that `KILL9_PREVIOUS` names, or the one under test.
-pub(super) fn previous_binary() -> PathBuf {
-    env::var_os("KILL9_PREVIOUS").map_or(BINARY.into(), PathBuf::from)
-}
 
 /// The directory of each version, oldest first.
 fn versions() -> Vec<PathBuf> {
@@ -81,7 +78,6 @@ pub(super) async fn at_fixed_addresses() -> (TcpListener, Cluster) {
 fn aged_directories_of_this_version_are_kept() {
     run(async {
         let mut single = Cluster::of(&[1]);
-        single[1].server.binary = previous_binary();
         single[1].unset("raft.keep_entries").start_ready().await;
         let mut dataset = Dataset::default();
         dataset.extend(&single[1], "aged").await;
@@ -89,9 +85,6 @@ fn aged_directories_of_this_version_are_kept() {
         save("single", &mut single, &[1], &dataset);
 
         let (_turn, mut cluster) = at_fixed_addresses().await;
-        for id in 1..=3 {
-            cluster[id].server.binary = previous_binary();
-        }
         cluster.start(&[1, 2, 3]).await;
         let mut dataset = Dataset::aged(&cluster).await;
         // This creates a roster, and a member whose id differs from its node id.
@@ -102,5 +95,12 @@ fn aged_directories_of_this_version_are_kept() {
         dataset.add(&cluster[3], "replaced").await;
         dataset.verify(&cluster).await;
         save("cluster", &mut cluster, &[1, 2, 3], &dataset);
+
+        cluster[3].offline("recover").await.assert(0, &[]);
+        cluster.start(&[3]).await;
+        dataset.forget_etags();
+        dataset.add(&cluster[3], "recovered").await;
+        dataset.verify(&cluster).await;
+        save("recovered", &mut cluster, &[3], &dataset);
     });
 }

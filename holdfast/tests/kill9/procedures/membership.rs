@@ -79,7 +79,24 @@ async fn transfer(cluster: &Cluster) {
 }
 
 async fn drain_to_two_voters(cluster: &mut Cluster) {
-    cluster[1].operate("drain 2").await;
+    let dry_run = cluster[1].admin_until("drain 2 --dry-run", 0).await;
+    dry_run.assert(0, &["warning", "no failure"]);
+    cluster[1]
+        .admin_until("status", 0)
+        .await
+        .assert(0, &["tolerates 1 failure"]);
+    let accepted = cluster[1].admin_until("drain 2 --json", 0).await.json();
+    assert!(accepted["warnings"][0].is_string(), "{accepted}");
+    cluster[1].wait_for(accepted["operation"].as_u64().unwrap()).await;
+    cluster[1]
+        .admin_until("status", 0)
+        .await
+        .assert(0, &["tolerates no failure"]);
+    // It could never finish.
+    cluster[1]
+        .admin("transfer --group 0 --to 2")
+        .await
+        .assert(1, &["node 2"]);
     eventually("node 2 neither votes nor leads", async || {
         let report = cluster[2].json("/cluster/nodes").await?;
         let is_drained = |group: &serde_json::Value| group["learners"][0] == 2 && group["leader"] != 2;
@@ -100,7 +117,12 @@ async fn replace_a_lost_disk(cluster: &mut Cluster) {
     cluster[3].start();
     cluster[3].responds("/readyz/cluster", 503, "replace 3").await;
     cluster[1].admin("status").await.assert(1, &["node 3"]);
-    cluster[2].operate("replace 3").await;
+    // The replacement cannot finish while the new member is down, and the cluster is unhealthy until it has.
+    let operation = cluster[2].submit("replace 3").await;
+    cluster[3].kill();
+    cluster[1].admin("status").await.assert(1, &["unhealthy"]);
+    cluster[3].start();
+    cluster[2].wait_for(operation).await;
     cluster.settle(&[1, 2, 3]).await;
 }
 

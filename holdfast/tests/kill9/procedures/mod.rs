@@ -5,12 +5,15 @@
 //! `directory` copies and inspects data directories, `golden` loads those of earlier versions, and `gateway` injects S3 errors.
 
 mod cluster;
+mod corruption;
 mod dataset;
 mod directory;
 mod gateway;
 mod golden;
+mod growth;
 mod membership;
 mod object_store;
+mod recovery;
 mod stale_copies;
 mod upgrade;
 

@@ -1,15 +1,15 @@
-//! An S3 bucket: adding one, outages, backup and restore.
+//! An S3 bucket: adding one, outages, backup, restore, and forced recovery.
 
 use super::{
     cluster::{Cluster, Node},
-    dataset::{Dataset, etag, send, wait_until_tiered, write},
+    dataset::{Dataset, LostAppend, wait_until_tiered, write},
     gateway::Gateway,
     run,
 };
 use crate::process::{ensure, eventually};
 
 #[test]
-fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_from_it() {
+fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_and_recovered_with_it() {
     run(async {
         let s3 = Gateway::start("procedures-cluster").await;
         let mut cluster = Cluster::of_three().await;
@@ -24,6 +24,9 @@ fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_from_it() {
 
         restore(&mut cluster, &s3, &mut dataset).await;
         dataset.add(&cluster[3], "restored").await;
+        dataset.verify(&cluster).await;
+
+        forced_recovery(&mut cluster, &mut dataset).await;
         dataset.verify(&cluster).await;
     });
 }
@@ -56,9 +59,9 @@ async fn outage(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
 }
 
 /// Waits until every group is backed up with all that was written so far.
-pub(super) async fn wait_for_backup(node: &Node) {
+async fn wait_for_backup(node: &Node, label: &str) {
     // These streams are in every group.
-    let markers: Vec<String> = (0..16).map(|number| format!("backup-marker-{number}")).collect();
+    let markers: Vec<String> = (0..16).map(|number| format!("{label}-marker-{number}")).collect();
     for marker in &markers {
         write(node, "PUT", marker, &[], "").await;
     }
@@ -73,21 +76,12 @@ pub(super) async fn wait_for_backup(node: &Node) {
     .await;
 }
 
-/// Creates a stream, and returns the `ETag` of a read.
-pub(super) async fn create_and_read(node: &Node, name: &str, body: &str) -> String {
-    write(node, "PUT", name, &[], body).await;
-    eventually("the stream is read", async || {
-        let response = send(node, "GET", name, &[], "").await?;
-        etag(&response).ok_or(format!("{response:?}"))
-    })
-    .await
-}
-
 async fn restore(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
-    wait_for_backup(&cluster[1]).await;
+    write(&cluster[1], "PUT", "reused", &[], "").await;
+    wait_for_backup(&cluster[1], "restore").await;
     // What follows is not backed up.
     s3.fail(500, "InternalError");
-    let lost_etag = create_and_read(&cluster[1], "reused", "lost").await;
+    let lost = LostAppend::write(&cluster[1], "reused").await;
     cluster.kill();
     s3.heal();
     for id in 1..=2 {
@@ -103,8 +97,29 @@ async fn restore(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
 
     cluster.start(&[1, 2, 3]).await;
     dataset.forget_etags();
-    let new_etag = create_and_read(&cluster[2], "reused", "anew").await;
-    println!("{lost_etag} {new_etag}");
+    lost.check_etag_is_stale(cluster).await;
+}
+
+/// The survivor lacks writes that the backup has.
+async fn forced_recovery(cluster: &mut Cluster, dataset: &mut Dataset) {
+    cluster[3].kill();
+    dataset.extend(&cluster[1], "only-in-backup").await;
+    wait_for_backup(&cluster[1], "recover").await;
+    cluster.kill();
+    cluster[1].lose_disk();
+    cluster[3].offline("recover --dry-run").await.assert(0, &["backup"]);
+    cluster[3].offline("recover").await.assert(0, &[]);
+    // The bucket fences a former member that reaches no other node.
+    cluster[2].start_and_exit().await.assert(1, &["restored"]);
+    cluster[2].lose_disk();
+    dataset.forget_etags();
+    cluster.start(&[3]).await;
+    dataset.verify(cluster).await;
+
+    cluster[1].start();
+    cluster[2].start();
+    cluster.settle(&[1, 2, 3]).await;
+    wait_for_backup(&cluster[2], "recovered").await;
 }
 
 #[test]
@@ -131,7 +146,11 @@ fn a_single_node_moves_to_a_bucket_and_then_starts_whatever_the_bucket_responds(
 
         cluster[1].start_ready().await;
         wait_until_tiered(&cluster[1]).await;
-        for (status, code) in [(403, "QuotaExceeded"), (400, "ExpiredToken")] {
+        for (status, code) in [
+            (403, "QuotaExceeded"),
+            (400, "ExpiredToken"),
+            (403, "InvalidAccessKeyId"),
+        ] {
             cluster[1].kill();
             s3.fail(status, code);
             cluster[1].start_ready().await;

@@ -14,6 +14,10 @@ fn copies_of_a_data_directory_are_rejected_and_replaced() {
         let mut cluster = Cluster::of_three().await;
         let mut dataset = Dataset::aged(&cluster).await;
 
+        clone_of_a_running_node(&mut cluster).await;
+        dataset.add(&cluster[3], "after-clone").await;
+        dataset.verify(&cluster).await;
+
         older_copy(&mut cluster).await;
         dataset.add(&cluster[3], "after-older-copy").await;
         dataset.verify(&cluster).await;
@@ -34,6 +38,22 @@ async fn replace(cluster: &mut Cluster, id: u64, through: u64) {
     cluster[id].lose_disk();
     cluster[id].start();
     cluster[through].operate(&format!("replace {id}")).await;
+    cluster.settle(&[1, 2, 3]).await;
+}
+
+/// The clone has the configuration of node 3, and an address of its own.
+async fn clone_of_a_running_node(cluster: &mut Cluster) {
+    const CLONE: u64 = 33;
+    cluster.add(CLONE).set("server.node_id", 3);
+    cluster.connect(&[1, 2, CLONE]);
+    cluster.connect(&[1, 2, 3]);
+    snapshot_volume(&cluster[3], &cluster[CLONE].data_dir());
+    // As a supervisor would: each start of a directory is counted, and might outnumber those of the original.
+    for _ in 0..3 {
+        let rejected = cluster[CLONE].start_and_exit().await;
+        assert!(matches!(rejected.code, Some(1 | 2)), "{rejected:?}");
+        assert!(rejected.stderr.contains("copy"), "{rejected:?}");
+    }
     cluster.settle(&[1, 2, 3]).await;
 }
 

@@ -2,15 +2,23 @@
 //!
 //! If `KILL9_PREVIOUS` names the binary of the version that wrote it, the test begins with that one, and both run side by side.
 
-use std::{fs, path::Path};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
 
 use node::stream::LOG_FORMAT;
 
-use super::{cluster::Cluster, golden, run};
+use super::{cluster::Cluster, dataset::Dataset, golden, run};
 use crate::{
     process::{BINARY, ensure, eventually},
     workload::Workload,
 };
+
+/// The binary that `KILL9_PREVIOUS` names, or the one under test.
+fn previous_binary() -> PathBuf {
+    env::var_os("KILL9_PREVIOUS").map_or(BINARY.into(), PathBuf::from)
+}
 
 /// Puts a binary in the place of another, as a package manager does.
 fn install(binary: &Path, at: &Path) {
@@ -39,7 +47,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node_under_load() {
             let mut dataset = golden::load(&stored, &cluster, &[1, 2, 3]);
             let old_format = stored_log_format(&cluster[1].data_dir());
             let installed = cluster.path("holdfast");
-            install(&golden::previous_binary(), &installed);
+            install(&previous_binary(), &installed);
             for id in 1..=3 {
                 cluster[id].server.binary.clone_from(&installed);
                 cluster[id].set("raft.log_format", old_format);
@@ -52,29 +60,63 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node_under_load() {
             restart_with_a_mistyped_version(&mut cluster).await;
             dataset.extend(&cluster[1], "mixed").await;
             dataset.verify(&cluster).await;
-            cluster[1]
-                .operate(concat!("restart --to ", env!("CARGO_PKG_VERSION")))
-                .await;
+            restart_with_a_pause(&cluster).await;
             cluster.settle(&[1, 2, 3]).await;
             for node in cluster.started() {
                 node.logs("restart").await;
             }
 
-            // The way back stays open until the last node has dropped the setting.
-            for id in 1..=3 {
-                wait_for_log_format(&cluster, old_format).await;
-                cluster[id].stop().await;
-                cluster[id].unset("raft.log_format").start_ready().await;
-                cluster.settle(&[1, 2, 3]).await;
-                load.progress(5, "after a restart").await;
-            }
-            wait_for_log_format(&cluster, LOG_FORMAT.into()).await;
+            release_log_format(&mut cluster, old_format, &load).await;
             dataset.add(&cluster[2], "upgraded").await;
             load.stop().await;
             dataset.verify(&cluster).await;
             println!("{}", load.verify().await);
         }
     });
+}
+
+#[test]
+fn a_log_format_is_held_back_until_the_last_node_permits_it() {
+    run(async {
+        let old_format = u64::from(LOG_FORMAT) - 1;
+        let mut cluster = Cluster::of(&[1, 2, 3]);
+        cluster.connect(&[1, 2, 3]);
+        for id in 1..=3 {
+            cluster[id].set("raft.log_format", old_format);
+        }
+        cluster.start(&[1, 2, 3]).await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        let mut load = Workload::light(&cluster.authorities()).await;
+        release_log_format(&mut cluster, old_format, &load).await;
+        load.stop().await;
+        dataset.verify(&cluster).await;
+        println!("{}", load.verify().await);
+    });
+}
+
+/// Removes `raft.log_format` node by node, with SIGTERM as in containers. The way back stays open until the last one.
+async fn release_log_format(cluster: &mut Cluster, old_format: u64, load: &Workload) {
+    for id in 1..=3 {
+        wait_for_log_format(cluster, old_format).await;
+        cluster[id].stop().await;
+        cluster[id].unset("raft.log_format").start();
+        cluster.settle(&[1, 2, 3]).await;
+        load.progress(5, "after a restart").await;
+    }
+    wait_for_log_format(cluster, LOG_FORMAT.into()).await;
+}
+
+async fn restart_with_a_pause(cluster: &Cluster) {
+    let operation = cluster[3]
+        .submit(concat!("restart --to ", env!("CARGO_PKG_VERSION")))
+        .await;
+    for (action, state) in [("pause", "paused"), ("resume", "resumed")] {
+        let changed = cluster[3]
+            .admin_until(&format!("operations --{action} {operation}"), 0)
+            .await;
+        changed.assert(0, &[state]);
+    }
+    cluster[3].wait_for(operation).await;
 }
 
 /// The operation pauses after the first node.

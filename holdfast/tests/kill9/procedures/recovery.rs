@@ -1,0 +1,96 @@
+//! Forced recovery after the permanent loss of a quorum, without an object store.
+
+use super::{
+    cluster::Cluster,
+    dataset::{Dataset, LostAppend, content, send, write},
+    directory, golden, run,
+};
+use crate::process::{ensure, eventually};
+
+#[test]
+fn a_survivor_is_recovered_fences_the_former_members_and_grows_again() {
+    run(async {
+        let mut cluster = Cluster::of_three().await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        write(&cluster[2], "PUT", "reused", &[], "").await;
+        // The survivor will have this entry, but may have no record of its commit.
+        dataset.add(&cluster[2], "last-at-the-survivor").await;
+        dataset.verify(&cluster).await;
+        cluster[2].kill();
+        let lost = LostAppend::write(&cluster[1], "reused").await;
+        // Mistake: the cluster still has a quorum.
+        cluster[2].offline("recover").await.assert(2, &["is running"]);
+        cluster.kill();
+
+        without_a_quorum(&mut cluster).await;
+        recover(&mut cluster).await;
+        dataset.forget_etags();
+        dataset.add(&cluster[2], "recovered").await;
+        dataset.verify(&cluster).await;
+
+        // Mistake: the lost machines come back. Together they are a quorum of the former cluster.
+        cluster[1].start();
+        cluster[3].start();
+        for id in [1, 3] {
+            cluster[id].exit().await.assert(1, &["recover"]);
+            cluster[id].start_and_exit().await.assert(2, &["recover"]);
+            cluster[id].lose_disk();
+        }
+        cluster[1].start();
+        cluster[3].start();
+        cluster.settle(&[1, 2, 3]).await;
+        lost.check_etag_is_stale(&cluster).await;
+
+        cluster[2].lose_disk();
+        dataset.add(&cluster[3], "without-the-survivor").await;
+        dataset.verify(&cluster).await;
+    });
+}
+
+/// The survivor serves local reads, and its errors name the remedy.
+async fn without_a_quorum(cluster: &mut Cluster) {
+    cluster[2].start();
+    cluster[2]
+        .responds("/shelf/aged-0?consistency=local", 200, &content("aged-0", 6 << 10))
+        .await;
+    eventually("a write is rejected with the remedy", async || {
+        let response = send(&cluster[2], "PUT", "unavailable", &[], "").await?;
+        assert!(response.status().is_server_error(), "{response:?}");
+        let message = String::from_utf8_lossy(response.body());
+        ensure(message.contains("holdfast recover"), &message)
+    })
+    .await;
+    let status = cluster[2].admin("status").await;
+    status.assert(1, &["writes are unavailable", "holdfast recover"]);
+    // Mistake: the node is still running.
+    cluster[2].offline("recover").await.assert(2, &["in use"]);
+    cluster[2].kill();
+}
+
+async fn recover(cluster: &mut Cluster) {
+    let data_dir = cluster[2].data_dir();
+    let before = directory::checksums(&data_dir);
+    cluster[2]
+        .offline("recover --dry-run")
+        .await
+        .assert(0, &["May be lost"]);
+    assert_eq!(directory::checksums(&data_dir), before, "a dry run changes nothing");
+    cluster[2].offline("recover").await.assert(0, &[]);
+    cluster.start(&[2]).await;
+}
+
+#[test]
+fn a_recovered_node_of_an_earlier_version_answers_as_before_and_grows_to_three() {
+    run(async {
+        for stored in golden::of_kind("recovered") {
+            let (_turn, mut cluster) = golden::at_fixed_addresses().await;
+            let mut dataset = golden::load(&stored, &cluster, &[3]);
+            cluster.start(&[3]).await;
+            dataset.verify(&cluster).await;
+            cluster[1].start();
+            cluster[2].start();
+            cluster.settle(&[1, 2, 3]).await;
+            dataset.verify(&cluster).await;
+        }
+    });
+}
