@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::Instant;
+use storage::disk::Space;
 
 use super::local_space::GarbageTiming;
 use crate::objects::Store;
@@ -38,6 +39,9 @@ pub(super) struct GarbageCollector {
     listed_at: Option<Instant>,
     /// How long that took.
     listing: Duration,
+    /// The least free space at a listing since there was no garbage. What was found on a low disk goes early, also once other groups
+    /// have made space.
+    least_space: Option<Space>,
     /// Since when each object is known to be garbage, or its deletion last failed; and the last entry applied by then.
     garbage: BTreeMap<ObjectId, (Instant, u64)>,
     /// Objects that are to be deleted now.
@@ -52,7 +56,13 @@ impl GarbageCollector {
     }
 
     fn timing(&self, service: &Service) -> GarbageTiming {
-        GarbageTiming::new(&service.config.cold, service.groups.journal().space(), self.listing)
+        GarbageTiming::new(&service.config.cold, self.space(service), self.listing)
+    }
+
+    fn space(&self, service: &Service) -> Option<Space> {
+        let earlier = self.least_space.filter(|_| !self.garbage.is_empty());
+        let spaces = earlier.into_iter().chain(service.groups.journal().space());
+        spaces.min_by_key(|space| space.free)
     }
 
     /// Finds garbage, if it is time to, and deletes what has been garbage for long enough.
@@ -124,6 +134,7 @@ impl GarbageCollector {
     }
 
     async fn list(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, term: u64) -> Result<(), String> {
+        self.least_space = self.space(service);
         let began = Instant::now();
         let stored = store.objects_of(group).await?;
         self.listing = began.elapsed();
