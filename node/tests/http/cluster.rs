@@ -345,3 +345,32 @@ fn a_node_without_a_majority_answers_within_seconds_and_recovers() {
         end(vec![first, alone]).await;
     });
 }
+
+#[test]
+fn a_node_that_starts_without_a_quorum_reports_that_writes_are_unavailable() {
+    within(async {
+        let configs = configs(|_| {});
+        let survivor = environment();
+        let mut servers = Vec::new();
+        for (config, environment) in configs.iter().zip([survivor.clone(), environment(), environment()]) {
+            servers.push(Server::new(Node::start(config.clone(), environment).await.unwrap()));
+        }
+        for server in &servers {
+            until_status(server, "/readyz/serving", 200).await;
+        }
+        end(servers).await;
+        // As after a crash before the first flush of the index.
+        let crashed = Environment {
+            index: environment().index,
+            ..survivor
+        };
+        let alone = Node::start(configs[0].clone(), crashed).await.unwrap();
+        let health = alone.cluster_health().await;
+        assert!(
+            health.problems[0].starts_with("writes are unavailable: no quorum"),
+            "{health:?}"
+        );
+        assert!(health.warnings[0].contains("has not read the roster"), "{health:?}");
+        alone.shutdown(Duration::ZERO).await;
+    });
+}

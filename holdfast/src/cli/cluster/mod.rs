@@ -297,6 +297,11 @@ async fn wait(server: &Server, number: u64, io: &mut IoStreams) -> Result<(), Fa
             .filter_map(|node| node["address"].as_str());
         others = addresses.map(|address| format!("http://{address}")).collect();
         let operation = &report["operations"][number.to_string()];
+        if operation.is_null() && report["writes_available"] == false {
+            // Without a quorum the node may not know it.
+            rt::sleep(LOOK_EVERY).await;
+            continue;
+        }
         if operation.is_null() {
             return Err(Failure::refused(
                 "operation_not_found",

@@ -10,10 +10,12 @@ use super::{
     verdict::{ClusterHealth, group_tolerance, is_former, total_lag, verdict},
 };
 use crate::{
-    cluster::roster::{Operation, Role, Roster},
+    cluster::roster::{Operation, Role, Roster, quorum::has_quorum},
     identity::node_number,
     operations::{Operations, OrderRefused},
 };
+
+const ROSTER_UNKNOWN: &str = "this node has not read the roster since its start: roles and operations are unknown";
 
 /// The state of the cluster.
 #[derive(Debug, Serialize)]
@@ -75,7 +77,10 @@ impl Operations {
     pub(crate) async fn report(&self) -> Result<ClusterReport, OrderRefused> {
         let survey = survey(&self.service).await;
         // After the survey, in which this node has caught up if it can.
-        let roster = self.store.read(true, self.deadline()).await?;
+        let (roster, warning) = match self.roster_without_quorum(&survey) {
+            Some(roster) => (roster, Some(ROSTER_UNKNOWN.to_owned())),
+            None => (self.store.read(true, self.deadline()).await?, None),
+        };
         let reachable = self.reachable();
         let as_wanted = (0..).zip(&survey.groups).map(|(number, group)| {
             let wanted = self.wanted(&roster, number, &reachable);
@@ -87,12 +92,27 @@ impl Operations {
             let waits_for = waiting.remove(&group).filter(|_| !as_wanted);
             group_report(&survey, &roster, group, *as_wanted, waits_for)
         });
+        let mut health = verdict(&survey, &roster, &as_wanted);
+        health.warnings.extend(warning);
         Ok(ClusterReport {
-            health: verdict(&survey, &roster, &as_wanted),
+            health,
             nodes: node_reports(&survey, &roster),
             groups: groups.collect(),
             operations: roster.operations,
         })
+    }
+
+    /// The last known members, if this node would need a quorum to read the roster and there is none.
+    fn roster_without_quorum(&self, survey: &Survey) -> Option<Roster> {
+        let service = &self.service;
+        let number = self.store.group();
+        let group = &survey.groups[number as usize];
+        let responded = survey.reports.keys().copied().collect();
+        let may_have_quorum = group.committed.is_some() || has_quorum(&group.voters, &responded);
+        if may_have_quorum || service.groups.serves_local_reads(number) {
+            return None;
+        }
+        Some(Roster::of_bootstrap(&service.membership.bootstrap_record()?))
     }
 }
 
