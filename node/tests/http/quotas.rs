@@ -197,7 +197,7 @@ impl Index for BreakableIndex {
         self.rows.get(key)
     }
 
-    fn view(&self) -> io::Result<Box<dyn View + '_>> {
+    fn view(&self) -> io::Result<Box<dyn View>> {
         self.rows.view()
     }
 
