@@ -8,6 +8,8 @@ mod cluster;
 mod corruption;
 mod dataset;
 mod directory;
+#[cfg(target_os = "linux")]
+mod full_disk;
 mod gateway;
 mod golden;
 mod growth;
