@@ -61,9 +61,9 @@ async fn costs(streams: usize) -> [f64; 4] {
     let ttl_s = 2 * began.elapsed().as_secs() + 5;
 
     let trimming = cpu_us(server, each(server, streams, Method::POST, None)).await;
-    let head = call(&Client::default(), server, Method::HEAD, "bench/0", None).await;
-    let earliest = head.headers()["stream-earliest-offset"].to_str().expect("an offset");
-    assert_eq!(earliest.parse(), Ok(BODY), "the append has trimmed the stream");
+    let first_byte = format!("bench/0?offset={:020}", 0);
+    let read = send(&Client::default(), server, Method::GET, &first_byte, None).await;
+    assert_eq!(read.status(), 410, "the append has trimmed the stream");
 
     let deletion = cpu_us(server, each(server, streams, Method::DELETE, None)).await;
 
@@ -121,8 +121,21 @@ async fn until_bucket_is_empty(server: &Server) {
     }
 }
 
-/// Sends a request that must succeed. `PUT` and `POST` have a body.
+/// Sends a request that must succeed.
 async fn call(
+    client: &Client,
+    server: &Server,
+    method: Method,
+    path: &str,
+    header: Option<(&str, u64)>,
+) -> Response<Bytes> {
+    let response = send(client, server, method, path, header).await;
+    assert!(response.status().is_success(), "{path}: {}", response.status());
+    response
+}
+
+/// Sends a request. `PUT` and `POST` have a body.
+async fn send(
     client: &Client,
     server: &Server,
     method: Method,
@@ -143,7 +156,5 @@ async fn call(
         request = request.header(name, value);
     }
     let request = request.body(Full::new(vec![b'x'; len].into())).expect("a request");
-    let response = client.call(request, Duration::from_secs(60)).await.expect("a response");
-    assert!(response.status().is_success(), "{path}: {}", response.status());
-    response
+    client.call(request, Duration::from_secs(60)).await.expect("a response")
 }
