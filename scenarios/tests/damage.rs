@@ -447,6 +447,34 @@ fn a_single_node_starts_unless_corrupt_bytes_are_needed() {
     }
 }
 
+/// No better copy than the survivor's exists, so it must start with what it has.
+#[test]
+fn a_forced_recovery_tolerates_corruption() {
+    DirectedTest::seed(0xf02d).set(uncached).run(|t| async move {
+        let (log, acked) = filled(&t).await;
+        t.pass_ms(SETTLE_MS).await;
+        let records = appends(&t, 1);
+        t.inject("force-recovery n2".parse().expect("it is a fault"));
+        // A gap that touches no bytes of a stream. Only now, because no procedure begins on a damaged cluster.
+        t.allow_majority_damage();
+        for offset in records[5].header..records[5].header + 40 {
+            assert!(t.disk(1).rot(&records[5].path, offset, 3));
+        }
+        t.converge().await;
+        assert!(!t.runs(0) && !t.runs(2));
+        t.heal().await;
+        assert_eq!(t.read(1, &log).await, Ok(acked));
+
+        t.inject(Fault::Crash(t.at(1)));
+        corrupt(&t, 1, &records[30], Part::Body);
+        t.inject(Fault::Restart(t.at(1)));
+        t.pass_ms(3000).await;
+        assert_eq!(integrity(&t, 1).corrupt, 1);
+        assert!(t.read(1, &log).await.is_err());
+        t.stores(1, &log).await;
+    });
+}
+
 /// Random damage on a majority: every read fails or returns all that was acknowledged, and a node that stays down reports why.
 #[test]
 fn random_damage_on_a_majority_is_repaired_or_reported() {

@@ -106,7 +106,8 @@ pub async fn prepare(
     let membership = ClusterMembership::open(site.disk.clone(), MembershipSettings::of(config)).await?;
     let record = membership.bootstrap_record().ok_or(RecoveryError::NoData)?;
     let (status, cluster) = (membership.status(), record.cluster);
-    let logs = survey_logs(site.disk, status.data.0.to_be_bytes()).await?;
+    let survey = survey_logs(site.disk, status.data.0.to_be_bytes()).await?;
+    let logs = survey.ends;
     if logs.is_empty() {
         return Err(RecoveryError::NoData);
     }
@@ -147,6 +148,7 @@ pub async fn prepare(
         fenced: others.copied().map(node_number).collect(),
         running: running.keys().copied().collect(),
         restores: count,
+        corrupt_records: survey.corrupt_records,
         groups: (0..membership.groups()).map(group_report).collect(),
     };
     if dry_run {

@@ -28,6 +28,8 @@ pub struct Report {
     pub running: Vec<u64>,
     /// The restore counter afterwards.
     pub restores: u64,
+    /// Corrupt records in the survivor's journal, whether or not a stream needs them.
+    pub corrupt_records: u64,
     /// The groups.
     pub groups: Vec<GroupReport>,
 }
@@ -112,6 +114,14 @@ impl fmt::Display for Report {
             "May be lost: writes that other nodes acknowledged after these entries. Unconfirmed entries are kept, although their clients \
              may have received no response."
         )?;
+        if self.corrupt_records > 0 {
+            write!(
+                f,
+                "\nCorrupt records: {}. They cannot be repaired after the recovery, so prefer a directory without any. Streams that need \
+                 them must be trimmed or deleted before the cluster can grow; one in an entry that is not applied yet prevents the start.",
+                self.corrupt_records
+            )?;
+        }
         let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
         if !self.fenced.is_empty() {
             write!(f, "\nFenced: the data directories of nodes {}.", list(&self.fenced))?;

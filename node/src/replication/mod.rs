@@ -68,6 +68,7 @@ pub use read::view::{GroupView, ReadError, RetentionGuard};
 pub use recall::LOCAL_COLD;
 pub use repair::exchange::RepairSource;
 pub use repair::scrubber::{ScrubError, ScrubReport};
+pub use repair::startup::WithoutCopy;
 pub use repair::suspects::IntegrityStatus;
 pub use restore::Restoration;
 pub use start::{Dependencies, OpenedGroups, Settings, StartError};

@@ -28,6 +28,7 @@ use crate::replication::{
         Repairer,
         exchange::RepairSource,
         scrubber,
+        startup::WithoutCopy,
         suspects::{Finder, SUSPECTS_MAX, Suspects},
         worker::Worker,
     },
@@ -154,7 +155,10 @@ impl Groups {
     /// # Errors
     /// If the data cannot be used; see [`StartError`].
     pub async fn start(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
-        OpenedGroups::open(settings, dependencies).await?.start().await
+        OpenedGroups::open(settings, dependencies)
+            .await?
+            .start(WithoutCopy::Fail)
+            .await
     }
 }
 
@@ -308,7 +312,7 @@ impl OpenedGroups {
     ///
     /// # Errors
     /// If corrupt data cannot be repaired, or openraft rejects a group; see [`StartError`].
-    pub async fn start(self) -> Result<Groups, StartError> {
+    pub async fn start(self, without_copy: WithoutCopy) -> Result<Groups, StartError> {
         let Self {
             settings,
             clock,
@@ -323,7 +327,7 @@ impl OpenedGroups {
             entries,
         } = self;
         let (journal, transport) = (repairer.journal.clone(), repairer.transport.clone());
-        if let Err(error) = repairer.repair_before_start().await {
+        if let Err(error) = repairer.repair_before_start(without_copy).await {
             // The caller may move the files.
             journal.close();
             let _ended = commit_loop.await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use net::rt;
 use storage::disk::Disk;
-use storage::journal::{self, Journal, RecordKind, RecoveredRecord};
+use storage::journal::{self, Corruption, CorruptionKind, Journal, RecordKind, Scanned};
 
 use crate::replication::{
     EntryId, StartError,
@@ -28,11 +28,19 @@ pub(crate) struct LogEnd {
     pub(crate) written_ms: Option<u64>,
 }
 
-/// The ends of the logs in the journal of the data directory with this id, by group. Groups without an entry are left out.
+/// What a journal holds.
+pub(crate) struct LogSurvey {
+    /// The ends of the logs, by group. Groups without an entry are left out.
+    pub(crate) ends: BTreeMap<u32, LogEnd>,
+    /// Corrupt records that the node cannot correct by itself. Without the index it is unknown whether they are needed.
+    pub(crate) corrupt_records: u64,
+}
+
+/// Surveys the journal of the data directory with this id.
 ///
 /// # Errors
 /// If the journal cannot be read.
-pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Result<BTreeMap<u32, LogEnd>, StartError> {
+pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Result<LogSurvey, StartError> {
     let options = journal::Options {
         identity,
         ..journal::Options::default()
@@ -40,18 +48,22 @@ pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Resu
     let reading = rt::offload(async move {
         let mut recovery = Recovery::default();
         let mut written_ms = BTreeMap::new();
-        let mut visit = |record: RecoveredRecord| {
-            recovery.visit(&record);
-            if record.kind == RecordKind::Entry
+        let mut visit = |scanned: Scanned| {
+            recovery.visit_scanned(&scanned);
+            if let Scanned::Record(record) = scanned
+                && record.kind == RecordKind::Entry
                 && let Some(command) = decode_command(&record.payload).filter(|command| command.now_ms > 0)
             {
                 written_ms.insert(record.group, command.now_ms);
             }
         };
-        let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
+        let replayed = Journal::replay_for_repair(&disk, "journal", &options, &mut visit).await;
         replayed.map(|()| (recovery, written_ms))
     });
-    let (recovery, written_ms) = reading.await.map_err(io::Error::other)??;
+    let (mut recovery, written_ms) = reading.await.map_err(io::Error::other)??;
+    recovery.purge_uncertain_committed()?;
+    let is_loss = |found: &&Corruption| matches!(found.kind, CorruptionKind::Payload(_) | CorruptionKind::Gap);
+    let corrupt_records = recovery.corruptions().iter().filter(is_loss).count() as u64;
     let ends = recovery.finish()?.into_iter().filter_map(|(group, log)| {
         let end = LogEnd {
             last: entry_id(log.last()?),
@@ -60,5 +72,8 @@ pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Resu
         };
         Some((group, end))
     });
-    Ok(ends.collect())
+    Ok(LogSurvey {
+        ends: ends.collect(),
+        corrupt_records,
+    })
 }

@@ -26,7 +26,7 @@ use crate::{
     operations::Operations,
     peer::Peers,
     recovery::RecoveringBootstrap,
-    replication::{self, OpenedGroups},
+    replication::{self, OpenedGroups, WithoutCopy},
     service::{Resources, Service, buckets, forks, reachability, subscriptions::Subscriptions},
     tiering,
 };
@@ -148,7 +148,11 @@ pub(crate) async fn start(config: Config, world: Environment) -> Result<Node, St
             peers.set_address(member, &address);
         }
     }
-    let groups = opened.start().await.inspect_err(|_| {
+    let without_copy = match membership.last_restore() {
+        Some(_) => WithoutCopy::Start,
+        None => WithoutCopy::Fail,
+    };
+    let groups = opened.start(without_copy).await.inspect_err(|_| {
         early_listener.iter().for_each(Listener::cut);
         peers.shutdown();
     })?;

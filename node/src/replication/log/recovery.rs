@@ -98,6 +98,18 @@ impl Recovery {
         Ok(log.purged)
     }
 
+    /// As [`Recovery::purge_uncertain`] for all groups, for a reader without the index: committed entries count as applied.
+    ///
+    /// # Errors
+    /// [`JournalError::Damaged`] if uncertain entries are not recorded as committed.
+    pub(crate) fn purge_uncertain_committed(&mut self) -> Result<(), JournalError> {
+        let committed: Vec<_> = self.groups.iter().map(|(group, log)| (*group, log.committed)).collect();
+        for (group, committed) in committed {
+            self.purge_uncertain(group, committed)?;
+        }
+        Ok(())
+    }
+
     /// Takes the next record.
     pub(crate) fn visit(&mut self, record: &RecoveredRecord) {
         if let Err(error) = self.add(record) {

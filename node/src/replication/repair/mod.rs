@@ -14,7 +14,7 @@
 mod attempt;
 pub(super) mod exchange;
 pub(super) mod scrubber;
-mod startup;
+pub(super) mod startup;
 pub(super) mod suspects;
 pub(super) mod worker;
 

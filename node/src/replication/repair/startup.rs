@@ -29,8 +29,17 @@ enum Step {
     Fail(&'static str),
 }
 
-fn next_step(findings: &Findings, waited: Duration) -> Step {
-    let is_needed = findings.has_unapplied || findings.has_chunks;
+/// What a start does about corrupt bytes of streams if no other node can provide a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WithoutCopy {
+    /// It fails, so that a better copy of the data directory can take its place.
+    Fail,
+    /// It succeeds, and reads of those bytes fail. For a cluster that was restored or recovered: no better copy exists.
+    Start,
+}
+
+fn next_step(findings: &Findings, waited: Duration, without_copy: WithoutCopy) -> Step {
+    let is_needed = findings.has_unapplied || (findings.has_chunks && without_copy == WithoutCopy::Fail);
     match findings.peers {
         Some(Peers::Unable) if is_needed => Step::Fail("a record is corrupt, and no other node can provide a copy"),
         // No request was made: without its header, a copy could not be verified.
@@ -49,7 +58,10 @@ impl Repairer {
     ///
     /// # Errors
     /// [`JournalError::Damaged`] if they cannot start. Those of the disk and the index.
-    pub(in crate::replication) async fn repair_before_start(&self) -> Result<(), StartError> {
+    pub(in crate::replication) async fn repair_before_start(
+        &self,
+        without_copy: WithoutCopy,
+    ) -> Result<(), StartError> {
         let mut pending = self.suspects.all();
         if pending.is_empty() {
             return Ok(());
@@ -71,7 +83,7 @@ impl Repairer {
                 let known = (!may_ask).then_some(Peers::Unreachable);
                 let findings = self.attempt(suspect, known).await?;
                 may_ask = findings.peers != Some(Peers::Unreachable);
-                match next_step(&findings, began.elapsed()) {
+                match next_step(&findings, began.elapsed(), without_copy) {
                     Step::Start => done.push((suspect, findings)),
                     Step::Retry => pending.push(suspect),
                     Step::Fail(what) => {
@@ -134,12 +146,19 @@ mod tests {
                 has_chunks: corrupt == "chunk",
                 peers,
             };
-            let step = match next_step(&findings, Duration::from_secs(waited)) {
+            let step = |without_copy| match next_step(&findings, Duration::from_secs(waited), without_copy) {
                 Step::Start => "start",
                 Step::Retry => "retry",
                 Step::Fail(_) => "fail",
             };
-            assert_eq!(step, expected, "{corrupt}, {peers:?}, after {waited} s");
+            let case = format!("{corrupt}, {peers:?}, after {waited} s");
+            assert_eq!(step(WithoutCopy::Fail), expected, "{case}");
+            let is_last_copy = (corrupt, peers) == ("chunk", Some(Unable));
+            assert_eq!(
+                step(WithoutCopy::Start),
+                if is_last_copy { "start" } else { expected },
+                "{case}"
+            );
         }
     }
 }

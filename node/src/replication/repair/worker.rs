@@ -83,7 +83,6 @@ impl Worker {
             }
             let flushed = next_index(machine.state().flushed.applied);
             let reported = next_index(group.raft.metrics().borrow_watched().snapshot);
-            let is_purge_pending = group.purge_requested.load(Ordering::Relaxed) > machine.log.state().first;
             let triggered = if flushed <= index {
                 self.flush_asked.store(true, Ordering::Relaxed);
                 self.maintenance_due.notify_one();
@@ -92,9 +91,6 @@ impl Worker {
                 machine.retention.stop_sending_below(index + 1);
                 group.purge_requested.fetch_max(index + 1, Ordering::Relaxed);
                 group.raft.trigger().purge_log(index).await
-            } else if is_purge_pending {
-                // A report of the flush would make openraft take back the purge that waits for a follower.
-                Ok(())
             } else {
                 group.raft.trigger().snapshot().await
             };
