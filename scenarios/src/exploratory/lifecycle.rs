@@ -45,7 +45,7 @@ pub(super) fn lifecycle(source: &RngSource) -> Scenario {
         clients: clients.into_iter().map(short).collect(),
         nemeses: vec![Box::new(Procedures::of(&shape).with_rollbacks())],
         shape,
-        fault_phase: millis(rng.random_range(10_000..20_000)),
+        fault_phase: millis(rng.random_range(12_000..26_000)),
         has_ledger: true,
         recovery_phase: millis(4000),
         ..Scenario::new("lifecycle")
@@ -58,9 +58,8 @@ pub(super) fn lifecycle(source: &RngSource) -> Scenario {
         "die-in-operation anyone after 10",
         "isolate anyone",
     ]);
-    let others: [(f64, Vec<Fault>); 4] = [
+    let others: [(f64, Vec<Fault>); 3] = [
         (0.8, crashes.into()),
-        (0.5, corruption().into()),
         (0.3, full_disks().into()),
         (0.2, object_store_faults(rng)),
     ];
@@ -68,6 +67,10 @@ pub(super) fn lifecycle(source: &RngSource) -> Scenario {
         if rng.random_bool(chance) {
             scenario.nemeses.push(inject_and_heal(faults, 1000..5000, 100..2500));
         }
+    }
+    if rng.random_bool(0.6) {
+        // Often, since only records that all members have flushed and none has tiered can be hit.
+        scenario.nemeses.push(inject_and_heal(corruption(), 300..2000, 0..1));
     }
     scenario
 }

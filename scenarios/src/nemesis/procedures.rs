@@ -73,17 +73,17 @@ impl Procedures {
         };
         let is_redundant = nodes >= 3;
         vec![
-            (when(nodes < machines, if is_redundant { 3 } else { 30 }), grow),
+            (when(nodes < machines, if is_redundant { 2 } else { 30 }), grow),
             (when(nodes > 1, if is_redundant { 3 } else { 15 }), shrink),
-            (when(is_redundant, 4), replace),
+            (when(is_redundant, 6), replace),
             (when(is_redundant, 2), Fault::RebuildNode(anyone())),
             (2, Fault::Reconfigure),
             (when(self.can_add_bucket, 2), Fault::AddBucket),
             (
-                when(self.may_roll_back && self.has_backup, 5),
+                when(self.may_roll_back && self.has_backup, 3),
                 Fault::Restore { nodes: restored },
             ),
-            (when(self.may_roll_back && nodes > 1, 5), Fault::ForceRecovery(anyone())),
+            (when(self.may_roll_back && nodes > 1, 3), Fault::ForceRecovery(anyone())),
             (1, Fault::Misconfigure(anyone())),
             (when(is_redundant, 2), Fault::CloneNode(anyone())),
             (when(self.has_former_member, 4), Fault::StartFormerMember),
