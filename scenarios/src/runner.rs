@@ -7,10 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jepsen::checker::{
-    acknowledged_appends_stay, every_client_answered, healthy_servers_answer, nothing_read_that_nobody_wrote,
-    something_happened,
-};
+use jepsen::checker::{acknowledged_appends_stay, every_client_answered, healthy_servers_answer, something_happened};
 use jepsen::history::{Ending, Event, History, Recorder, Track};
 use jepsen::verdict::{self, CheckResult, Property, Verdict};
 use jepsen::workload::RunState;
@@ -211,11 +208,8 @@ fn check(
 
 /// Checks a history in which acknowledged writes may have been lost at this time. From then on the [ledger](crate::ledger) checks the data.
 fn check_until(rollback_ns: u64, properties: Vec<Property>, history: &History) -> Vec<CheckResult> {
-    let survives = [
-        nothing_read_that_nobody_wrote::PROPERTY.name,
-        something_happened::PROPERTY.name,
-    ];
-    let (whole, mut before): (Vec<_>, Vec<_>) = properties.into_iter().partition(|it| survives.contains(&it.name));
+    let is_of_whole_run = |property: &Property| property.name == something_happened::PROPERTY.name;
+    let (whole, mut before): (Vec<_>, Vec<_>) = properties.into_iter().partition(is_of_whole_run);
     before.retain(|property| property.name != every_client_answered::PROPERTY.name);
     let mut earlier = history.clone();
     earlier.calm_from = None;

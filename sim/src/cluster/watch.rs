@@ -177,6 +177,10 @@ impl Cluster {
         node: &Node,
         groups: Vec<GroupStatus>,
     ) -> Result<Vec<Observation>, Violation> {
+        // No client sees what a forced recovery commits before it is complete, and after a power loss it is repeated in a higher term.
+        if self.state().lifecycle.is_recovering && !node.status().membership.bootstrapped {
+            return Ok(Vec::new());
+        }
         self.check_directory(id, node, &groups)?;
         self.mark_applied(&groups);
         if self.is_damaged(id) {

@@ -48,6 +48,8 @@ pub(super) struct Lifecycle {
     pub(super) may_exit: BTreeSet<u32>,
     /// While a check needs to know every fault, others are skipped, and their repairs wait here.
     pub(super) deferred_repairs: Option<Vec<Fault>>,
+    /// Whether the survivor of a forced recovery has yet to serve.
+    pub(super) is_recovering: bool,
     /// The node to kill as soon as the status is healthy.
     kill_when_healthy: Option<u32>,
     /// The data directory that left the cluster last.

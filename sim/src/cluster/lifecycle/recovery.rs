@@ -107,8 +107,10 @@ impl Cluster {
             self.sleep(POLL).await;
         }
         self.record_rollback();
+        self.state().lifecycle.is_recovering = true;
         self.release(survivor);
         self.settle().await;
+        self.state().lifecycle.is_recovering = false;
         self.finish_restore();
         Ok(())
     }
@@ -117,6 +119,8 @@ impl Cluster {
     async fn recover_beside_running_members(&self, id: u32) {
         self.quiesce().await;
         self.shut_down(id).await;
+        // What is not synced would otherwise be lost later, and look like a change.
+        self.kill(id, Down::PowerLoss);
         let (config, disk) = (self.config(id), &self.machine(id).disk);
         let before = disk.copy();
         let _report = self.prepare_recovery(id, &config, true).await;
