@@ -116,8 +116,13 @@ impl Operations {
             .membership
             .follow_roster(&newest, &self.service.peers)
             .await;
-        // A node that does not know its members after a restart learns them from the others.
-        followed.unwrap_or_else(|error| tracing::warn!(%error, "the members of the cluster could not be stored"));
+        if let Err(error) = &followed
+            && roster.as_ref() != Some(&newest)
+        {
+            tracing::warn!(%error, "the members of the cluster could not be stored; retrying");
+        }
+        // Until they are stored, as after a full disk, this node checks handshakes against the former members.
+        let now = now.filter(|_| followed.is_ok());
         for group in 0..self.service.groups.count() {
             let leader = newest.leaders.get(&group).and_then(|number| newest.nodes.get(number));
             self.service.groups.prefer_leader(group, leader.map(|node| node.member));

@@ -88,6 +88,7 @@ impl Cluster {
             for name in disk.list(&folder).await? {
                 disk.remove(&format!("{folder}/{name}")).await?;
             }
+            disk.sync_dir(&folder).await?;
         }
         Ok(())
     }
