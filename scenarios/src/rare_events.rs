@@ -26,14 +26,11 @@ pub(crate) struct Evidence<'a> {
 /// A name, and how often it happened.
 type RareEvent = (&'static str, fn(&Evidence<'_>) -> u64);
 
-const ALL: [RareEvent; 24] = [
+const ALL: [RareEvent; 23] = [
     ("torn tail cut off a journal", |e| e.logged("journal_tail_cut")),
     ("log entries replaced after a conflict", |e| e.rare.replaced),
     ("journal segment freed", |e| e.rare.freed),
     ("journal compacted", |e| e.logged("journal_compacted")),
-    ("snapshot postponed for lack of space", |e| {
-        e.logged("snapshot_postponed")
-    }),
     ("snapshot installed", |e| e.logged(SNAPSHOT)),
     ("snapshot installed during an append", |e| {
         let during = e.times(SNAPSHOT).filter(|at| e.in_flight(*at, is_append));

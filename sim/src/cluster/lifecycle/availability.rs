@@ -23,6 +23,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to notice that its disk is full.
 const SPACE_POLL: Duration = Duration::from_secs(3);
 
+/// How long peers take to connect to a node that has restarted.
+const RECONNECTS_WITHIN: Duration = Duration::from_secs(2);
+
 /// How long the operator waits for a joint configuration, and how often it polls.
 const JOINT_WITHIN: Duration = Duration::from_secs(5);
 const JOINT_POLL: Duration = Duration::from_millis(10);
@@ -118,6 +121,9 @@ impl Cluster {
     pub(crate) async fn interrupt_removal(self, target: Target) -> Outcome {
         require(self.deployed().len() > VOTERS, "no quorum would be left")?;
         self.quiesce().await;
+        // A learner that has just restarted is not connected yet. It would not be promoted, and two voters tolerate no failure.
+        self.sleep(RECONNECTS_WITHIN).await;
+        require(self.is_reported_healthy().await, "the status is not healthy")?;
         let voters = self.voters();
         let leaving = voters[self.member_for(&target) as usize % voters.len()];
         self.state().lifecycle.may_exit.insert(leaving);
