@@ -183,7 +183,8 @@ fn bytes_beyond_the_durable_records_are_not_rewritten() {
 /// Unreadable records may have been votes, which only a checkpoint can replace.
 #[test]
 fn a_gap_is_tolerated_only_before_a_checkpoint() {
-    let endings: [(fn(&Journal), bool); 3] = [
+    type Ending = fn(&Journal);
+    let endings: [(Ending, bool); 3] = [
         (|_| (), false),
         (Journal::repeat_checkpoint, true),
         (Journal::roll, true),

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -15,7 +15,7 @@ use net::{
 };
 use serde::Serialize;
 use storage::disk::Disk;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 
 use super::{
     BootstrapError, MembershipSettings,
@@ -67,7 +67,7 @@ pub(super) struct Inner {
     /// The content of the identity file, once this start is persisted.
     identity: Mutex<Identity>,
     /// Its field `restore`, which every response reads. It changes at most once while the node runs.
-    restore: OnceLock<Restore>,
+    restore: OnceCell<Restore>,
     /// Held while the file is replaced.
     replacing: Arc<tokio::sync::Mutex<()>>,
     observed: Mutex<Observed>,
@@ -78,7 +78,7 @@ pub(super) struct Inner {
     /// Whether this start is on the disk. Until then no peer may learn of it.
     is_persisted: AtomicBool,
     /// How this node connects to others.
-    pub(super) options: OnceLock<PeerOptions>,
+    options: Mutex<PeerOptions>,
     /// Signalled when the identity has changed, or the node is evicted.
     pub(super) changed: Notify,
 }
@@ -129,13 +129,13 @@ impl ClusterMembership {
             settings,
             started_with: (identity.node_id, identity.groups),
             stored,
-            restore: identity.restore.map(OnceLock::from).unwrap_or_default(),
+            restore: OnceCell::new_with(identity.restore),
             identity: Mutex::new(identity),
             replacing: Arc::default(),
             start: starts.own,
             starts: tokio::sync::Mutex::new(starts),
             is_persisted: AtomicBool::new(false),
-            options: OnceLock::new(),
+            options: Mutex::default(),
             observed: Mutex::new(observed),
             changed: Notify::new(),
         })))
@@ -177,7 +177,7 @@ impl ClusterMembership {
 
     /// The connections of this node, so far to no peer.
     pub fn start_peers(&self, options: PeerOptions, rng: &RngSource) -> Peers {
-        let options = self.0.options.get_or_init(|| options).clone();
+        self.options().clone_from(&options);
         Peers::start(Arc::new(self.clone()), options, rng)
     }
 
@@ -191,6 +191,11 @@ impl ClusterMembership {
     pub(super) fn identity(&self) -> MutexGuard<'_, Identity> {
         let identity = self.0.identity.lock();
         identity.expect("nothing panics while it holds the identity")
+    }
+
+    pub(super) fn options(&self) -> MutexGuard<'_, PeerOptions> {
+        let options = self.0.options.lock();
+        options.expect("nothing panics while it holds the options")
     }
 
     pub(super) fn observed(&self) -> MutexGuard<'_, Observed> {
@@ -453,7 +458,8 @@ impl ClusterMembership {
                 .await
                 .map_err(io::Error::other)??;
             if let Some(restore) = after.restore {
-                this.0.restore.get_or_init(|| restore);
+                // It fails if it is set already.
+                let _ = this.0.restore.set(restore);
             }
             *this.identity() = after;
             this.0.changed.notify_one();

@@ -15,7 +15,7 @@ use super::{
     startup::{Peer, running_elsewhere},
 };
 use crate::identity::{Exclusion, Hello, node_number};
-use crate::peer::{self, HandshakePolicy, HandshakeRefusal, PeerOptions};
+use crate::peer::{self, HandshakePolicy, HandshakeRefusal};
 
 /// Most other nodes to remember something about. A peer may claim any node id.
 const NODES_MAX: usize = 1000;
@@ -26,8 +26,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 impl ClusterMembership {
     /// Asks the node at an address who it is.
     pub(super) async fn identify(&self, address: &str) -> Result<Peer, String> {
-        let options = self.0.options.get_or_init(PeerOptions::default);
-        let (hello, settings) = peer::identify(self, address, options).await?;
+        let options = self.options().clone();
+        let (hello, settings) = peer::identify(self, address, &options).await?;
         let settings = SharedSettings::from_bytes(&settings);
         Ok(Peer { hello, settings })
     }

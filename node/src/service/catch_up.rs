@@ -178,7 +178,8 @@ mod tests {
     #[test]
     fn lag_is_the_age_of_a_commit_that_is_not_applied() {
         // One observation a second: committed and applied entries, and the expected lag in seconds.
-        let table: [(&str, &[(u64, u64, u64)]); 4] = [
+        type Step = (u64, u64, u64);
+        let table: [(&str, &[Step]); 4] = [
             ("idle", &[(5, 5, 0), (5, 5, 0)]),
             ("busy, and keeping up", &[(100, 0, 0), (200, 100, 0), (300, 250, 0)]),
             ("stuck on one entry", &[(6, 5, 0), (6, 5, 1), (6, 5, 2), (6, 6, 0)]),
