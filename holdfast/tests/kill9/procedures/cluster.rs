@@ -231,7 +231,7 @@ impl Cluster {
     pub(super) fn add(&mut self, id: u64) -> &mut Node {
         let [authority] = free_authorities();
         let name = format!("node{id}");
-        let config_file = self.path(&format!("{name}.toml"));
+        let config_file = self.path(format!("{name}.toml"));
         let arguments = ["serve", "--config", config_file.to_str().unwrap()];
         let mut node = Node {
             server: Server::new(self.directory.path(), &name, &authority, &arguments),
