@@ -299,10 +299,9 @@ fn a_failed_sync_ends_the_node_and_loses_nothing() {
     });
 }
 
-/// A bit of a follower's journal flips while it is down. It reports the damage and stays down, as it can't know what it voted and
-/// acknowledged; the other two serve everything.
+/// A bit of a follower's journal flips while it is down. It repairs the record when it starts, and all three nodes serve everything.
 #[test]
-fn a_node_with_bit_rot_stays_down_and_the_others_serve_everything() {
+fn a_node_with_bit_rot_repairs_it_and_serves_everything() {
     for seed in 0..4 {
         DirectedTest::seed(0x4071 + seed).run(|t| async move {
             let log = t.create("log").await;
@@ -323,15 +322,11 @@ fn a_node_with_bit_rot_stays_down_and_the_others_serve_everything() {
                     acked.push(t.stores(node, &log).await);
                     assert_eq!(t.read(node, &log).await.as_ref(), Ok(&acked));
                 }
-                assert!(!t.runs(damaged), "it starts with a damaged journal");
-                let answer = t.read(damaged, &log).await;
-                assert!(answer.is_err(), "it is down, and answers {answer:?}");
             }
-            let words = t.exit_reasons();
-            assert!(
-                !words.is_empty() && words.iter().all(|words| words.contains("damage")),
-                "{words:?}"
-            );
+            assert_eq!(t.read(damaged, &log).await.as_ref(), Ok(&acked));
+            assert_eq!(t.exit_reasons(), [""; 0]);
+            let integrity = t.node(damaged).expect("it runs").groups().integrity();
+            assert_eq!((integrity.found, integrity.corrupt), (1, 0));
         });
     }
 }
