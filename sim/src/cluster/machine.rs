@@ -240,7 +240,8 @@ impl Cluster {
             });
             // An error: a fault took the machine down, and decides what happens next.
             let Ok(ending) = run.await else { return };
-            if machine.incarnation() != incarnation {
+            // The machine may have been killed just after the node had exited.
+            if machine.incarnation() != incarnation || !machine.state().should_run {
                 return;
             }
             self.kill(id, Down::Crash);
