@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::Instant;
 use node::Node;
+use node::config::WriteRouting;
 use node::operations::Order;
 use node::stream::{self, Append, Command, Create, Lifetime, Op, Retention, StreamName, group_of};
 use rand::seq::SliceRandom;
@@ -173,7 +174,12 @@ impl Cluster {
     async fn expect_writes(&self, invariant: &'static str, failure: &str, nodes: &[u32]) {
         self.state().lifecycle.waiting_for = format!("{failure}, and writes have not resumed");
         let within = self.0.shape.config.raft.election_max * OUTAGE_ELECTIONS;
-        let groups = (0..self.0.shape.groups).map(|group| self.accepts_write(group, nodes, within));
+        // A client follows a redirect to the leader, which it reaches even where the other nodes do not.
+        let nodes = match self.0.shape.config.http.write_routing {
+            WriteRouting::Forward => nodes.to_vec(),
+            WriteRouting::Redirect => self.deployed(),
+        };
+        let groups = (0..self.0.shape.groups).map(|group| self.accepts_write(group, &nodes, within));
         if let Some(group) = join_all(groups).await.iter().position(|accepts| !accepts) {
             let because = format!("{failure}; group {group} accepted no write for {within:?}");
             self.report(invariant, because);
