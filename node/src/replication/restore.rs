@@ -8,6 +8,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt;
@@ -32,6 +33,9 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// The usual length of an entry without its content.
 const ENTRY_BYTES: usize = 64;
+
+/// The pause between two checks for free space.
+const SPACE_POLL: Duration = Duration::from_millis(500);
 
 /// A group that is being restored.
 pub struct Restoration {
@@ -157,6 +161,10 @@ impl Restoration {
     async fn replay_piece(&mut self, content: PieceContent, tail: Bytes) -> Result<(), String> {
         if self.has_state {
             return Ok(());
+        }
+        // No leader would send a rejected piece again.
+        while self.group.machine.journal.is_out_of_space() {
+            rt::sleep(SPACE_POLL).await;
         }
         let is_last = content == PieceContent::End;
         let (id, number) = self.transfer;
