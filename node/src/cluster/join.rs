@@ -24,19 +24,22 @@ const ROUND: Duration = Duration::from_millis(250);
 /// The longest pause between two questions to a route that does not answer, once the node serves.
 const ROUTE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// Why a group cannot be initialised. Each implementation of [`GroupBootstrap`] has its own errors.
+pub type GroupError = String; // TRANSITIONAL
+
 /// The Raft groups, as the bootstrap sees them.
 pub trait GroupBootstrap: Send + Sync {
     /// Whether a group has ever had members.
     ///
     /// # Errors
     /// What failed; the node cannot go on.
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, String>>;
+    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, GroupError>>;
 
     /// Gives a group its first members, by node id and address. Never called for one that is initialised.
     ///
     /// # Errors
     /// What failed; the node cannot go on.
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), String>>;
+    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), GroupError>>;
 }
 
 /// How a node has joined its cluster.

@@ -42,6 +42,6 @@ mod text_file;
 
 pub(crate) use identity_file::PendingRecovery;
 pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY};
-pub use join::{BootstrapError, GroupBootstrap, Joined};
+pub use join::{BootstrapError, GroupBootstrap, GroupError, Joined};
 pub use membership::{ClusterMembership, MembershipStatus};
 pub use settings::MembershipSettings;

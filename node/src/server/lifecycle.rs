@@ -15,6 +15,20 @@ pub enum Ending {
     StartAgain(String),
 }
 
+impl Ending {
+    /// Whether the node exits because its cluster has continued without its data directory.
+    #[must_use]
+    pub fn has_left_cluster(&self) -> bool {
+        matches!(self, Self::Failed(why) if why.contains("no longer belongs to")) // TRANSITIONAL
+    }
+}
+
+impl From<super::StartError> for Ending {
+    fn from(error: super::StartError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
