@@ -9,12 +9,19 @@ macro_rules! renamed_to {
     };
 }
 
+/// Defines the old names of modules.
+macro_rules! renamed_modules {
+    ($($old:ident => $new:ident,)*) => {
+        $(renamed_to!($new: pub mod $old { pub use super::$new::*; });)*
+    };
+}
+
 macro_rules! deprecated_names {
     (modules) => {
         #[doc(hidden)]
-        #[deprecated = "moved to `checker::buckets_linearizable`"]
+        #[deprecated = "moved to `checker::bucket_linearizability`"]
         pub mod buckets {
-            pub use crate::checker::buckets_linearizable::PROPERTY as LAW;
+            pub use crate::checker::bucket_linearizability::PROPERTY as LAW;
         }
 
         #[doc(hidden)]
@@ -41,8 +48,32 @@ macro_rules! deprecated_names {
     };
 
     (checker) => {
+        renamed_modules! {
+            nothing_read_that_nobody_wrote => read_integrity,
+            acknowledged_appends_stay => append_durability,
+            offsets_grow => offset_monotonicity,
+            producer_stores_once => producer_idempotence,
+            closed_stays_closed => close_finality,
+            deleted_stays_deleted => delete_finality,
+            snapshots_stand_for_what_came_before => snapshot_consistency,
+            local_reads_are_prefixes => consistent_prefix_reads,
+            lives_while_used => ttl_expiry,
+            ends_at_its_moment => absolute_expiry,
+            forgets_as_agreed => retention_enforced,
+            log_in_order => log_order,
+            buckets_linearizable => bucket_linearizability,
+            listings_are_true => listing_consistency,
+            answers_as_documented => api_conformance,
+            forks_part_ways => fork_isolation,
+            forks_begin_as_they_were => fork_prefix_integrity,
+            waiting_readers_are_told => live_read_delivery,
+            readers_keep_up => live_read_freshness,
+            every_client_answered => availability_after_recovery,
+            healthy_servers_answer => availability_without_faults,
+            something_happened => minimum_activity,
+        }
         renamed_to!(PROPERTIES: pub const LAWS: [Property; 19] = {
-            // All but `answers-as-documented`, which came later: the length is part of the type.
+            // All but `api-conformance`, which came later: the length is part of the type.
             const LATER: usize = 15;
             let mut laws = [PROPERTIES[0]; 19];
             let mut at = 0;
@@ -52,8 +83,8 @@ macro_rules! deprecated_names {
             }
             laws
         };);
-        renamed_to!(log_in_order: pub mod log {
-            pub use super::log_in_order::{PROPERTY as LAW, check_log as judge_log};
+        renamed_to!(log_order: pub mod log {
+            pub use super::log_order::{PROPERTY as LAW, check_log as judge_log};
         });
         renamed_to!(property: pub fn law(name: &str) -> Option<Property> { property(name) });
     };
@@ -126,6 +157,7 @@ macro_rules! deprecated_names {
             renamed_to!(ExpiringStreams: pub const Mortals: Self = Self::ExpiringStreams;);
             renamed_to!(BucketChurn: pub const Bucketeers: Self = Self::BucketChurn;);
             renamed_to!(RecreatingSnapshotters: pub const MortalSnapshotters: Self = Self::RecreatingSnapshotters;);
+            renamed_to!(ModelClients: pub const SoleUsers: Self = Self::ModelClients;);
             renamed_to!(Retention: pub const Keepers: Self = Self::Retention;);
             renamed_to!(description: pub fn about(&self) -> &'static str { self.description() });
         }
@@ -136,6 +168,7 @@ macro_rules! deprecated_names {
         renamed_to!(recreating_snapshotters: pub fn mortal_snapshotters(clients: u32) -> Workload {
             recreating_snapshotters(clients)
         });
+        renamed_to!(model_clients: pub fn sole_users(clients: u32) -> Workload { model_clients(clients) });
         renamed_to!(retention: pub fn keepers(clients: u32) -> Workload { retention(clients) });
         renamed_to!(create_streams: pub async fn opening(client: &mut Client, stage: &RunState) -> bool {
             create_streams(client, stage).await

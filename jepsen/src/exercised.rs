@@ -1,31 +1,32 @@
 //! Coverage of properties: a property that only some calls concern holds trivially if a history has none of them.
 
 use crate::history::{BucketOp, History, Op};
+use crate::names::PROPERTY_NAMES;
 
 /// Whether the history has a call that the property concerns.
 pub(crate) fn is_exercised(property: &str, history: &History) -> bool {
-    let is_concerned: fn(&Op) -> bool = match property {
-        "producer-stores-once" => |op| matches!(op, Op::Append(append) if append.producer.is_some()),
-        "closed-stays-closed" => |op| match op {
+    let is_concerned: fn(&Op) -> bool = match PROPERTY_NAMES.current(property) {
+        "producer-idempotence" => |op| matches!(op, Op::Append(append) if append.producer.is_some()),
+        "close-finality" => |op| match op {
             Op::Create(create) => create.closed,
             Op::Append(append) => append.close,
             _ => false,
         },
-        "deleted-stays-deleted" => |op| matches!(op, Op::Delete),
-        "snapshots-stand-for-what-came-before" => |op| matches!(op, Op::Publish(_)),
-        "local-reads-are-prefixes" => |op| matches!(op, Op::Read(read) if read.local),
-        "lives-while-used" => |op| matches!(op, Op::Create(create) if create.ttl_s.is_some()),
-        "ends-at-its-moment" => |op| matches!(op, Op::Create(create) if create.expires_ms.is_some()),
-        "forgets-as-agreed" => |op| match op {
+        "delete-finality" => |op| matches!(op, Op::Delete),
+        "snapshot-consistency" => |op| matches!(op, Op::Publish(_)),
+        "consistent-prefix-reads" => |op| matches!(op, Op::Read(read) if read.local),
+        "ttl-expiry" => |op| matches!(op, Op::Create(create) if create.ttl_s.is_some()),
+        "absolute-expiry" => |op| matches!(op, Op::Create(create) if create.expires_ms.is_some()),
+        "retention-enforced" => |op| match op {
             Op::Create(create) => create.keeps.is_some(),
             Op::Trim { .. } | Op::Bucket(BucketOp::MakeKeeping(_)) => true,
             _ => false,
         },
-        "buckets-linearizable" => |op| matches!(op, Op::Bucket(op) if !matches!(op, BucketOp::OfSoleUser(_))),
-        "listings-are-true" => |op| matches!(op, Op::Bucket(BucketOp::List { .. })),
-        "forks-part-ways" => |op| matches!(op, Op::Fork(_)),
-        "answers-as-documented" => |op| matches!(op, Op::Bucket(BucketOp::OfSoleUser(_))),
-        "waiting-readers-are-told" | "readers-keep-up" => |op| matches!(op, Op::Read(read) if read.live.is_some()),
+        "bucket-linearizability" => |op| matches!(op, Op::Bucket(op) if !matches!(op, BucketOp::OfSoleUser(_))),
+        "listing-consistency" => |op| matches!(op, Op::Bucket(BucketOp::List { .. })),
+        "fork-isolation" => |op| matches!(op, Op::Fork(_)),
+        "api-conformance" => |op| matches!(op, Op::Bucket(BucketOp::OfSoleUser(_))),
+        "live-read-delivery" | "live-read-freshness" => |op| matches!(op, Op::Read(read) if read.live.is_some()),
         // All calls concern the others.
         _ => return true,
     };

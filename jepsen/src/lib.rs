@@ -63,7 +63,7 @@
 //! ```
 //!
 //! `ci/reference/run` checks the protocol's reference server with the clients of the example. That server omits the space behind
-//! `data:` in events, so a line of text that begins with a space loses it. [`checker::nothing_read_that_nobody_wrote`] reports this
+//! `data:` in events, so a line of text that begins with a space loses it. [`checker::read_integrity`] reports this
 //! correctly; the job ignores it by [`client::Client::bare_events`].
 //!
 //! # How the checkers are tested
@@ -81,10 +81,11 @@ mod exercised;
 pub mod history;
 pub mod linear;
 pub mod model;
+pub mod names;
 pub mod record;
 pub mod report;
+mod single_client;
 pub mod snapshots;
-mod sole_user;
 pub mod timeline;
 pub mod transport;
 pub mod verdict;

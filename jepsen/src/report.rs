@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use crate::exercised::is_exercised;
 use crate::history::{Answer, BucketOp, Ending, Event, History, Op, Refusal, Stored, node_name};
-use crate::verdict::{CheckResult, Verdict};
+use crate::names::{Aliases, PROPERTY_NAMES};
+use crate::verdict::{CheckResult, NamedResult, Verdict};
 
 deprecated_names!(report);
 
@@ -90,8 +91,26 @@ impl std::fmt::Display for Tally {
 /// Never: every part has a JSON form.
 #[must_use]
 pub fn to_json(history: &History, results: &[CheckResult], run: &RunInfo) -> String {
-    let report = Report {
-        judgements: results,
+    to_json_with(history, results, run, PROPERTY_NAMES)
+}
+
+/// [`to_json`] with the names of the caller's own properties.
+///
+/// # Panics
+/// Never: every part has a JSON form.
+#[must_use]
+pub fn to_json_with(history: &History, results: &[CheckResult], run: &RunInfo, names: Aliases) -> String {
+    /// A [`Report`] whose results have both names.
+    #[derive(Serialize)]
+    struct NamedReport<'a> {
+        judgements: Vec<NamedResult<'a>>,
+        tally: Tally,
+        operations: Vec<&'a Event>,
+        #[serde(flatten)]
+        circumstances: &'a RunInfo,
+    }
+    let report = NamedReport {
+        judgements: results.iter().map(|result| result.named(names)).collect(),
         tally: Tally::of(history),
         operations: violating_calls(history, results),
         circumstances: run,
@@ -102,21 +121,25 @@ pub fn to_json(history: &History, results: &[CheckResult], run: &RunInfo) -> Str
 /// The report as text.
 #[must_use]
 pub fn to_text(history: &History, results: &[CheckResult], run: &RunInfo) -> String {
+    to_text_with(history, results, run, PROPERTY_NAMES)
+}
+
+/// [`to_text`] with the names of the caller's own properties.
+#[must_use]
+pub fn to_text_with(history: &History, results: &[CheckResult], run: &RunInfo, names: Aliases) -> String {
     let mut lines = vec![format!("  {}", Tally::of(history))];
     let passing = results.iter().filter(|result| result.verdict.passes());
     let (holding, not_exercised): (Vec<&str>, Vec<&str>) = passing
-        .map(|result| result.law.as_str())
+        .map(|result| names.current(&result.law))
         .partition(|property| is_exercised(property, history));
     for (title, properties) in [("holds", &holding), ("not exercised", &not_exercised)] {
         if !properties.is_empty() {
             lines.push(format!("  {title:<13} {}", properties.join(" · ")));
         }
     }
-    for CheckResult { law: property, verdict } in results {
-        match verdict {
-            Verdict::Holds => {}
-            Verdict::Unknown { because } => lines.push(format!("  UNKNOWN {property}: {because}")),
-            Verdict::Broken { because, .. } => lines.push(format!("  BROKEN {property}: {because}")),
+    for CheckResult { law, verdict } in results {
+        if let Verdict::Unknown { because } | Verdict::Broken { because, .. } = verdict {
+            lines.push(format!("  {} {}: {because}", verdict.word(), names.current(law)));
         }
     }
     let calls = violating_calls(history, results).into_iter();
@@ -248,10 +271,10 @@ mod tests {
         run.create().stored(1).reads(&[1]);
         let history = run.history();
         let properties =
-            ["offsets-grow", "forks-part-ways", "deleted-stays-deleted"].map(|name| property(name).unwrap());
+            ["offset-monotonicity", "fork-isolation", "delete-finality"].map(|name| property(name).unwrap());
         let text = to_text(&history, &check(&properties, &history), &RunInfo::default());
-        assert!(text.contains("holds         offsets-grow\n"), "{text}");
-        let not_exercised = "not exercised forks-part-ways · deleted-stays-deleted\n";
+        assert!(text.contains("holds         offset-monotonicity\n"), "{text}");
+        let not_exercised = "not exercised fork-isolation · delete-finality\n";
         assert!(text.contains(not_exercised), "{text}");
     }
 
@@ -260,7 +283,7 @@ mod tests {
         let mut run = HistoryBuilder::new();
         run.create().stored(1).stored(2).reads(&[1]);
         let history = run.history();
-        let results = check(&[property("acknowledged-appends-stay").unwrap()], &history);
+        let results = check(&[property("append-durability").unwrap()], &history);
         let run_info = RunInfo {
             blows: vec![(40.811, "isolate n2".into())],
             again: "cargo sim run leader-churn --seed 8114".into(),
@@ -269,7 +292,7 @@ mod tests {
         };
         let text = to_text(&history, &results, &run_info);
         for part in [
-            "BROKEN acknowledged-appends-stay",
+            "violated append-durability",
             "append c1.2",
             "40.811 isolate n2",
             "sim run leader-churn --seed 8114",
@@ -280,6 +303,8 @@ mod tests {
         }
         let json: serde_json::Value = serde_json::from_str(&to_json(&history, &results, &run_info)).unwrap();
         assert_eq!(json["judgements"][0]["verdict"], "broken");
+        assert_eq!(json["judgements"][0]["law"], "acknowledged-appends-stay");
+        assert_eq!(json["judgements"][0]["property"], "append-durability");
         assert_eq!(json["operations"][0]["id"], 2);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The snapshots of workloads contain the tags of all records before their offset, each as the shortest record with that tag. So a
 //! bootstrap returns the whole stream from its beginning, and is recorded and checked as a read of it. The properties of snapshots
-//! themselves are in [`snapshots_stand_for_what_came_before`](crate::checker::snapshots_stand_for_what_came_before).
+//! themselves are in [`snapshot_consistency`](crate::checker::snapshot_consistency).
 
 use std::sync::Arc;
 use std::time::Duration;

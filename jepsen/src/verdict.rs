@@ -1,8 +1,9 @@
-//! Result of a check: the property holds, is broken, or could not be decided. Only the first is a pass.
+//! Result of a check: the property holds, is violated, or the check is inconclusive. Only the first is a pass.
 
 use serde::Serialize;
 
 use crate::history::History;
+use crate::names::{Aliases, PROPERTY_NAMES};
 
 deprecated_names!(verdict);
 
@@ -14,16 +15,16 @@ pub enum Verdict {
     Holds,
     /// A violation was found.
     Broken {
-        /// The property's name.
+        /// The property's [original name](crate::names).
         law: String,
-        /// What is wrong, in words.
+        /// A description of the violation.
         because: String,
         /// The events concerned, by id.
         operations: Vec<u32>,
     },
-    /// The check could not decide.
+    /// The check is inconclusive.
     Unknown {
-        /// Why not.
+        /// The reason.
         because: String,
     },
 }
@@ -39,7 +40,7 @@ impl Verdict {
         }
     }
 
-    /// An undecided check.
+    /// An inconclusive check.
     #[must_use]
     pub fn unknown(because: impl Into<String>) -> Self {
         let because = because.into();
@@ -52,6 +53,16 @@ impl Verdict {
         matches!(self, Self::Holds)
     }
 
+    /// `holds`, `violated` or `inconclusive`.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Holds => "holds",
+            Self::Broken { .. } => "violated",
+            Self::Unknown { .. } => "inconclusive",
+        }
+    }
+
     /// The first of several verdicts that is no pass; [`Verdict::Holds`] if all are.
     pub(crate) fn first_failure(verdicts: impl IntoIterator<Item = Self>) -> Self {
         let mut failures = verdicts.into_iter().filter(|verdict| !verdict.passes());
@@ -62,7 +73,7 @@ impl Verdict {
 /// A property of histories.
 #[derive(Clone, Copy)]
 pub struct Property {
-    /// In kebab case. Stable, because corpus files refer to it.
+    /// The [original name](crate::names), which never changes. `Display` writes the current one.
     pub name: &'static str,
     /// The checker.
     pub judge: fn(&History) -> Verdict,
@@ -70,7 +81,10 @@ pub struct Property {
 
 impl Property {
     pub(crate) const fn new(name: &'static str, checker: fn(&History) -> Verdict) -> Self {
-        Self { name, judge: checker }
+        Self {
+            name: PROPERTY_NAMES.original(name),
+            judge: checker,
+        }
     }
 
     /// A violation of this property.
@@ -85,14 +99,42 @@ impl std::fmt::Debug for Property {
     }
 }
 
+impl std::fmt::Display for Property {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(PROPERTY_NAMES.current(self.name))
+    }
+}
+
 /// The verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CheckResult {
-    /// The property's name.
+    /// The property's [original name](crate::names).
     pub law: String,
     /// What the checker found.
     #[serde(flatten)]
     pub verdict: Verdict,
+}
+
+/// A result in JSON: `law` is the original name of its property, and `property` the current one.
+#[derive(Serialize)]
+pub(crate) struct NamedResult<'a> {
+    property: &'a str,
+    #[serde(flatten)]
+    result: CheckResult,
+}
+
+impl CheckResult {
+    pub(crate) fn named(&self, names: Aliases) -> NamedResult<'_> {
+        let law = names.original(&self.law).to_owned();
+        let mut verdict = self.verdict.clone();
+        if let Verdict::Broken { law, .. } = &mut verdict {
+            *law = names.original(law).to_owned();
+        }
+        NamedResult {
+            property: names.current(&self.law),
+            result: Self { law, verdict },
+        }
+    }
 }
 
 /// Checks each property of the history, in the order given.

@@ -6,21 +6,22 @@
 //!
 //! | guarantee | meaning | covered by |
 //! |---|---|---|
-//! | ordered | records come in the order of the stream, which is the same for all readers | [`offsets_grow`](super::offsets_grow), [`log_in_order`](super::log_in_order) |
-//! | unique | no record comes twice | [`acknowledged_appends_stay`](super::acknowledged_appends_stay), [`offsets_grow`](super::offsets_grow) |
-//! | atomic | an append comes as a whole or not at all | [`nothing_read_that_nobody_wrote`](super::nothing_read_that_nobody_wrote); for several records at once [`forks_part_ways`](super::forks_part_ways) |
-//! | reliable | no record is left out, and each comes in time | [`offsets_grow`](super::offsets_grow), [`waiting_readers_are_told`](super::waiting_readers_are_told) |
-//! | resumable | reading from an offset continues behind it, on every node, after every failure | [`offsets_grow`](super::offsets_grow), [`linear`](crate::linear) |
-//! | end | the end of a stream is reported, and no record comes after it | [`waiting_readers_are_told`](super::waiting_readers_are_told), [`closed_stays_closed`](super::closed_stays_closed) |
+//! | ordered | records come in the order of the stream, which is the same for all readers | [`offset_monotonicity`](super::offset_monotonicity), [`log_order`](super::log_order) |
+//! | unique | no record comes twice | [`append_durability`](super::append_durability), [`offset_monotonicity`](super::offset_monotonicity) |
+//! | atomic | an append comes as a whole or not at all | [`read_integrity`](super::read_integrity); for several records at once [`fork_isolation`](super::fork_isolation) |
+//! | reliable | no record is left out, and each comes in time | [`offset_monotonicity`](super::offset_monotonicity), [`live_read_delivery`](super::live_read_delivery) |
+//! | resumable | reading from an offset continues behind it, on every node, after every failure | [`offset_monotonicity`](super::offset_monotonicity), [`linear`](crate::linear) |
+//! | end | the end of a stream is reported, and no record comes after it | [`live_read_delivery`](super::live_read_delivery), [`close_finality`](super::close_finality) |
 //!
 //! With `consistency=local` a follower receives a prefix of the stream, which never shrinks while the node runs:
-//! [`local_reads_are_prefixes`](super::local_reads_are_prefixes).
+//! [`consistent_prefix_reads`](super::consistent_prefix_reads).
 
 #[cfg(test)]
 mod tests {
     use crate::checker::PROPERTIES;
     use crate::checker::history_builder::{HistoryBuilder, append, closing, offset, seen, stored_at, tag};
     use crate::history::{Answer, Ending, Live, Op, Read, Refusal, Seen};
+    use crate::names::PROPERTY_NAMES;
     use crate::record::LEN_MIN;
     use crate::verdict::{Verdict, check};
 
@@ -29,8 +30,8 @@ mod tests {
         let results = check(&PROPERTIES, &run.history()).into_iter();
         let broken = results.filter(|one| matches!(one.verdict, Verdict::Broken { .. }));
         broken
-            .map(|one| one.law)
-            .filter(|name| name != "something-happened")
+            .map(|one| PROPERTY_NAMES.current(&one.law).to_owned())
+            .filter(|name| name != "minimum-activity")
             .collect()
     }
 
@@ -80,7 +81,7 @@ mod tests {
         let mut run = three();
         is_lawful(run.follows(50, &[], &[1, 2, 3]));
         let mut run = three();
-        is_found_by(run.follows(50, &[], &[2, 1, 3]), &["offsets-grow", "log-in-order"]);
+        is_found_by(run.follows(50, &[], &[2, 1, 3]), &["offset-monotonicity", "log-order"]);
     }
 
     #[test]
@@ -90,9 +91,9 @@ mod tests {
         is_lawful(run.follows(50, &[1], &[2]));
         let mut run = HistoryBuilder::new();
         run.create().stored(1).follows(50, &[], &[1]).stored(2);
-        is_found_by(run.follows(50, &[1], &[1]), &["acknowledged-appends-stay"]);
+        is_found_by(run.follows(50, &[1], &[1]), &["append-durability"]);
         run.reads(&[1, 2]);
-        is_found_by(&run, &["offsets-grow"]);
+        is_found_by(&run, &["offset-monotonicity"]);
     }
 
     #[test]
@@ -109,7 +110,7 @@ mod tests {
             if is_valid {
                 is_lawful(&run);
             } else {
-                is_found_by(&run, &["nothing-read-that-nobody-wrote"]);
+                is_found_by(&run, &["read-integrity"]);
             }
         }
     }
@@ -117,7 +118,7 @@ mod tests {
     #[test]
     fn reliable() {
         let mut run = three();
-        is_found_by(run.follows(50, &[], &[1, 3]), &["offsets-grow"]);
+        is_found_by(run.follows(50, &[], &[1, 3]), &["offset-monotonicity"]);
         for (numbers, is_valid) in [(&[2][..], true), (&[], false)] {
             let mut run = HistoryBuilder::new();
             run.create().stored(1).begin_recovery().pass(2000);
@@ -127,7 +128,7 @@ mod tests {
             if is_valid {
                 is_lawful(&run);
             } else {
-                is_found_by(&run, &["waiting-readers-are-told"]);
+                is_found_by(&run, &["live-read-delivery"]);
             }
         }
     }
@@ -142,10 +143,10 @@ mod tests {
         let mut run = broken_off();
         is_lawful(run.follows(50, &[1], &[2, 3]));
         let mut run = broken_off();
-        is_found_by(run.follows(50, &[1], &[3]).reads(&[1, 2, 3]), &["offsets-grow"]);
+        is_found_by(run.follows(50, &[1], &[3]).reads(&[1, 2, 3]), &["offset-monotonicity"]);
         let mut run = broken_off();
         run.call(waits(3), Ending::Refused(Refusal::BeyondTail));
-        is_found_by(&run, &["linearizable"]);
+        is_found_by(&run, &["linearizability"]);
     }
 
     #[test]
@@ -158,11 +159,11 @@ mod tests {
             if is_valid {
                 is_lawful(&run);
             } else {
-                is_found_by(&run, &["waiting-readers-are-told"]);
+                is_found_by(&run, &["live-read-delivery"]);
             }
         }
         let mut run = HistoryBuilder::new();
         run.create().stored(1).call(waits(1), shown(&[], true)).stored(2);
-        is_found_by(&run, &["closed-stays-closed"]);
+        is_found_by(&run, &["close-finality"]);
     }
 }

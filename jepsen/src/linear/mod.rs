@@ -30,7 +30,7 @@ use search::{Found, Search};
 deprecated_names!(linear);
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("linearizable", linearizable);
+pub const PROPERTY: Property = Property::new("linearizability", linearizable);
 
 /// Limits of the search of one stream.
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +67,7 @@ const LIMITED_SHARE: u64 = 16;
 #[must_use]
 pub fn linearizable(history: &History) -> Verdict {
     let mut streams = history.by_stream();
-    // With retention a reader may not know what came before. `forgets_as_agreed` checks these by the positions of records.
+    // With retention a reader may not know what came before. `retention_enforced` checks these by the positions of records.
     streams.retain(|stream| stream.policy.is_none());
     let most = Budget::default();
     let mut undecided = Verdict::Holds;

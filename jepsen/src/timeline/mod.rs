@@ -20,8 +20,9 @@ use serde::Serialize;
 use crate::exercised::is_exercised;
 use crate::history::{Ending, Event, History};
 use crate::linear::{Explanation, explanations};
+use crate::names::{Aliases, PROPERTY_NAMES};
 use crate::report::describe;
-use crate::verdict::CheckResult;
+use crate::verdict::{CheckResult, NamedResult};
 
 deprecated_names!(timeline);
 
@@ -118,7 +119,7 @@ struct Data<'a> {
     timeline: &'a Timeline,
     end_ns: u64,
     recovery_ns: Option<u64>,
-    results: &'a [CheckResult],
+    results: Vec<NamedResult<'a>>,
     not_exercised: Vec<&'a str>,
     streams: BTreeSet<&'a str>,
     calls: Vec<CallBar>,
@@ -141,6 +142,15 @@ impl Timeline {
     /// Never: all data has a JSON form.
     #[must_use]
     pub fn render(&self, history: &History, results: &[CheckResult]) -> String {
+        self.render_with(history, results, PROPERTY_NAMES)
+    }
+
+    /// [`Timeline::render`] with the names of the caller's own properties.
+    ///
+    /// # Panics
+    /// Never: all data has a JSON form.
+    #[must_use]
+    pub fn render_with(&self, history: &History, results: &[CheckResult], names: Aliases) -> String {
         let end_ns = |event: &Event| event.returned.unwrap_or(event.invoked).ns;
         let ends = self
             .bars
@@ -151,12 +161,12 @@ impl Timeline {
             let calls = history.all_events().filter(|event| event.invoked.order >= order);
             calls.map(|event| event.invoked.ns).min()
         });
-        let properties = results.iter().map(|result| result.law.as_str());
+        let properties = results.iter().map(|result| names.original(&result.law));
         let data = Data {
             timeline: self,
             end_ns: ends.max().unwrap_or(1),
             recovery_ns: recovery,
-            results,
+            results: results.iter().map(|result| result.named(names)).collect(),
             not_exercised: properties.filter(|property| !is_exercised(property, history)).collect(),
             streams: history.all_events().map(|event| &*event.stream).collect(),
             calls: calls(history),

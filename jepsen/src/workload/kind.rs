@@ -1,18 +1,21 @@
 //! Kinds of clients.
 
+use std::fmt;
+use std::str::FromStr;
+
 use serde::{Deserialize, Serialize};
 
 use super::Workload;
 
 /// Defines [`WorkloadKind`] with the name and the description of each kind, and a function that makes a [`Workload`] of it.
 macro_rules! workloads {
-    ($($kind:ident $function:ident $name:literal $description:literal,)*) => {
+    ($($kind:ident $function:ident $name:literal $(was $original:literal)?: $description:literal,)*) => {
         /// What a client does.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(into = "&str", try_from = "String")]
         pub enum WorkloadKind {
             $(
                 #[doc = concat!("Clients that ", $description, ".")]
-                #[serde(rename = $name)]
                 $kind,
             )*
         }
@@ -21,9 +24,15 @@ macro_rules! workloads {
             /// All kinds.
             pub const ALL: [Self; [$($name),*].len()] = [$(Self::$kind),*];
 
-            /// The name in files and reports. Stable.
+            /// The original name, which never changes and is written to JSON. `Display` writes the current one; both are parsed.
             #[must_use]
             pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => [$($original,)? $name][0],)*
+                }
+            }
+
+            fn current_name(self) -> &'static str {
                 match self {
                     $(Self::$kind => $name,)*
                 }
@@ -48,6 +57,44 @@ macro_rules! workloads {
     };
 }
 
+/// No kind of client has this name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown client kind `{name}`")]
+pub struct UnknownKind {
+    /// The name.
+    pub name: String,
+}
+
+impl fmt::Display for WorkloadKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.current_name())
+    }
+}
+
+impl FromStr for WorkloadKind {
+    type Err = UnknownKind;
+
+    fn from_str(name: &str) -> Result<Self, UnknownKind> {
+        let is_named = |kind: &Self| [kind.current_name(), kind.name()].contains(&name);
+        let kind = Self::ALL.into_iter().find(is_named);
+        kind.ok_or_else(|| UnknownKind { name: name.into() })
+    }
+}
+
+impl TryFrom<String> for WorkloadKind {
+    type Error = UnknownKind;
+
+    fn try_from(name: String) -> Result<Self, UnknownKind> {
+        name.parse()
+    }
+}
+
+impl From<WorkloadKind> for &'static str {
+    fn from(kind: WorkloadKind) -> Self {
+        kind.name()
+    }
+}
+
 fn usual(kind: WorkloadKind, clients: u32) -> Workload {
     let mut workload = Workload::new(kind, clients);
     if kind == WorkloadKind::Retention {
@@ -58,23 +105,44 @@ fn usual(kind: WorkloadKind, clients: u32) -> Workload {
 }
 
 workloads! {
-    Appenders appenders "appenders" "append to shared streams",
-    Producers producers "producers" "append as idempotent producers, and retry what may not be stored",
-    FencedProducers fenced_producers "zombies" "append as idempotent producers with the same id, and fence each other",
-    Readers readers "readers" "read to the tail, from the beginning or from where they were",
-    LocalReaders local_readers "local-readers" "read with `consistency=local`",
-    Heads heads "heads" "ask for the tail",
-    Closers closers "closers" "append to a stream and close it, against each other",
-    Conditional conditional "conditional" "append if the stream has not changed",
-    Sequenced sequenced "sequenced" "append with a growing `Stream-Seq`",
-    Recreators recreators "recreators" "create, use and delete the same few streams",
-    Tailers tailers "tailers" "wait at the tail, by long-poll and by events",
-    ExpiringStreams expiring_streams "mortals" "use streams that expire",
-    BucketChurn bucket_churn "bucketeers" "create, fill, list and delete buckets",
-    Snapshotters snapshotters "snapshotters" "publish snapshots, and bootstrap from them",
-    RecreatingSnapshotters recreating_snapshotters "mortal-snapshotters" "publish snapshots of streams that are deleted now and then",
-    Retention retention "keepers" "use streams with a retention policy",
-    Forkers forkers "forkers" "fork streams, and forks of them",
-    PipelinedProducers pipelined_producers "pipelined-producers" "append as idempotent producers, with several appends in flight",
-    SoleUsers sole_users "sole-users" "use streams of their own with any options, in every way",
+    Appenders appenders "appenders": "append to shared streams",
+    Producers producers "producers": "append as idempotent producers, and retry unacknowledged appends",
+    FencedProducers fenced_producers "fenced-producers" was "zombies": "share a producer id, and fence each other",
+    Readers readers "readers": "read to the tail, from the start or from their last offset",
+    LocalReaders local_readers "local-readers": "read with `consistency=local`",
+    Heads heads "head-readers" was "heads": "get the tail offset with HEAD",
+    Closers closers "closers": "race to append to a stream and to close it",
+    Conditional conditional "conditional-appenders" was "conditional": "append with `If-Match`",
+    Sequenced sequenced "sequenced-appenders" was "sequenced": "append with an increasing `Stream-Seq`",
+    Recreators recreators "recreators": "repeatedly create, use and delete the same streams",
+    Tailers tailers "tailers": "follow the tail with long-polls and server-sent events",
+    ExpiringStreams expiring_streams "expiry-clients" was "mortals": "use streams with a TTL or an expiry time",
+    BucketChurn bucket_churn "bucket-clients" was "bucketeers": "create, fill, list and delete buckets",
+    Snapshotters snapshotters "snapshotters": "publish snapshots, and bootstrap from them",
+    RecreatingSnapshotters recreating_snapshotters "recreating-snapshotters" was "mortal-snapshotters":
+        "publish snapshots of streams that are deleted and recreated",
+    Retention retention "retention-clients" was "keepers": "use streams with a retention policy",
+    Forkers forkers "forkers": "fork streams and their forks",
+    PipelinedProducers pipelined_producers "pipelined-producers":
+        "append as idempotent producers, with several appends in flight",
+    ModelClients model_clients "model-clients" was "sole-users":
+        "send random requests to private streams, for the single-client model",
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_names_are_parsed_and_json_keeps_the_original() {
+        for kind in WorkloadKind::ALL {
+            for name in [kind.to_string(), kind.name().to_owned()] {
+                assert_eq!(name.parse(), Ok(kind));
+                assert_eq!(serde_json::from_value::<WorkloadKind>(name.into()).unwrap(), kind);
+            }
+        }
+        assert_eq!(WorkloadKind::Retention.to_string(), "retention-clients");
+        assert_eq!(serde_json::to_value(WorkloadKind::Retention).unwrap(), "keepers");
+        assert!("bakers".parse::<WorkloadKind>().is_err());
+    }
 }

@@ -37,6 +37,7 @@ mod conditional;
 mod expiring_streams;
 mod forkers;
 mod kind;
+mod model_clients;
 mod phases;
 mod pipelined;
 mod producers;
@@ -45,7 +46,6 @@ mod recreators;
 mod retention;
 mod sequenced;
 mod snapshotters;
-mod sole_users;
 mod tailers;
 
 pub use kind::*;
@@ -122,7 +122,7 @@ impl Workload {
                 WorkloadKind::Forkers => forkers::run(task).await,
                 WorkloadKind::Retention => retention::run(task).await,
                 WorkloadKind::PipelinedProducers => pipelined::run(task).await,
-                WorkloadKind::SoleUsers => sole_users::run(task).await,
+                WorkloadKind::ModelClients => model_clients::run(task).await,
             }
         })
     }

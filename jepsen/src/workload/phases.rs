@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::{RECREATED_SNAPSHOTS, RunState, SNAPSHOTS, forkers, retention, sole_users};
+use super::{RECREATED_SNAPSHOTS, RunState, SNAPSHOTS, forkers, model_clients, retention};
 use crate::client::Client;
 use crate::history::Ending;
 use crate::record::LEN_MIN;
-use crate::sole_user::PREFIX;
+use crate::single_client::PREFIX;
 
 /// Attempts to create a log.
 const ATTEMPTS: usize = 40;
@@ -40,7 +40,7 @@ pub fn final_reads<'a>(client: &'a mut Client, state: &'a RunState) -> BoxFuture
             }
         }
         forkers::final_reads(client, state).await;
-        sole_users::final_reads(client, state).await;
+        model_clients::final_reads(client, state).await;
         for stream in client.recorder.streams() {
             if stream.starts_with(PREFIX) {
                 continue;

@@ -82,14 +82,10 @@ fn a_server_that_loses_acknowledged_appends_fails() {
     let url = serve(Bug::LosesAppends);
     let (code, said) = test(&["--url", &url, "--minutes", "0.05"]);
     assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("BROKEN acknowledged-appends-stay"), "{said}");
+    assert!(said.contains("violated append-durability"), "{said}");
     let (_, page) = said.split_once("  report  ").expect("a report page");
     let page = std::path::Path::new(page.lines().next().unwrap());
-    assert!(
-        std::fs::read_to_string(page)
-            .unwrap()
-            .contains("acknowledged-appends-stay")
-    );
+    assert!(std::fs::read_to_string(page).unwrap().contains("append-durability"));
     std::fs::remove_dir_all(page.parent().unwrap()).unwrap();
 }
 

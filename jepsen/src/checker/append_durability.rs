@@ -11,7 +11,7 @@ use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("acknowledged-appends-stay", check);
+pub const PROPERTY: Property = Property::new("append-durability", check);
 
 deprecated_names!(property);
 

@@ -13,7 +13,7 @@ use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("producer-stores-once", check);
+pub const PROPERTY: Property = Property::new("producer-idempotence", check);
 
 deprecated_names!(property);
 

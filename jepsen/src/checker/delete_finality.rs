@@ -10,7 +10,7 @@ use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("deleted-stays-deleted", check);
+pub const PROPERTY: Property = Property::new("delete-finality", check);
 
 deprecated_names!(property);
 

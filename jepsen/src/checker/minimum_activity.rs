@@ -4,7 +4,7 @@ use crate::history::{Event, History};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("something-happened", check);
+pub const PROPERTY: Property = Property::new("minimum-activity", check);
 
 deprecated_names!(property);
 

@@ -15,7 +15,7 @@ use crate::history::{Answer, BucketOp, Ending, Event, History, Op, Refusal};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("buckets-linearizable", check);
+pub const PROPERTY: Property = Property::new("bucket-linearizability", check);
 
 deprecated_names!(property);
 

@@ -1,11 +1,12 @@
 //! Before the first fault, every request gets its answer, and no server fails one.
 
-use super::every_client_answered::{OF_OTHERS, is_aborted_read};
+use super::availability_after_recovery::{OF_OTHERS, is_aborted_read};
 use crate::history::{Ending, Event, History, Refusal, node_name};
+use crate::names::PROPERTY_NAMES;
 use crate::verdict::Verdict;
 
-/// The name of the property.
-pub const NAME: &str = "healthy-servers-answer";
+/// The [original name](crate::names) of the property.
+pub const NAME: &str = PROPERTY_NAMES.original("availability-without-faults");
 
 /// Checks the calls that ended before this time of the run, in nanoseconds.
 #[must_use]

@@ -10,7 +10,7 @@ use crate::history::{Answer, BucketAnswer, BucketOp, Ending, Event, History, Op}
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("listings-are-true", check);
+pub const PROPERTY: Property = Property::new("listing-consistency", check);
 
 deprecated_names!(property);
 

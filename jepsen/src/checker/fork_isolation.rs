@@ -17,7 +17,7 @@ use crate::record::{Content, Format, LEN_MIN, Tag};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("forks-part-ways", check);
+pub const PROPERTY: Property = Property::new("fork-isolation", check);
 
 deprecated_names!(property);
 
@@ -337,5 +337,5 @@ fn is_unchanged(longest_of: &mut Longest, first: Tag, read: &Event, pieces: &[Pi
 }
 
 #[cfg(test)]
-#[path = "forks_part_ways/tests.rs"]
+#[path = "fork_isolation/tests.rs"]
 mod tests;

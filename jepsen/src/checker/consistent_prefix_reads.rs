@@ -10,7 +10,7 @@ use crate::history::{Event, History, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("local-reads-are-prefixes", check);
+pub const PROPERTY: Property = Property::new("consistent-prefix-reads", check);
 
 deprecated_names!(property);
 

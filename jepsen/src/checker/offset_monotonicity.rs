@@ -12,7 +12,7 @@ use crate::record::{Content, Tag};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("offsets-grow", check);
+pub const PROPERTY: Property = Property::new("offset-monotonicity", check);
 
 deprecated_names!(property);
 

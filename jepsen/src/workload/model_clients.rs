@@ -1,5 +1,5 @@
 //! Clients with streams of their own, created with every option drawn at random, and used in every way. Whatever options meet on one
-//! stream, its only user knows each answer: see [`sole_user`](crate::sole_user).
+//! stream, its only user knows each answer: see [`single_client`](crate::single_client).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use rand::{Rng, RngExt};
 use super::{ClientTask, RunState};
 use crate::client::{BEGINNING, Client, long_names};
 use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
-use crate::sole_user::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
+use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
 
 /// Streams of a client.
 const STREAMS: usize = 6;

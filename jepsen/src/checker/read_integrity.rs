@@ -9,7 +9,7 @@ use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("nothing-read-that-nobody-wrote", check);
+pub const PROPERTY: Property = Property::new("read-integrity", check);
 
 deprecated_names!(property);
 

@@ -17,7 +17,7 @@ use crate::record::{LEN_MIN, Tag};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("forgets-as-agreed", check);
+pub const PROPERTY: Property = Property::new("retention-enforced", check);
 
 deprecated_names!(property);
 
@@ -311,5 +311,5 @@ fn reached_tail(event: &Event) -> bool {
 }
 
 #[cfg(test)]
-#[path = "forgets_as_agreed/tests.rs"]
+#[path = "retention_enforced/tests.rs"]
 mod tests;

@@ -1,15 +1,15 @@
 //! Every request to a stream with only one user gets the answer that is documented, whichever options the stream has.
 //!
-//! See [`sole_user`](crate::sole_user).
+//! See [`single_client`](crate::single_client).
 
 use std::collections::BTreeMap;
 
 use crate::history::{Event, History};
-use crate::sole_user::{Moment, PREFIX, Span, Worlds};
+use crate::single_client::{Moment, PREFIX, Span, Worlds};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("answers-as-documented", check);
+pub const PROPERTY: Property = Property::new("api-conformance", check);
 
 fn check(history: &History) -> Verdict {
     let mut users: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();

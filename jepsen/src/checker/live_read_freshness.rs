@@ -1,14 +1,14 @@
 //! A live read keeps up with its node: it returns what other reads got from that node some time before it ended.
 //!
-//! Unlike [`waiting_readers_are_told`](super::waiting_readers_are_told) this holds during faults, but only if they are all between
+//! Unlike [`live_read_delivery`](super::live_read_delivery) this holds during faults, but only if they are all between
 //! nodes: a slow link to a client or a frozen node delays answers. So it is not among [`PROPERTIES`](super::PROPERTIES).
 
-use super::waiting_readers_are_told::has_waited;
+use super::live_read_delivery::has_waited;
 use crate::history::{Event, History, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("readers-keep-up", check);
+pub const PROPERTY: Property = Property::new("live-read-freshness", check);
 
 /// How long a record that a node has may take to reach a live reader, in nanoseconds.
 const DELIVERY_NS: u64 = 250_000_000;

@@ -4,7 +4,7 @@ use crate::history::{Answer, Ending, Event, History, Op, Refusal};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("closed-stays-closed", check);
+pub const PROPERTY: Property = Property::new("close-finality", check);
 
 deprecated_names!(property);
 

@@ -12,7 +12,7 @@ use crate::history::{Answer, Ending, Event, History, Op, Refusal, Snapshot};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("snapshots-stand-for-what-came-before", check);
+pub const PROPERTY: Property = Property::new("snapshot-consistency", check);
 
 deprecated_names!(property);
 
@@ -291,7 +291,7 @@ mod tests {
         let mut run = snapped();
         run.call(bootstrap(false), bootstrapped(&[1, 2, 3], Some(snapshot(&[1, 2]))))
             .call(bootstrap_in(2, false), bootstrapped(&[1, 3], Some(snapshot(&[1, 2]))));
-        let verdict = (crate::checker::log_in_order::PROPERTY.judge)(&run.history());
+        let verdict = (crate::checker::log_order::PROPERTY.judge)(&run.history());
         assert!(matches!(verdict, Verdict::Broken { .. }));
     }
 }

@@ -15,7 +15,7 @@ use crate::history::{Answer, Ending, Event, History, Op, Refusal, StreamHistory}
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("lives-while-used", check);
+pub const PROPERTY: Property = Property::new("ttl-expiry", check);
 
 deprecated_names!(property);
 

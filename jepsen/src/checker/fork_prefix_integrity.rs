@@ -1,7 +1,7 @@
 //! The records that a fork has from its source were written before it was forked.
 //!
 //! This also holds when all nodes lose data: the source may then return without its last records and get others in their place, but the
-//! fork must not show these. Where no data is lost, [`forks_part_ways`](super::forks_part_ways) says more.
+//! fork must not show these. Where no data is lost, [`fork_isolation`](super::fork_isolation) says more.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("forks-begin-as-they-were", check);
+pub const PROPERTY: Property = Property::new("fork-prefix-integrity", check);
 
 deprecated_names!(property);
 

@@ -9,7 +9,7 @@ use crate::history::{Action, Answer, Ending, Event, History, Op, Producer, Refus
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("every-client-answered", check);
+pub const PROPERTY: Property = Property::new("availability-after-recovery", check);
 
 deprecated_names!(property);
 

@@ -8,7 +8,7 @@ use crate::history::{Event, History, Read, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("waiting-readers-are-told", check);
+pub const PROPERTY: Property = Property::new("live-read-delivery", check);
 
 deprecated_names!(property);
 

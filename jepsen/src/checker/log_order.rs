@@ -15,7 +15,7 @@ use crate::record::{Content, Tag};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("log-in-order", check);
+pub const PROPERTY: Property = Property::new("log-order", check);
 
 deprecated_names!(property);
 

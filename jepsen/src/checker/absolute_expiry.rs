@@ -9,7 +9,7 @@ use crate::history::{Event, History, Op, StreamHistory};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
-pub const PROPERTY: Property = Property::new("ends-at-its-moment", check);
+pub const PROPERTY: Property = Property::new("absolute-expiry", check);
 
 deprecated_names!(property);
 
