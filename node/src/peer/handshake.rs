@@ -1,8 +1,8 @@
 //! The handshake: the first frame in each direction, in which both nodes introduce themselves.
 //!
-//! The connecting node sends the magic and a frame `u8 version | u8 purpose | postcard(Hello) | formats | settings`.
-//! The other one answers with a frame `u8 version | postcard(Welcome) | formats | settings`. The [`LogFormats`] are `u8
-//! supported | u8 agreed`, and the settings take the rest. Old programs neither send nor read these last two parts.
+//! The connecting node sends the magic and a frame `u8 version | u8 purpose | postcard(Hello) | formats | extension`.
+//! The other one answers with a frame `u8 version | postcard(Welcome) | formats | extension`. The [`LogFormats`] are `u8
+//! supported | u8 agreed`, and the extension takes the rest. Older versions neither send nor read these last two parts.
 //! Whether the nodes stay connected is decided by the [`HandshakePolicy`] of each.
 
 use std::io;
@@ -54,24 +54,35 @@ pub trait HandshakePolicy: Send + Sync + 'static {
     /// This node's present introduction.
     fn hello(&self) -> Hello;
 
-    /// Whether to stay connected to the node with this hello and these settings. May store what it learns from them first.
+    /// Whether to stay connected to the node with this hello and this extension. May store what it learns from them first.
     ///
     /// # Errors
     /// The reason why not.
-    fn admit<'a>(&'a self, theirs: &'a Hello, settings: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>>;
+    fn admit<'a>(&'a self, theirs: &'a Hello, extension: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>>;
 
     /// Whether the node with this hello must end.
     fn exclusion(&self, _theirs: &Hello) -> Option<Exclusion> {
         None
     }
 
-    /// This node's settings that all members should share, as JSON, and why the other node must end, if so. They are left
-    /// out if they do not fit into the frame.
+    /// The extension of this node's hello, as JSON. It includes `exclusion`, the reason why the other node must exit. It is
+    /// omitted if it does not fit into the frame.
+    fn extension(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
+        self.shared_settings(exclusion) // TRANSITIONAL: becomes Vec::new()
+    }
+
+    /// Called with every hello and its extension (empty from older versions), whether or not the peer is admitted. It may stop
+    /// this node.
+    fn observe(&self, theirs: &Hello, extension: &[u8]) {
+        self.compare_settings(theirs, extension); // TRANSITIONAL: becomes {}
+    }
+
+    /// TRANSITIONAL
     fn shared_settings(&self, _exclusion: Option<Exclusion>) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Compares the settings of a peer, which are empty from older versions. This has no influence on the connection.
+    /// TRANSITIONAL
     fn compare_settings(&self, _theirs: &Hello, _settings: &[u8]) {}
 }
 
@@ -172,22 +183,22 @@ pub(super) async fn connect(
     };
     let mut frames = frames(io);
     let exchange = async {
-        send_hello(&mut frames, purpose, &policy.hello(), &policy.shared_settings(None))
+        send_hello(&mut frames, purpose, &policy.hello(), &policy.extension(None))
             .await
             .map_err(|error| error.to_string())?;
-        let (welcome, settings) = read_welcome(&mut frames).await?;
-        policy.compare_settings(&welcome.hello, &settings);
-        Ok::<_, String>((welcome, settings))
+        let (welcome, extension) = read_welcome(&mut frames).await?;
+        policy.observe(&welcome.hello, &extension);
+        Ok::<_, String>((welcome, extension))
     };
     match rt::timeout(deadline, exchange).await {
         Ok(answered) => answered
-            .map(|(welcome, settings)| (frames, welcome, settings))
+            .map(|(welcome, extension)| (frames, welcome, extension))
             .map_err(ConnectError::from),
         Err(rt::Elapsed) => Err("the peer does not introduce itself".to_owned().into()),
     }
 }
 
-/// Asks the node at an address for its hello and its settings, on a connection of its own.
+/// Asks the node at an address for its hello and its extension, on a connection of its own.
 ///
 /// # Errors
 /// What failed.
@@ -197,10 +208,10 @@ pub(crate) async fn identify(
     options: &PeerOptions,
 ) -> Result<(Hello, Bytes), String> {
     let connected = connect(policy, address, Purpose::Identify, options).await;
-    let (_, welcome, settings) = connected.map_err(|error| error.reason)?;
+    let (_, welcome, extension) = connected.map_err(|error| error.reason)?;
     match welcome.refusal {
         Some(refusal) => Err(refusal),
-        None => Ok((welcome.hello, settings)),
+        None => Ok((welcome.hello, extension)),
     }
 }
 
@@ -208,23 +219,27 @@ pub(super) async fn send_hello<IO>(
     frames: &mut FrameReader<IO>,
     purpose: Purpose,
     hello: &Hello,
-    settings: &[u8],
+    extension: &[u8],
 ) -> io::Result<()>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
     let head = [VERSION, purpose as u8];
-    send(frames, MAGIC, &head, hello, hello.formats, settings).await
+    send(frames, MAGIC, &head, hello, hello.formats, extension).await
 }
 
-pub(super) async fn send_welcome<IO>(frames: &mut FrameReader<IO>, welcome: &Welcome, settings: &[u8]) -> io::Result<()>
+pub(super) async fn send_welcome<IO>(
+    frames: &mut FrameReader<IO>,
+    welcome: &Welcome,
+    extension: &[u8],
+) -> io::Result<()>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
-    send(frames, &[], &[VERSION], welcome, welcome.hello.formats, settings).await
+    send(frames, &[], &[VERSION], welcome, welcome.hello.formats, extension).await
 }
 
-/// Reads a hello, after its magic, and the settings sent with it.
+/// Reads a hello, after its magic, and the extension sent with it.
 ///
 /// # Errors
 /// The reason, if it is no hello, or of another version.
@@ -238,11 +253,11 @@ where
         Ok(2) => Purpose::Connect,
         _ => return Err("the peer connected for an unknown purpose".into()),
     };
-    let (hello, formats, settings) = parse::<Hello>(&frame)?;
-    Ok((purpose, Hello { formats, ..hello }, settings))
+    let (hello, formats, extension) = parse::<Hello>(&frame)?;
+    Ok((purpose, Hello { formats, ..hello }, extension))
 }
 
-/// Reads the answer to a hello, and the settings sent with it.
+/// Reads the answer to a hello, and the extension sent with it.
 ///
 /// # Errors
 /// The reason, if it is no answer, or of another version.
@@ -250,9 +265,9 @@ pub(super) async fn read_welcome<IO: AsyncRead + Unpin>(
     frames: &mut FrameReader<IO>,
 ) -> Result<(Welcome, Bytes), String> {
     let frame = read(frames).await?;
-    let (mut welcome, formats, settings) = parse::<Welcome>(&frame)?;
+    let (mut welcome, formats, extension) = parse::<Welcome>(&frame)?;
     welcome.hello.formats = formats;
-    Ok((welcome, settings))
+    Ok((welcome, extension))
 }
 
 async fn send<IO: AsyncRead + AsyncWrite + Unpin>(
@@ -261,12 +276,12 @@ async fn send<IO: AsyncRead + AsyncWrite + Unpin>(
     head: &[u8],
     body: &impl Serialize,
     formats: LogFormats,
-    settings: &[u8],
+    extension: &[u8],
 ) -> io::Result<()> {
     let mut body = postcard::to_stdvec(body).map_err(io::Error::other)?;
     body.extend([formats.supported, formats.agreed]);
-    if head.len() + body.len() + settings.len() <= HELLO_BYTES_MAX {
-        body.extend(settings);
+    if head.len() + body.len() + extension.len() <= HELLO_BYTES_MAX {
+        body.extend(extension);
     }
     let length = u32::try_from(head.len() + body.len()).map_err(io::Error::other)?;
     let mut bytes = BytesMut::from(magic);
@@ -296,7 +311,9 @@ fn parse<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, LogFormats, Bytes), S
     let (value, rest) =
         postcard::take_from_bytes(frame).map_err(|error| format!("the peer's introduction is invalid: {error}"))?;
     Ok(match *rest {
-        [supported, agreed, ref settings @ ..] => (value, LogFormats { supported, agreed }, frame.slice_ref(settings)),
+        [supported, agreed, ref extension @ ..] => {
+            (value, LogFormats { supported, agreed }, frame.slice_ref(extension))
+        }
         _ => (value, LogFormats::default(), Bytes::new()),
     })
 }

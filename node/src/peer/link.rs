@@ -409,7 +409,7 @@ impl Link {
 
     async fn connect(&self, address: &str) -> Result<FrameReader<TcpStream>, ConnectError> {
         let connecting = handshake::connect(&*self.policy, address, Purpose::Connect, &self.options);
-        let (mut frames, welcome, settings) = connecting.await?;
+        let (mut frames, welcome, extension) = connecting.await?;
         if let Some(refusal) = welcome.refusal {
             return Err(refusal.into());
         }
@@ -417,7 +417,7 @@ impl Link {
         if node != self.to {
             return Err(format!("at {address} answers node {node}, not node {}", self.to).into());
         }
-        self.policy.admit(&welcome.hello, &settings).await?;
+        self.policy.admit(&welcome.hello, &extension).await?;
         handshake::allow_payloads(&mut frames, self.options.payload_bytes_max);
         Ok(frames)
     }

@@ -173,24 +173,24 @@ impl Peers {
         let Inner { policy, options, .. } = &*self.0;
         let mut frames = handshake::frames(io);
         let hello = rt::timeout(options.handshake, handshake::read_hello(&mut frames)).await;
-        let (purpose, theirs, settings) = match hello {
+        let (purpose, theirs, extension) = match hello {
             Ok(Ok(hello)) => hello,
             Ok(Err(reason)) => return tracing::debug!(reason, "the handshake of a peer failed"),
             Err(rt::Elapsed) => return tracing::debug!("a peer did not introduce itself"),
         };
-        policy.compare_settings(&theirs, &settings);
+        policy.observe(&theirs, &extension);
         let refusal = match purpose {
             Purpose::Identify => None,
-            Purpose::Connect => policy.admit(&theirs, &settings).await.err(),
+            Purpose::Connect => policy.admit(&theirs, &extension).await.err(),
         };
         let ends = refusal.is_some() || purpose == Purpose::Identify;
         let exclusion = refusal.as_ref().and_then(|refusal| refusal.exclusion);
-        let settings = policy.shared_settings(exclusion.or_else(|| policy.exclusion(&theirs)));
+        let extension = policy.extension(exclusion.or_else(|| policy.exclusion(&theirs)));
         let welcome = Welcome {
             hello: policy.hello(),
             refusal: refusal.map(|refusal| refusal.reason),
         };
-        let sending = handshake::send_welcome(&mut frames, &welcome, &settings);
+        let sending = handshake::send_welcome(&mut frames, &welcome, &extension);
         let sent = rt::timeout(options.handshake, sending).await;
         if ends || !matches!(sent, Ok(Ok(()))) {
             return;

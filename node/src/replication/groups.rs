@@ -229,11 +229,15 @@ impl Groups {
 }
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, String>> {
-        Box::pin(self.group(group).is_initialized())
+    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, crate::cluster::GroupError>> {
+        Box::pin(async move { Ok(self.group(group).is_initialized().await?) })
     }
 
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(self.group(group).initialize(members))
+    fn initialise(
+        &self,
+        group: u32,
+        members: BTreeMap<u64, String>,
+    ) -> BoxFuture<'_, Result<(), crate::cluster::GroupError>> {
+        Box::pin(async move { Ok(self.group(group).initialize(members).await?) })
     }
 }
