@@ -254,7 +254,7 @@ impl Cluster {
             {
                 let mut state = machine.state();
                 state.should_run = true;
-                state.is_rejected |= matches!(&ending, Ending::Failed(why) if why.contains("no longer belongs to"));
+                state.is_rejected |= ending.has_left_cluster();
                 if let Ending::Failed(reason) = ending
                     && !is_rejoining
                     && state.exit_reasons.len() < EXIT_REASONS_MAX

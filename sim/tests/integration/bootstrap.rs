@@ -56,11 +56,15 @@ struct Seen {
 struct Groups(Arc<Mutex<BTreeMap<u32, BTreeMap<u64, String>>>>);
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, String>> {
+    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, node::cluster::GroupError>> {
         async move { Ok(self.0.lock().unwrap().contains_key(&group)) }.boxed()
     }
 
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), String>> {
+    fn initialise(
+        &self,
+        group: u32,
+        members: BTreeMap<u64, String>,
+    ) -> BoxFuture<'_, Result<(), node::cluster::GroupError>> {
         async move {
             rt::sleep(Duration::from_millis(3)).await;
             assert_eq!(
@@ -133,7 +137,7 @@ impl Machine {
         }));
         match membership.join_cluster(&peers, &self.groups).await {
             Ok(_) => self.seen.lock().unwrap().entered = true,
-            Err(BootstrapError::Rejected(why)) => self.seen.lock().unwrap().refused = Some(why),
+            Err(BootstrapError::Rejected(why)) => self.seen.lock().unwrap().refused = Some(why.to_string()),
             // The disk failed because of a power loss.
             Err(_) => {}
         }

@@ -156,7 +156,7 @@ impl Cluster {
         let run = async move {
             match Node::start(config, environment).await {
                 Ok(node) => node.fatal().await,
-                Err(error) => Ending::Failed(error.to_string()),
+                Err(error) => Ending::from(error),
             }
         };
         let run = self.engine().spawn_on(machine.host, "node", run);
