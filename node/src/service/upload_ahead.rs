@@ -135,7 +135,7 @@ impl Uploads {
                 }
                 Ok(Put::Taken) => name.close(),
                 Err(because) => {
-                    tracing::debug!(key, because, "a large body goes through the log");
+                    tracing::debug!(key, %because, "object store upload failed; writing the body to the log");
                     *self.broken_until() = Some(Instant::now() + BREAK);
                     name.close();
                     return None;
