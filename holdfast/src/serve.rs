@@ -131,7 +131,8 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
     let drain = config.server.drain;
     match rt::race(node.fatal(), stop.recv()).await {
         Either::Left(Ending::Failed(reason)) => {
-            tracing::error!(reason, "the node stops after a fatal error");
+            let reason = reason.to_string();
+            tracing::error!(reason, "exiting after a fatal error");
             return Err(Failure::failed(reason));
         }
         Either::Left(Ending::StartAgain(reason)) => {
