@@ -26,7 +26,7 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 fn main() -> ExitCode {
     let history = simulation::many_streams(1, 100, Duration::from_secs(440));
     let (calls, streams) = (history.events.len(), history.streams().len());
-    println!("{calls} calls on {streams} streams");
+    println!("{calls} requests on {streams} streams");
     let (mut all, mut holds) = (Duration::ZERO, calls >= 100_000);
     for property in PROPERTIES {
         let begun = Instant::now();
@@ -36,10 +36,10 @@ fn main() -> ExitCode {
         holds &= matches!(verdict, Verdict::Holds);
         let verdict = match verdict {
             Verdict::Holds => "holds".into(),
-            Verdict::Broken { because, .. } => format!("BROKEN: {because}"),
-            Verdict::Unknown { because } => format!("unknown: {because}"),
+            Verdict::Broken { because, .. } => format!("violated: {because}"),
+            Verdict::Unknown { because } => format!("inconclusive: {because}"),
         };
-        println!("{:>8.3} s  {:<40} {verdict}", spent.as_secs_f64(), property.name);
+        println!("{:>8.3} s  {property:<40} {verdict}", spent.as_secs_f64());
     }
     println!("{:>8.3} s  all properties", all.as_secs_f64());
     ExitCode::from(u8::from(!holds || all > TIME_MAX))

@@ -39,7 +39,7 @@ fn main() -> ExitCode {
                 eprintln!("{page}: {error}");
                 return ExitCode::from(2);
             }
-            println!("  drawn  {page}");
+            println!("  report  {page}");
         }
         all_hold &= results.iter().all(|result| result.verdict.passes());
     }

@@ -1,7 +1,7 @@
 //! Black-box checker for servers of durable streams: clients, histories of what they saw, and the properties that must hold.
 //!
 //! It speaks HTTP only and knows nothing of how a server is built. [`workload`]s send requests through a [`client`] over a
-//! [`transport`] that the caller provides; every call is recorded in the [`history`]; each [`checker`] tests one property of it, and
+//! [`transport`] that the caller provides; every request is recorded in the [`history`]; each [`checker`] tests one property of it, and
 //! [`report`] prints the result.
 //!
 //! # Check your own server
@@ -49,8 +49,8 @@
 //! }
 //! ```
 //!
-//! Every property can be checked of every server. The report lists one as `not exercised` if no call concerned it (buckets, snapshots,
-//! forks, retention). Checks that calculate with offsets are skipped where these are opaque. Appends with `If-Match`
+//! Every property can be checked of every server. The report lists one as `not exercised` if the history has no relevant request (buckets, snapshots,
+//! forks, retention). Checks that calculate with offsets are skipped if offsets are opaque. Appends with `If-Match`
 //! ([`workload::conditional`]) and `consistency=local` ([`workload::local_readers`]) are extensions of Holdfast.
 //!
 //! The crate is not on crates.io. With a clone of Holdfast beside your own project:
@@ -62,13 +62,13 @@
 //! rand = "0.10"
 //! ```
 //!
-//! `ci/reference/run` checks the protocol's reference server with the clients of the example. That server omits the space behind
+//! `ci/reference/run` checks the protocol's reference server with the clients of the example. That server omits the space after
 //! `data:` in events, so a line of text that begins with a space loses it. [`checker::read_integrity`] reports this
-//! correctly; the job ignores it by [`client::Client::bare_events`].
+//! correctly; the job ignores it with [`client::Client::bare_events`].
 //!
 //! # How the checkers are tested
 //!
-//! Each has valid and invalid histories written by hand, and must find the defect of faulty servers (`tests/integration/`). The verdict of
+//! Each has valid and invalid histories as unit tests, and must find the defect of faulty servers (`tests/integration/`). The verdict of
 //! [`linear`] is compared with two independent checkers that use another specification (`examples/second_opinion`). A history can be
 //! exported as JSON lines, or as [EDN](history::History::to_edn) for Jepsen's tools.
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::exercised::is_exercised;
-use crate::history::{Answer, BucketOp, Ending, Event, History, Op, Refusal, Stored, node_name};
+use crate::history::{Answer, BucketAnswer, BucketOp, Ending, Event, History, Op, Stored, node_name};
 use crate::names::{Aliases, PROPERTY_NAMES};
 use crate::verdict::{CheckResult, NamedResult, Verdict};
 
@@ -79,9 +79,9 @@ impl std::fmt::Display for Tally {
         let (answered, unknown, refused) = (self.writes_done, self.writes_unknown, self.writes_refused);
         write!(
             f,
-            "{writes} writes: {answered} answered, {unknown} unknown, {refused} refused · "
+            "{writes} writes: {answered} acknowledged, {unknown} indeterminate, {refused} rejected · "
         )?;
-        write!(f, "{reads} reads: {} answered", self.reads_done)
+        write!(f, "{reads} reads: {} succeeded", self.reads_done)
     }
 }
 
@@ -151,7 +151,7 @@ pub fn to_text_with(history: &History, results: &[CheckResult], run: &RunInfo, n
             ("faults", &faults.join(" · ")),
             ("replay", &run.again),
             ("shrink", &run.least),
-            ("keep", &run.keep),
+            ("corpus", &run.keep),
         ] {
             if !text.is_empty() {
                 lines.push(format!("  {title:<7} {text}"));
@@ -183,10 +183,10 @@ fn violating_calls<'a>(history: &'a History, results: &[CheckResult]) -> Vec<&'a
 pub fn describe(event: &Event) -> String {
     let seconds = |ns: u64| format!("{:.6}", ns as f64 / 1e9);
     let begin = seconds(event.invoked.ns);
-    let end = event.returned.map_or("never".into(), |returned| seconds(returned.ns));
+    let end = event.returned.map_or("pending".into(), |returned| seconds(returned.ns));
     let (id, client, node, stream) = (event.id, event.client, node_name(event.node), &event.stream);
     let (op, ending) = (describe_op(&event.op), describe_ending(&event.ending));
-    format!("#{id} client {client} at {node} {begin}..{end} {stream} {op}: {ending}")
+    format!("#{id} client {client} to {node} {begin}..{end} {stream} {op}: {ending}")
 }
 
 fn describe_op(op: &Op) -> String {
@@ -214,44 +214,57 @@ fn describe_op(op: &Op) -> String {
         Op::Delete => "delete".into(),
         Op::Head => "head".into(),
         Op::Bucket(BucketOp::OfSoleUser(call)) => call.to_string(),
-        Op::Bucket(op) => format!("bucket {op:?}"),
-        Op::Publish(publish) => format!("publish {} records at {}", publish.content.count, publish.offset),
-        Op::Newest => "newest snapshot".into(),
-        Op::Trim { offset } => format!("trim below {offset}"),
-        Op::Read(read) if read.bootstrap => format!("bootstrap{}", if read.local { " locally" } else { "" }),
-        Op::Read(read) => format!("read from {}{}", read.from, if read.local { " locally" } else { "" }),
+        Op::Bucket(BucketOp::Make) => "create bucket".into(),
+        Op::Bucket(BucketOp::MakeKeeping(policy)) => format!("create bucket ({policy})"),
+        Op::Bucket(BucketOp::Drop) => "delete bucket".into(),
+        Op::Bucket(BucketOp::Count) => "count streams".into(),
+        Op::Bucket(BucketOp::List { prefix, after, limit }) => {
+            format!("list streams (prefix `{prefix}`, after `{after}`, limit {limit})")
+        }
+        Op::Publish(publish) => format!(
+            "publish snapshot of {} records at {}",
+            publish.content.count, publish.offset
+        ),
+        Op::Newest => "get newest snapshot".into(),
+        Op::Trim { offset } => format!("trim before {offset}"),
+        Op::Read(read) if read.bootstrap => format!("bootstrap{}", if read.local { " (local)" } else { "" }),
+        Op::Read(read) => format!("read from {}{}", read.from, if read.local { " (local)" } else { "" }),
     }
 }
 
 fn describe_ending(ending: &Ending) -> String {
     let or = |text: &Option<String>| text.clone().unwrap_or("?".into());
     match ending {
-        Ending::Open => "open".into(),
-        Ending::Unknown(why) => format!("unknown ({why})"),
-        Ending::Refused(Refusal::Fenced { epoch }) => format!("fenced by epoch {epoch}"),
-        Ending::Refused(refusal) => format!("refused {refusal:?}"),
+        Ending::Open => "pending".into(),
+        Ending::Unknown(why) => format!("indeterminate ({why})"),
+        Ending::Refused(refusal) => format!("rejected: {refusal}"),
         Ending::Done(Answer::Own(reply)) => reply.to_string(),
-        Ending::Done(Answer::Deleted | Answer::Published) => "done".into(),
-        Ending::Done(Answer::Trimmed { earliest }) => format!("done, begins at {earliest}"),
+        Ending::Done(
+            Answer::Deleted | Answer::Published | Answer::Bucket(BucketAnswer::Made | BucketAnswer::Dropped),
+        ) => "ok".into(),
+        Ending::Done(Answer::Trimmed { earliest }) => format!("ok, earliest offset {earliest}"),
         Ending::Done(Answer::Newest { snapshot, .. }) => snapshot.as_ref().map_or("none".into(), |snapshot| {
             format!("{} records at {}", snapshot.content.count, snapshot.offset)
         }),
-        Ending::Done(Answer::Bucket(saw)) => format!("{saw:?}"),
+        Ending::Done(Answer::Bucket(BucketAnswer::Count(count))) => format!("{count} streams"),
+        Ending::Done(Answer::Bucket(BucketAnswer::Listed { names, has_more, .. })) => {
+            format!("[{}]{}", names.join(", "), if *has_more { ", more follow" } else { "" })
+        }
         Ending::Done(Answer::Created { new, next, .. }) => {
-            format!("{}, ends at {}", if *new { "created" } else { "was there" }, or(next))
+            format!("{}, tail {}", if *new { "created" } else { "exists" }, or(next))
         }
         Ending::Done(Answer::Appended {
             stored: Stored::Before(seq),
             ..
-        }) => format!("stored before (seq {seq})"),
-        Ending::Done(Answer::Appended { next, .. }) => format!("done, ends at {}", or(next)),
+        }) => format!("duplicate (seq {seq})"),
+        Ending::Done(Answer::Appended { next, .. }) => format!("ok, tail {}", or(next)),
         Ending::Done(Answer::Head { next, closed, .. }) => {
-            format!("ends at {next}{}", if *closed { ", closed" } else { "" })
+            format!("tail {next}{}", if *closed { ", closed" } else { "" })
         }
         Ending::Done(Answer::Read(seen)) => {
             let last: Vec<String> = seen.tags.iter().rev().take(3).rev().map(ToString::to_string).collect();
             let dots = if seen.tags.len() > 3 { "… " } else { "" };
-            let tail = if seen.up_to_date { ", the tail" } else { "" };
+            let tail = if seen.up_to_date { ", up to date" } else { "" };
             let closed = if seen.closed { ", closed" } else { "" };
             let records = format!("{} records [{dots}{}]", seen.tags.len(), last.join(" "));
             format!("{records} up to {}{tail}{closed}", seen.next)

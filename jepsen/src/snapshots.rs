@@ -116,7 +116,9 @@ impl Client {
         let consistency = if local { "?consistency=local" } else { "" };
         let uri = format!("{}/bootstrap{consistency}", path(stream));
         let bootstrapped = match self.get(node, uri, self.deadline).await {
-            Ok(answer) if answer.status().as_u16() == 200 => bootstrapped(stream, &answer).map_err(Ending::Unknown),
+            Ok(answer) if answer.status().as_u16() == 200 => {
+                bootstrapped(stream, &answer).map_err(|error| Ending::Unknown(error.to_string()))
+            }
             Ok(other) => Err(not_done(&Op::Head, &other)),
             Err(ending) => Err(ending),
         };
@@ -141,7 +143,7 @@ fn path(stream: &str) -> String {
 
 fn newest(response: &Response<Bytes>) -> Ending {
     let Some(offset) = text(response.headers(), "Stream-Snapshot-Offset") else {
-        return Ending::Unknown("the answer has no Stream-Snapshot-Offset".into());
+        return Ending::Unknown("response has no Stream-Snapshot-Offset header".into());
     };
     let (tags, garbage) = records(Format::Bytes, response.body());
     Ending::Done(Answer::Newest {
@@ -157,18 +159,27 @@ fn newest(response: &Response<Bytes>) -> Ending {
 fn records(format: Format, bytes: &[u8]) -> (Vec<Tag>, Option<String>) {
     let mut parser = Parser::default();
     match parser.take_as(format, bytes) {
-        Ok(tags) if parser.inside_a_record() => (tags, Some("it ends inside a record".into())),
+        Ok(tags) if parser.inside_a_record() => (tags, Some("truncated record".into())),
         Ok(tags) => (tags, None),
         Err(garbage) => (Vec::new(), Some(garbage.to_string())),
     }
 }
 
-fn bootstrapped(stream: &str, response: &Response<Bytes>) -> Result<(Seen, KnownPrefix), String> {
+/// Why the response to a bootstrap is invalid.
+#[derive(Debug, thiserror::Error)]
+enum BootstrapError {
+    #[error("response has no {0} header")]
+    MissingHeader(&'static str),
+    #[error("response has a malformed multipart body")]
+    MalformedBody,
+}
+
+fn bootstrapped(stream: &str, response: &Response<Bytes>) -> Result<(Seen, KnownPrefix), BootstrapError> {
     let headers = response.headers();
-    let lacks = |what: &str| format!("the answer has no {what}");
-    let next = text(headers, "Stream-Next-Offset").ok_or_else(|| lacks("Stream-Next-Offset"))?;
-    let at = text(headers, "Stream-Snapshot-Offset").ok_or_else(|| lacks("Stream-Snapshot-Offset"))?;
-    let parts = parts(headers, response.body()).ok_or_else(|| lacks("well-formed parts"))?;
+    let header = |name| text(headers, name).ok_or(BootstrapError::MissingHeader(name));
+    let next = header("Stream-Next-Offset")?;
+    let at = header("Stream-Snapshot-Offset")?;
+    let parts = parts(headers, response.body()).ok_or(BootstrapError::MalformedBody)?;
     let (mut tags, mut garbage) = records(Format::Bytes, parts.first().copied().unwrap_or_default());
     let snapshot = (at != "none").then(|| Snapshot {
         offset: at,
@@ -180,7 +191,7 @@ fn bootstrapped(stream: &str, response: &Response<Bytes>) -> Result<(Seen, Known
             Format::Json => records(Format::Json, &[b"[", *part, b"]"].concat()),
             format => records(format, part),
         };
-        let alone = (found.len() != 1 && foreign.is_none()).then(|| format!("{} records, not one", found.len()));
+        let alone = (found.len() != 1 && foreign.is_none()).then(|| format!("{} records, expected 1", found.len()));
         garbage = garbage.or(foreign.or(alone).map(|what| format!("part {number}: {what}")));
         tags.extend(found);
     }

@@ -52,7 +52,7 @@ pub trait Transport: Send + Sync {
         Box::pin(async {
             Err(TransportError {
                 sent: false,
-                why: "this transport supports no streaming responses".into(),
+                why: "this transport does not support streaming responses".into(),
             })
         })
     }

@@ -81,7 +81,7 @@ async fn main() -> ExitCode {
 
     let mut first_and_last = client(0);
     if !workload::create_streams(&mut first_and_last, &state).await {
-        eprintln!("no stream can be created there");
+        eprintln!("cannot create a stream; check that the server is running at the given URL");
         return ExitCode::from(2);
     }
     let workloads = [

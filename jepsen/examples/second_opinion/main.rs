@@ -48,7 +48,7 @@ impl Tally {
         self.by_three += u32::from(by_stateright.is_some());
         if by_stateright.is_some_and(|holds| holds != theirs) {
             self.disputed += 1;
-            println!("  {stream}{what}: the independent checkers contradict each other, one says {theirs}");
+            println!("  {stream}{what}: the reference checkers disagree (linearizable by the first: {theirs})");
         }
         let ours = check_stream(history, stream, Budget::default());
         match (theirs, &ours) {
@@ -56,11 +56,11 @@ impl Tally {
             (false, Verdict::Broken { .. }) => self.broken += 1,
             (_, Verdict::Unknown { because }) => {
                 self.undecided += 1;
-                println!("  {stream}{what}: the independent checker says {theirs}, ours is undecided: {because}");
+                println!("  {stream}{what}: inconclusive (linearizable by the reference checker: {theirs}): {because}");
             }
             _ => {
                 self.disputed += 1;
-                println!("  {stream}{what}: the independent checker says {theirs}, ours {ours:?}");
+                println!("  {stream}{what}: {ours:?} (linearizable by the reference checker: {theirs})");
             }
         }
     }
@@ -89,7 +89,7 @@ fn main() -> ExitCode {
             by_three,
         } = tally;
         println!(
-            "{path}: {hold} hold, {broken} broken, {disputed} disputed, {undecided} undecided, {left_out} left out, {by_three} checked \
+            "{path}: {hold} hold, {broken} violated, {disputed} disputed, {undecided} inconclusive, {left_out} skipped, {by_three} checked \
              by all three"
         );
         all.hold += hold;
@@ -99,7 +99,7 @@ fn main() -> ExitCode {
         all.by_three += by_three;
     }
     println!(
-        "all: {} hold, {} broken, {} disputed, {} undecided, {} checked by all three",
+        "all: {} hold, {} violated, {} disputed, {} inconclusive, {} checked by all three",
         all.hold, all.broken, all.disputed, all.undecided, all.by_three
     );
     let few = all.undecided * UNDECIDED_ONE_IN <= all.hold + all.broken;

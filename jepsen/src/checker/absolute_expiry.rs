@@ -1,4 +1,4 @@
-//! A stream with an expiry time (`Stream-Expires-At`) expires at that time, however it is used.
+//! A stream with an expiry time (`Stream-Expires-At`) expires at that time, regardless of activity.
 //!
 //! Let M be the expiry time and E the largest error of a server's clock. No call may find the stream absent before M − E. A call that finds
 //! a stream after M + E must have found another one, with a later expiry. If the error is unlimited but known, no call may find the stream
@@ -39,7 +39,7 @@ fn check(history: &History) -> Verdict {
                 _ => None,
             };
             if let Some((other, what)) = violation {
-                let because = format!("{stream}: call {event} {what} of call {other}");
+                let because = format!("{stream}: request {event} {what} set by request {other}");
                 return PROPERTY.broken(because, [other.id, event.id]);
             }
         }
@@ -65,7 +65,7 @@ fn too_early<'a>(creates: &[(&'a Event, u64)], absent: &Event, latest_ms: Option
     let latest_ms = latest_ms?;
     let existed = |(create, ms): &&(&Event, u64)| create.stored() && create.precedes(absent) && latest_ms < *ms;
     let (create, _) = creates.iter().find(existed)?;
-    Some((*create, "found no stream before the expiry time"))
+    Some((*create, "did not find the stream before the expiry time"))
 }
 
 /// The stream with the latest expiry that this call can have found, if that time had passed.
@@ -73,7 +73,7 @@ fn too_late<'a>(creates: &[(&'a Event, u64)], found: &Event, error_ms: u64) -> O
     let may_exist =
         |(create, _): &&(&'a Event, u64)| create.invoked.order < found.returned_order() && !create.is_refused();
     let (create, ms) = creates.iter().filter(may_exist).max_by_key(|(_, ms)| *ms)?;
-    ((ms + error_ms) * MS < found.invoked.ns).then_some((*create, "found a stream after the expiry time"))
+    ((ms + error_ms) * MS < found.invoked.ns).then_some((*create, "found the stream after the expiry time"))
 }
 
 #[cfg(test)]

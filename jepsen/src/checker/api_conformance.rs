@@ -1,6 +1,6 @@
-//! Every request to a stream with only one user gets the answer that is documented, whichever options the stream has.
+//! Every request of a model client gets the documented response, for any combination of stream options.
 //!
-//! See [`single_client`](crate::single_client).
+//! The single-client model in `src/single_client/` predicts the responses.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ fn check(history: &History) -> Verdict {
                 clocks: history,
             };
             if let Err(why) = worlds.observe(&event.stream, call, &event.ending, &moment) {
-                return PROPERTY.broken(format!("{}: call {event} ({call}) {why}", event.stream), [event.id]);
+                return PROPERTY.broken(format!("{}: request {event} ({call}): {why}", event.stream), [event.id]);
             }
         }
     }

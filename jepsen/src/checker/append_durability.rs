@@ -1,4 +1,4 @@
-//! Acknowledged appends are stored exactly once, and stay.
+//! Acknowledged appends are durable, and stored exactly once.
 //!
 //! Every read to the tail that began after the acknowledgement must return the record. An append of unknown outcome may be stored or not.
 //! Streams that are deleted or have a retention policy are covered by other properties.
@@ -30,7 +30,7 @@ fn check(history: &History) -> Verdict {
             let mut places: FxHashMap<Tag, usize> = FxHashMap::default();
             for (place, (tag, event)) in session.tags.iter().enumerate() {
                 if let Some(before) = places.insert(*tag, place) {
-                    let because = format!("{stream}: record {tag} is stored twice, as number {before} and {place}");
+                    let because = format!("{stream}: record {tag} is stored twice, at positions {before} and {place}");
                     return PROPERTY.broken(because, writers(history, *tag, event.id));
                 }
             }
@@ -42,10 +42,8 @@ fn check(history: &History) -> Verdict {
                     break;
                 }
                 if places.get(tag).is_none_or(|place| *place >= count) {
-                    let because = format!(
-                        "{stream}: append {append} ({tag}) was acknowledged, but is missing from read {last} to the tail, \
-                         which began later"
-                    );
+                    let because =
+                        format!("{stream}: acknowledged append {append} ({tag}) is missing from the later read {last}");
                     return PROPERTY.broken(because, [append.id, last.id]);
                 }
             }

@@ -25,10 +25,10 @@ type Call<'a> = (&'a Event, &'static str);
 fn check(history: &History) -> Verdict {
     let all = || {
         let events = history.events.iter().map(|event| (event, ""));
-        events.chain(history.forks.iter().map(|event| (event, " of the forks")))
+        events.chain(history.forks.iter().map(|event| (event, " (fork workload)")))
     };
     if let Some(open) = all().find(|(event, _)| event.ending == Ending::Open) {
-        return broken(open, "never returned");
+        return broken(open, "never completed");
     }
     // Clients send only valid requests, with offsets that the server gave them.
     for call in all() {
@@ -36,15 +36,15 @@ fn check(history: &History) -> Verdict {
             && (code.starts_with("bad_") || ["empty_body", "too_long"].contains(&code.as_str()))
             && !may_have_old_offset(call, history)
         {
-            return broken(call, &format!("was valid, but was refused as {code}"));
+            return broken(call, &format!("was valid, but was rejected with {code}"));
         }
     }
     let Some(calm_from) = history.calm_from else {
-        return Verdict::unknown("there was no recovery phase");
+        return Verdict::unknown("the run had no recovery phase");
     };
     let after = || all().filter(|(event, _)| event.invoked.order > calm_from);
     let Some(recovery_ns) = after().map(|(event, _)| event.invoked.ns).min() else {
-        return Verdict::unknown("the recovery phase had no calls");
+        return Verdict::unknown("the recovery phase had no requests");
     };
     for call in after().filter(|(event, _)| event.invoked.ns > recovery_ns + GRACE_NS) {
         let why = match &call.0.ending {
@@ -57,7 +57,7 @@ fn check(history: &History) -> Verdict {
             Ending::Done(Answer::Read(Seen {
                 broke_off: Some(why), ..
             })) if !lost_its_stream(call.0, history) => {
-                let why = format!("broke off after a part of the answer, in the recovery phase: {why}");
+                let why = format!("got a truncated response in the recovery phase: {why}");
                 return broken(call, &why);
             }
             _ => continue,
@@ -78,7 +78,7 @@ fn may_have_old_offset((event, of): Call<'_>, history: &History) -> bool {
 
 fn broken((event, of): Call<'_>, why: &str) -> Verdict {
     let (stream, client, node) = (&event.stream, event.client, node_name(event.node));
-    let because = format!("{stream}: call {event}{of}, of client {client} to {node}, {why}");
+    let because = format!("{stream}: request {event}{of} from client {client} to {node} {why}");
     let operations: Vec<u32> = of.is_empty().then_some(event.id).into_iter().collect();
     PROPERTY.broken(because, operations)
 }

@@ -1,4 +1,4 @@
-//! Before the first fault, every request gets its answer, and no server fails one.
+//! Before the first fault, no request times out or fails with a server error.
 
 use super::availability_after_recovery::{OF_OTHERS, is_aborted_read};
 use crate::history::{Ending, Event, History, Refusal, node_name};
@@ -23,7 +23,7 @@ pub fn check(history: &History, first_fault_ns: u64) -> Verdict {
     let node = node_name(event.node);
     Verdict::broken(
         NAME,
-        format!("{stream}: call {id}, of client {client} to {node}, failed though nothing was wrong: {why}"),
+        format!("{stream}: request {id} from client {client} to {node} failed before any fault was injected: {why}"),
         [*id],
     )
 }
@@ -32,7 +32,7 @@ pub fn check(history: &History, first_fault_ns: u64) -> Verdict {
 fn failure(event: &Event, history: &History) -> Option<String> {
     match &event.ending {
         // It was stored, if perhaps by an earlier attempt.
-        Ending::Unknown(why) if why.starts_with("stored") => None,
+        ending if ending.is_ambiguous_duplicate() => None,
         Ending::Unknown(_) if is_aborted_read(event, history) => None,
         Ending::Unknown(why) => Some(why.clone()),
         // Others may delete the bucket at the same time.

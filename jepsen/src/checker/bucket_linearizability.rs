@@ -1,4 +1,4 @@
-//! A bucket with all its streams is linearizable: some order of the calls, consistent with real time, explains every answer.
+//! A bucket with all its streams is linearizable: some order of the requests, consistent with real time, explains every response.
 //!
 //! The state is whether the bucket exists, and which streams it has. A bucket is created by a request, or by a create on the flat route.
 //! It can only be deleted while it is empty. A create on the bucket route needs it. A create on the flat route makes the bucket before
@@ -130,7 +130,7 @@ fn check_bucket(history: &History, bucket: &str) -> Verdict {
     for event in &history.events {
         calls.extend(call(event, bucket, &mut streams));
         if streams.len() > 32 {
-            return Verdict::unknown(format!("{bucket}: more than 32 streams"));
+            return Verdict::unknown(format!("{bucket}: the checker supports at most 32 streams per bucket"));
         }
     }
     let mut timestamps: Vec<(u64, usize, bool)> = Vec::new();
@@ -154,7 +154,7 @@ fn check_bucket(history: &History, bucket: &str) -> Verdict {
             continue;
         }
         let Some(after) = search.end(number, &all) else {
-            return Verdict::unknown(format!("{bucket}: more than {CONFIGURATIONS_MAX} explanations"));
+            return Verdict::unknown(format!("{bucket}: the search exceeded {CONFIGURATIONS_MAX} states"));
         };
         if after.is_empty() {
             return search.explain(bucket, number, &all, &streams);
@@ -283,9 +283,9 @@ impl Search<'_> {
         };
         let states: BTreeSet<BucketState> = before.iter().map(|configuration| configuration.state).collect();
         let states: Vec<String> = states.into_iter().take(6).map(describe).collect();
-        let BucketCall { event, effect, reply } = &self.calls[number];
+        let event = self.calls[number].event;
         let because = format!(
-            "{bucket}: no order explains the answer of call {event} ({effect:?}: {reply:?}); before it the bucket was {}",
+            "{bucket}: the response to request {event} is not linearizable; before it, the bucket was {}",
             states.join(", or ")
         );
         let open = self.open.iter().map(|open| self.calls[*open as usize].event.id);

@@ -1,4 +1,4 @@
-//! After any answer that a stream is closed, no later append is stored, and no later answer shows it open.
+//! Once a response reports a stream as closed, no later append is stored, and no later response reports it as open.
 
 use crate::history::{Answer, Ending, Event, History, Op, Refusal};
 use crate::verdict::{Property, Verdict};
@@ -18,7 +18,7 @@ fn check(history: &History) -> Verdict {
         for event in part.calls().filter(|event| first.precedes(event)) {
             if let Some(what) = contradicts(event) {
                 let because =
-                    format!("{stream}: call {first} showed that it is closed, but the later call {event} {what}");
+                    format!("{stream}: request {first} found the stream closed, but the later request {event} {what}");
                 return PROPERTY.broken(because, [first.id, event.id]);
             }
         }
@@ -39,11 +39,11 @@ fn shows_closed(event: &Event) -> bool {
 
 fn contradicts(event: &Event) -> Option<&'static str> {
     match (&event.op, &event.ending) {
-        (Op::Append(append), _) if append.tag.is_some() && event.stored() => Some("stored a record"),
+        (Op::Append(append), _) if append.tag.is_some() && event.stored() => Some("appended a record"),
         (Op::Create(create), Ending::Done(_)) if !create.closed => Some("found it open"),
         (Op::Head, Ending::Done(Answer::Head { closed: false, .. })) => Some("found it open"),
         (Op::Read(read), Ending::Done(Answer::Read(seen))) if !read.local && seen.up_to_date && !seen.closed => {
-            Some("read to its tail and found it open")
+            Some("found it open at its tail")
         }
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! A local read (`consistency=local`) returns a prefix of the stream, which may be old.
+//! A local read (`consistency=local`) returns a prefix of the stream, which may be stale.
 //!
 //! A later local read may return less than an earlier one if it asks another node, or the same one after a crash. In the recovery phase no
 //! node crashes, so what one node returns only grows.
@@ -32,13 +32,15 @@ fn are_prefixes(stream: &str, sessions: &[Session<'_>]) -> Verdict {
     let whole = whole.into_iter().max_by_key(|session| session.tags.len());
     for local in local.into_iter().filter(|session| !session.tags.is_empty()) {
         let Some(whole) = whole else {
-            return Verdict::unknown(format!("{stream}: there are only local reads"));
+            return Verdict::unknown(format!(
+                "{stream}: no linearizable read is available to compare local reads with"
+            ));
         };
         for (place, ((seen, event), (tag, other))) in local.tags.iter().zip(&whole.tags).enumerate() {
             if seen != tag {
                 let node = node_name(event.node);
                 let because = format!(
-                    "{stream}: local read {event} of {node} has {seen} as record {place}, but the stream has {tag}"
+                    "{stream}: local read {event} on {node} returned {seen} at position {place}, expected {tag}"
                 );
                 return PROPERTY.broken(because, [event.id, other.id]);
             }
@@ -48,7 +50,7 @@ fn are_prefixes(stream: &str, sessions: &[Session<'_>]) -> Verdict {
         {
             let node = node_name(event.node);
             let because = format!(
-                "{stream}: local read {event} of {node} has {extra}, which is missing from a later read to the tail"
+                "{stream}: local read {event} on {node} returned {extra}, which is missing from a later read to the tail"
             );
             return PROPERTY.broken(because, [event.id]);
         }
@@ -79,7 +81,7 @@ fn never_shrink(stream: &str, sessions: &[Session<'_>], recovery_from: u64) -> V
             if let Some((before, more)) = most.filter(|(_, more)| *more > records) {
                 let node = node_name(*node);
                 let because = format!(
-                    "{stream}: {node} returned {more} records to local read {before} and {records} to {event}, which began later"
+                    "{stream}: local reads on {node} regressed from {more} records (read {before}) to {records} (read {event})"
                 );
                 return PROPERTY.broken(because, [before.id, event.id]);
             }

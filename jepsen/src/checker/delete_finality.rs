@@ -1,4 +1,4 @@
-//! Records of a deleted stream are not returned by a stream that is created with the same name later.
+//! A recreated stream never returns records of a deleted incarnation.
 //!
 //! If every attempt at a record had ended before a delete began, no read that began after the delete may return the record. Local reads
 //! are left out, because their node may lag behind.
@@ -40,7 +40,8 @@ fn check(history: &History) -> Verdict {
             };
             let is_deleted = |tag: &&Tag| settled.get(tag).is_some_and(|(end, _)| *end < delete.invoked.order);
             if let Some(tag) = seen.tags.iter().find(is_deleted) {
-                let because = format!("{stream}: read {event} returned {tag}, which {delete} had deleted");
+                let because =
+                    format!("{stream}: read {event} returned record {tag}, which request {delete} had deleted");
                 return PROPERTY.broken(because, [settled[tag].1, delete.id, event.id]);
             }
         }

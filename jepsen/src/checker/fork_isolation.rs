@@ -16,6 +16,10 @@ use crate::history::{Answer, Append, Ending, Event, History, Op, Refusal, Seen, 
 use crate::record::{Content, Format, LEN_MIN, Tag};
 use crate::verdict::{Property, Verdict};
 
+mod violation;
+
+use violation::Violation;
+
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("fork-isolation", check);
 
@@ -81,7 +85,7 @@ impl fmt::Display for Piece {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Whole(tag) => tag.fmt(f),
-            Self::Cut(bytes) => write!(f, "`{}`, cut,", bytes.escape_ascii()),
+            Self::Cut(bytes) => write!(f, "`{}` (partial)", bytes.escape_ascii()),
         }
     }
 }
@@ -96,8 +100,10 @@ fn check(history: &History) -> Verdict {
             (_, Ending::Refused(why @ (Refusal::NotFound | Refusal::Buried))) => may_be_absent(&streams, event, why),
             (Op::Read(read), Ending::Done(Answer::Read(seen))) if read.before == Some(Content::default()) => {
                 match &seen.garbage {
-                    Some(garbage) => Err(garbage.clone()),
-                    None if seen.inside_a_record => Err("it ends inside a record".into()),
+                    Some(garbage) => Err(Violation::Corrupt {
+                        description: garbage.clone(),
+                    }),
+                    None if seen.inside_a_record => Err(Violation::TruncatedRecord),
                     None => {
                         let pieces = Piece::all(seen);
                         incarnation_read(&streams, event, &pieces)
@@ -110,7 +116,7 @@ fn check(history: &History) -> Verdict {
         };
         if let Err(because) = result {
             let (stream, node) = (&event.stream, node_name(event.node));
-            let because = format!("{stream}: call {event} of the forks, to {node}: {because}");
+            let because = format!("{stream}: request {event} (fork workload) to {node}: {because}");
             return PROPERTY.broken(because, []);
         }
     }
@@ -173,32 +179,33 @@ impl Incarnation<'_> {
 }
 
 /// Whether a stream that a call didn't find may have been absent.
-fn may_be_absent(streams: &Streams<'_>, call: &Event, why: &Refusal) -> Result<(), String> {
+fn may_be_absent(streams: &Streams<'_>, call: &Event, why: &Refusal) -> Result<(), Violation> {
     let existed = |one: &&Incarnation<'_>| {
         let was_kept = one.deleted.is_none_or(|deleted| call.precedes(deleted));
         one.created.is_done() && one.created.precedes(call) && was_kept
     };
     match of_stream(streams, &call.stream).iter().find(existed) {
-        Some(Incarnation { created, .. }) => Err(format!(
-            "{why:?}, but call {created} created it, and it was not deleted"
-        )),
+        Some(Incarnation { created, .. }) => Err(Violation::Absent {
+            rejection: why.clone(),
+            created_by: created.id,
+        }),
         None => Ok(()),
     }
 }
 
 /// Whether the returned offset is behind the returned bytes, so that reading on neither skips nor repeats any. Opaque offsets aren't
 /// checked.
-fn ends_where_it_says(seen: &Seen, pieces: &[Piece]) -> Result<(), String> {
+fn ends_where_it_says(seen: &Seen, pieces: &[Piece]) -> Result<(), Violation> {
     let bytes: u64 = pieces.iter().map(Piece::bytes).sum();
     match seen.next.parse::<u64>() {
-        Ok(next) if next != bytes => Err(format!("it returned {bytes} bytes and the offset {next}")),
+        Ok(next) if next != bytes => Err(Violation::WrongOffset { bytes, next }),
         _ => Ok(()),
     }
 }
 
 /// The incarnation whose content a read returned, by its first record.
-fn incarnation_read(streams: &Streams<'_>, read: &Event, pieces: &[Piece]) -> Result<Tag, String> {
-    let mut because = "it cannot have existed".to_owned();
+fn incarnation_read(streams: &Streams<'_>, read: &Event, pieces: &[Piece]) -> Result<Tag, Violation> {
+    let mut because = Violation::NeverCreated;
     let incarnations = of_stream(streams, &read.stream).iter();
     for incarnation in incarnations.filter(|one| one.may_exist_during(read)) {
         match explain(streams, incarnation, read, pieces, true) {
@@ -216,14 +223,14 @@ fn explain(
     call: &Event,
     pieces: &[Piece],
     whole: bool,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let first = incarnation.first;
     if let Some(at) = pieces.iter().position(|piece| *piece == Piece::Whole(first)) {
         inherits(streams, incarnation, &pieces[..at], true)?;
         return own(incarnation, call, &pieces[at + 1..], whole);
     }
     if whole {
-        return Err(format!("its first record {first} is missing"));
+        return Err(Violation::FirstRecordMissing(first));
     }
     // The prefix ends inside the first record, or before it.
     if let Some((last, before)) = pieces.split_last()
@@ -236,11 +243,11 @@ fn explain(
 }
 
 /// Whether this is what was appended to an incarnation by the time of a call: the whole, or a prefix.
-fn own(incarnation: &Incarnation<'_>, call: &Event, pieces: &[Piece], whole: bool) -> Result<(), String> {
+fn own(incarnation: &Incarnation<'_>, call: &Event, pieces: &[Piece], whole: bool) -> Result<(), Violation> {
     let mut there: Vec<u32> = Vec::new();
     let mut rest = pieces;
     while let Some(piece) = rest.first() {
-        let mut because = format!("{piece} was neither appended to it, nor to its source before it was forked");
+        let mut because = Violation::Foreign(piece.clone());
         let fits = incarnation.appends.iter().find_map(|append| {
             piece.begins(&append.stream, append.tag()?).then(|| {
                 let taken = may_follow(incarnation, &there, append, call).and_then(|()| takes(append, rest, whole));
@@ -255,33 +262,39 @@ fn own(incarnation: &Incarnation<'_>, call: &Event, pieces: &[Piece], whole: boo
     match incarnation.appends.iter().find(missing) {
         Some(append) if whole => {
             let first = Piece::first_of(append);
-            Err(format!("{first} is missing, which call {append} appended"))
+            Err(Violation::Lost {
+                record: first,
+                append: append.id,
+            })
         }
         _ => Ok(()),
     }
 }
 
 /// Whether the records of this append may come next.
-fn may_follow(incarnation: &Incarnation<'_>, there: &[u32], append: &Event, call: &Event) -> Result<(), String> {
+fn may_follow(incarnation: &Incarnation<'_>, there: &[u32], append: &Event, call: &Event) -> Result<(), Violation> {
     let first = Piece::first_of(append);
     if append.invoked.order > call.settled_order() {
-        return Err(format!("{first} was appended only later, by call {append}"));
+        return Err(Violation::Premature {
+            record: first,
+            append: append.id,
+        });
     }
     if there.contains(&append.id) {
-        return Err(format!("{first} is stored twice"));
+        return Err(Violation::Duplicate(first));
     }
     let lacks = |earlier: &&&Event| earlier.is_done() && earlier.precedes(append) && !there.contains(&earlier.id);
     match incarnation.appends.iter().find(lacks) {
-        Some(earlier) => Err(format!(
-            "{first} comes before {}, which was acknowledged earlier",
-            Piece::first_of(earlier)
-        )),
+        Some(earlier) => Err(Violation::Reordered {
+            record: first,
+            earlier: Piece::first_of(earlier),
+        }),
         None => Ok(()),
     }
 }
 
 /// How many of the pieces belong to this append. All its records must be there, unless the pieces are a prefix that ends inside it.
-fn takes(append: &Event, pieces: &[Piece], whole: bool) -> Result<usize, String> {
+fn takes(append: &Event, pieces: &[Piece], whole: bool) -> Result<usize, Violation> {
     let first = Piece::first_of(append);
     let mut taken = 0;
     for tag in append.append().into_iter().flat_map(Append::tags) {
@@ -291,44 +304,49 @@ fn takes(append: &Event, pieces: &[Piece], whole: bool) -> Result<usize, String>
                 return Ok(pieces.len());
             }
             None if !whole => return Ok(taken),
-            other => {
-                let instead = other.map_or("nothing".to_owned(), Piece::to_string);
-                return Err(format!(
-                    "{first} is followed by {instead}, and not by {tag} of the same append"
-                ));
-            }
+            _ => return Err(Violation::Torn { first, missing: tag }),
         }
     }
     Ok(taken)
 }
 
 /// Whether this is what an incarnation has from its source: the whole, or a prefix.
-fn inherits(streams: &Streams<'_>, incarnation: &Incarnation<'_>, pieces: &[Piece], whole: bool) -> Result<(), String> {
+fn inherits(
+    streams: &Streams<'_>,
+    incarnation: &Incarnation<'_>,
+    pieces: &[Piece],
+    whole: bool,
+) -> Result<(), Violation> {
     let bytes: u64 = pieces.iter().map(Piece::bytes).sum();
     if let Some(inherited) = incarnation.inherited()
         && (bytes > inherited || (whole && bytes < inherited))
     {
-        return Err(format!("{bytes} bytes lie before its own, but it inherits {inherited}"));
+        return Err(Violation::WrongPrefixLength { bytes, inherited });
     }
     let created = incarnation.created;
     let Op::Fork(fork) = &created.op else { return Ok(()) };
-    let mut because = format!("it was forked from {}, which did not exist", fork.source);
+    let mut because = Violation::NoSource(fork.source.to_string());
     let sources = of_stream(streams, &fork.source).iter();
     for source in sources.filter(|source| source.may_exist_during(created)) {
         match explain(streams, source, created, pieces, whole && fork.offset.is_none()) {
             Ok(()) => return Ok(()),
-            Err(why) => because = format!("as a fork of {}: {why}", fork.source),
+            Err(why) => {
+                because = Violation::Inherited {
+                    stream: fork.source.to_string(),
+                    violation: Box::new(why),
+                }
+            }
         }
     }
     Err(because)
 }
 
 /// Whether this content and the longest one read of the same incarnation are prefixes of each other.
-fn is_unchanged(longest_of: &mut Longest, first: Tag, read: &Event, pieces: &[Piece]) -> Result<(), String> {
+fn is_unchanged(longest_of: &mut Longest, first: Tag, read: &Event, pieces: &[Piece]) -> Result<(), Violation> {
     let (longest, by) = longest_of.entry(first).or_insert_with(|| (pieces.to_vec(), read.id));
     let common = longest.len().min(pieces.len());
     if longest[..common] != pieces[..common] {
-        return Err(format!("it differs from what call {by} read"));
+        return Err(Violation::Diverged { read: *by });
     }
     if pieces.len() > longest.len() {
         (*longest, *by) = (pieces.to_vec(), read.id);

@@ -1,4 +1,4 @@
-//! The records that a fork has from its source were written before it was forked.
+//! A fork inherits only records that were written before it was created.
 //!
 //! This also holds when all nodes lose data: the source may then return without its last records and get others in their place, but the
 //! fork must not show these. Where no data is lost, [`fork_isolation`](super::fork_isolation) says more.
@@ -38,8 +38,8 @@ fn check(history: &History) -> Verdict {
             {
                 let (stream, source) = (&event.stream, &newest.stream);
                 let because = format!(
-                    "{stream}: call {event} of the forks read what call {newest} wrote to {source} before {tag}, the first \
-                     record of a fork that was created earlier, by call {fork}"
+                    "{stream}: read {event} shows that the fork created by request {fork} (first record {tag}) \
+                     inherited data from the later request {newest} to {source}"
                 );
                 return PROPERTY.broken(because, []);
             }

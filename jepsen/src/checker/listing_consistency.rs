@@ -28,7 +28,7 @@ fn check(history: &History) -> Verdict {
         if let (Op::Bucket(op), Ending::Done(Answer::Bucket(answer))) = (&event.op, &event.ending)
             && let Some(wrong) = contradicts(op, answer, || presences(&changes, event))
         {
-            let because = format!("{}: {event} {wrong}", event.stream);
+            let because = format!("{}: the response to request {event} {wrong}", event.stream);
             return PROPERTY.broken(because, [event.id]);
         }
     }
@@ -48,17 +48,17 @@ fn contradicts<'a>(
         return None;
     };
     if next.as_ref() != names.last() {
-        return Some("its cursor is not its last name".into());
+        return Some("has a cursor that differs from its last entry".into());
     }
     if names.len() > *limit {
         return Some(format!("lists {} streams, but the limit is {limit}", names.len()));
     }
     if !names.is_sorted_by(|one, next| one < next) {
-        return Some(format!("is out of order or repeats: {names:?}"));
+        return Some(format!("is unsorted or has duplicates: {names:?}"));
     }
     let matches = |name: &str| name.starts_with(prefix) && name > after.as_str();
     if let Some(name) = names.iter().find(|name| !matches(name)) {
-        return Some(format!("lists {name}, which doesn't match the request"));
+        return Some(format!("lists {name}, which does not match `prefix` and `after`"));
     }
     // If there is another page, this one covers the streams up to its last name.
     let within = |name: &str| !has_more || names.last().is_some_and(|last| name <= last.as_str());
@@ -67,9 +67,9 @@ fn contradicts<'a>(
         let listed = names.iter().any(|listed| listed == name);
         match presence {
             Presence::Present if !listed && matches(name) && within(name) => {
-                return Some(format!("lacks {name}, which existed throughout"));
+                return Some(format!("omits {name}, which existed throughout the request"));
             }
-            Presence::Absent if listed => return Some(format!("lists {name}, which didn't exist")),
+            Presence::Absent if listed => return Some(format!("lists {name}, which did not exist")),
             _ => {}
         }
     }
@@ -80,7 +80,8 @@ fn contradicts<'a>(
 fn miscounted(presences: &BTreeMap<&str, Presence>, count: u64) -> Option<String> {
     let least = presences.values().filter(|one| **one == Presence::Present).count() as u64;
     let most = presences.values().filter(|one| **one != Presence::Absent).count() as u64;
-    (!(least..=most).contains(&count)).then(|| format!("counts {count} streams, but there were {least} to {most}"))
+    (!(least..=most).contains(&count))
+        .then(|| format!("counts {count} streams, but between {least} and {most} existed"))
 }
 
 /// Whether a stream existed during a call.

@@ -39,11 +39,10 @@ fn check(history: &History) -> Verdict {
                 is_old && (*end > &*seen.next || (*closes && !seen.closed))
             });
             if let Some((append, end, closes)) = missed {
-                let what = if *closes { "the end of the stream" } else { "an append" };
+                let what = if *closes { "close" } else { "append" };
                 let (node, next) = (node_name(event.node), &seen.next);
                 let because = format!(
-                    "{stream}: call {event} waited at {node} until {next}, but {what} at {end} had been acknowledged long \
-                     before, to call {append}"
+                    "{stream}: live read {event} on {node} stopped at offset {next}, and missed the {what} at {end} (request {append})"
                 );
                 return PROPERTY.broken(because, [append.id, event.id]);
             }

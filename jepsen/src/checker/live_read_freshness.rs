@@ -25,13 +25,13 @@ fn check(history: &History) -> Verdict {
             if let Some((other, _, known)) = ahead {
                 let (stream, node, next) = (part.stream, node_name(live.node), &seen.next);
                 let what = if known.closed {
-                    "the end of the stream"
+                    "the end of the stream at"
                 } else {
-                    "the bytes"
+                    "data up to"
                 };
                 let because = format!(
-                    "{stream}: call {live} waited at {node} until {next}, but that node had shown {what} up to {} long before, \
-                     to call {other}",
+                    "{stream}: live read {live} on {node} stopped at offset {next}, although the node had already \
+                     returned {what} {} to read {other}",
                     known.next
                 );
                 return PROPERTY.broken(because, [other.id, live.id]);

@@ -46,7 +46,7 @@ pub fn check_log(part: &StreamHistory<'_>) -> Verdict {
             continue;
         };
         if contents.get(content.count as usize) != Some(&content) {
-            let because = format!("{stream}: read {event} is no prefix of the longest read");
+            let because = format!("{stream}: read {event} is not a prefix of the longest read");
             return PROPERTY.broken(because, [event.id]);
         }
         reads[content.count as usize].push(event);
@@ -57,7 +57,7 @@ pub fn check_log(part: &StreamHistory<'_>) -> Verdict {
     for (place, reads) in reads.iter().enumerate() {
         if let Some(tag) = place.checked_sub(1).map(|before| order[before]) {
             let Some(writer) = unread.remove(&tag) else {
-                let because = format!("{stream}: {tag} was read, but never written, or it is stored twice");
+                let because = format!("{stream}: record {tag} was never written, or is stored twice");
                 return PROPERTY.broken(because, reads.iter().map(|event| event.id).collect::<Vec<_>>());
             };
             if let Err(broken) = sequence.push(&[writer]) {
@@ -102,7 +102,7 @@ impl<'a> Sequence<'a> {
         {
             let stream = self.stream;
             let because = format!(
-                "{stream}: the order of records has {latest} before {event}, which ended before {latest} began"
+                "{stream}: the log orders request {latest} before {event}, which completed before {latest} started"
             );
             return Err(PROPERTY.broken(because, [latest.id, event.id]));
         }

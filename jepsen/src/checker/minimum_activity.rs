@@ -1,4 +1,4 @@
-//! The run had writes, reads and faults. Without them it would show nothing, so it fails.
+//! The run had writes, reads and faults. Without them the other properties would hold vacuously.
 
 use crate::history::{Event, History};
 use crate::verdict::{Property, Verdict};
@@ -15,7 +15,10 @@ fn check(history: &History) -> Verdict {
     let stored = history.events.iter().filter(|event| event.stored()).count();
     let has_records = |event: &Event| event.seen().is_some_and(|(_, seen)| !seen.tags.is_empty());
     if stored < STORED_MIN {
-        PROPERTY.broken(format!("only {stored} writes were acknowledged"), [])
+        PROPERTY.broken(
+            format!("only {stored} writes were acknowledged, expected at least {STORED_MIN}"),
+            [],
+        )
     } else if !history.events.iter().any(has_records) {
         PROPERTY.broken("no read returned a record", [])
     } else if history.blows == Some(0) {

@@ -1,31 +1,33 @@
-//! Checkers: one property, one file. Each is a function from a history to a [`Verdict`](crate::verdict::Verdict).
+//! Checkers: one property per file. Each is a function from a history to a [`Verdict`](crate::verdict::Verdict).
 //!
-//! | property | meaning |
+//! | property | description |
 //! |---|---|
-//! | [`linear`](crate::linear) | some order of the calls, consistent with real time, explains every answer |
-//! | [`log_order`] | the same for appends and reads alone, without a search |
-//! | [`append_durability`] | acknowledged appends are stored exactly once, and stay |
-//! | [`read_integrity`] | reads return only bytes that were sent before, and not refused |
-//! | [`offset_monotonicity`] | an offset always stands for the same content, and grows with it |
-//! | [`producer_idempotence`] | an append of an idempotent producer is stored once, in order, and not at all if it is fenced |
-//! | [`close_finality`] | a closed stream stays closed |
-//! | [`snapshot_consistency`] | a snapshot has the records before its offset, and isn't replaced by an older one |
-//! | [`consistent_prefix_reads`] | a local read returns a prefix, which may be old |
-//! | [`delete_finality`] | records of a deleted stream don't come back |
-//! | [`ttl_expiry`] | a stream with a TTL exists while it is used, and expires soon after |
+//! | [`linearizability`](crate::linear) | some order of the requests, consistent with real time, explains every response |
+//! | [`log_order`] | the same for appends and reads only, in linear time |
+//! | [`append_durability`] | acknowledged appends are durable, and stored exactly once |
+//! | [`read_integrity`] | reads return only data that was sent earlier and not rejected |
+//! | [`offset_monotonicity`] | an offset always identifies the same content, and offsets increase |
+//! | [`producer_idempotence`] | a producer's appends are stored once and in sequence; stale epochs are fenced |
+//! | [`close_finality`] | a closed stream never reopens or grows |
+//! | [`snapshot_consistency`] | a snapshot represents the records before its offset, and never regresses |
+//! | [`consistent_prefix_reads`] | a local read returns a possibly stale prefix |
+//! | [`delete_finality`] | records of a deleted stream never reappear |
+//! | [`ttl_expiry`] | a stream with a TTL expires after that period of inactivity, and not earlier |
 //! | [`absolute_expiry`] | a stream with an expiry time expires at that time |
-//! | [`retention_enforced`] | records are deleted as the retention policy says, neither too early nor too late |
-//! | [`bucket_linearizability`] | a bucket and its streams are linearizable: it is deleted only while it is empty |
-//! | [`listing_consistency`] | a page lists the streams that existed throughout, and none that didn't exist |
-//! | [`fork_isolation`] | a fork has the content of its source at that time, and then its own |
-//! | [`fork_prefix_integrity`] | the part of it that holds even if a source lost data; checked only then |
-//! | [`api_conformance`] | a stream's only user gets the documented answer to every request, whatever options meet |
-//! | [`live_read_delivery`] | live reads return new records, and the end of the stream, in time |
-//! | [`live_read_freshness`] | live reads return what their node has, also during faults between nodes; checked only then |
-//! | [`availability_after_recovery`] | in the recovery phase every call is answered |
+//! | [`retention_enforced`] | records are deleted neither earlier nor later than the retention policy specifies |
+//! | [`bucket_linearizability`] | a bucket and its streams are linearizable; only an empty bucket is deleted |
+//! | [`listing_consistency`] | a listing includes every stream that existed throughout the request, and none that did not exist |
+//! | [`fork_isolation`] | a fork contains its source's data as of the fork, followed by its own appends |
+//! | [`fork_prefix_integrity`] | the part of fork isolation that also holds after data loss; checked only then |
+//! | [`api_conformance`] | every response matches the single-client model of the documented API |
+//! | [`live_read_delivery`] | live reads deliver new records and closes within a time limit |
+//! | [`live_read_freshness`] | live reads keep up with their node; checked only if all faults are between nodes |
+//! | [`availability_without_faults`] | no request fails before the first fault; the caller supplies that time |
+//! | [`availability_after_recovery`] | no request fails in the recovery phase |
 //! | [`minimum_activity`] | the run had writes, reads and faults |
 //!
-//! [`following`] lists which of them cover the guarantees for followers.
+//! Reports write the names with hyphens; [`names`](crate::names) lists their aliases. [`following`] maps the guarantees for live readers to
+//! these properties.
 
 pub mod absolute_expiry;
 pub mod api_conformance;

@@ -1,4 +1,4 @@
-//! An offset always stands for the same content, and later content has a greater offset.
+//! An offset always identifies the same content, and offsets increase with every append.
 //!
 //! Offsets are opaque and compared as text. Every read of a stream shows the same record at the same position, on every node, at any time,
 //! also local reads. Where offsets are bytes they must add up.
@@ -41,7 +41,9 @@ fn bytes_add_up(history: &History) -> Verdict {
             };
             if from.is_none() || seen.next.parse().ok() != from.map(|from| from + seen.bytes) {
                 let (stream, from, next, bytes) = (part.stream, &read.from, &seen.next, seen.bytes);
-                let because = format!("{stream}: {bytes} bytes from offset {from} end at {next} by the answer");
+                let because = format!(
+                    "{stream}: read {event} returned {bytes} bytes from offset {from}, but the next offset {next}"
+                );
                 return PROPERTY.broken(because, [event.id]);
             }
         }
@@ -61,7 +63,7 @@ fn same_record_at_the_same_place(history: &History) -> Verdict {
                 if known != *tag {
                     let stream = part.stream;
                     let because =
-                        format!("{stream}: record {place} is {known} in read {first}, but {tag} in read {event}");
+                        format!("{stream}: position {place} holds {known} in read {first}, but {tag} in read {event}");
                     return PROPERTY.broken(because, [first.id, event.id]);
                 }
             }
@@ -86,8 +88,9 @@ fn same_content_before_the_same_record(history: &History) -> Verdict {
                 let (known, first) = *before.entry(*tag).or_insert((content, *event));
                 if known != content && sent.get(tag) == Some(&1) {
                     let (stream, count) = (part.stream, known.count);
-                    let because =
-                        format!("{stream}: {tag} follows {count} records in read {first}, but others in read {event}");
+                    let because = format!(
+                        "{stream}: the {count} records before {tag} in read {first} differ from those in read {event}"
+                    );
                     return PROPERTY.broken(because, [first.id, event.id]);
                 }
                 content = content.then(*tag);
@@ -109,7 +112,9 @@ fn tokens_follow_contents(history: &History) -> Verdict {
         let (token, first) = *tokens.entry((&event.stream, count)).or_insert((&seen.next, event));
         if token != seen.next {
             let (stream, next) = (&event.stream, &seen.next);
-            let because = format!("{stream}: behind {count} records the offset is {token}, and in another read {next}");
+            let because = format!(
+                "{stream}: the offset after {count} records is {token} in read {first}, but {next} in read {event}"
+            );
             return PROPERTY.broken(because, [first.id, event.id]);
         }
     }
@@ -117,7 +122,7 @@ fn tokens_follow_contents(history: &History) -> Verdict {
     for (((stream, fewer), (low, one)), ((other_stream, more), (high, other))) in pairs {
         if stream == other_stream && low >= high {
             let because =
-                format!("{stream}: behind {fewer} records the offset is {low}, but behind {more} it is {high}");
+                format!("{stream}: offsets do not increase: {low} after {fewer} records, {high} after {more}");
             return PROPERTY.broken(because, [one.id, other.id]);
         }
     }
@@ -142,10 +147,9 @@ fn acknowledged_offsets_grow(history: &History) -> Verdict {
                 let wrong = if before == offset {
                     "the same offset"
                 } else {
-                    "offsets against the order of real time"
+                    "offsets that contradict real-time order"
                 };
-                let because =
-                    format!("{stream}: appends {other} and {event} were answered with {wrong}: {before} and {offset}");
+                let because = format!("{stream}: appends {other} and {event} returned {wrong}: {before} and {offset}");
                 return PROPERTY.broken(because, [other.id, event.id]);
             }
             if latest_begun.is_none_or(|(_, other)| other.invoked.order < event.invoked.order) {

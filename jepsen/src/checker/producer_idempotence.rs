@@ -34,7 +34,7 @@ fn answers(stream: &str, claims: &[(&Producer, &Event)]) -> Verdict {
     let mut stored: BTreeMap<&Producer, &Event> = BTreeMap::new();
     for (claim, event) in claims.iter().filter(|(_, event)| event.stored()) {
         if let Some(first) = stored.insert(claim, event) {
-            let because = format!("{stream}: {claim} was acknowledged as new twice");
+            let because = format!("{stream}: {claim} was accepted twice as a new append");
             return PROPERTY.broken(because, [first.id, event.id]);
         }
     }
@@ -42,7 +42,8 @@ fn answers(stream: &str, claims: &[(&Producer, &Event)]) -> Verdict {
         let is_newer = |other: &Producer| other.id == *id && other.epoch > *epoch;
         let newer = stored.iter().find(|(other, by)| is_newer(other) && by.precedes(event));
         if let Some((_, newer)) = newer {
-            let because = format!("{stream}: {id} epoch {epoch} was accepted after a newer epoch");
+            let because =
+                format!("{stream}: producer {id} was not fenced: epoch {epoch} was accepted after a newer one");
             return PROPERTY.broken(because, [newer.id, event.id]);
         }
     }
@@ -70,7 +71,7 @@ fn contents(part: &StreamHistory<'_>, claims: &[(&Producer, &Event)]) -> Verdict
                 None => claim.seq == 0,
             };
             if !follows {
-                let because = format!("{stream}: in read {read}, {claim} is out of order");
+                let because = format!("{stream}: read {read} returned {claim} out of sequence");
                 return PROPERTY.broken(because, [event.id, read.id]);
             }
         }
@@ -81,7 +82,7 @@ fn contents(part: &StreamHistory<'_>, claims: &[(&Producer, &Event)]) -> Verdict
             let must_be_there = event.ending.is_repeat() && event.tag().is_some() && event.precedes(read);
             if must_be_there && found.get(claim).is_none_or(|place| *place >= count) {
                 let because =
-                    format!("{stream}: {claim} was stored before by the answer, but is missing from read {read}");
+                    format!("{stream}: {claim} was acknowledged as a duplicate, but is missing from read {read}");
                 return PROPERTY.broken(because, [event.id, read.id]);
             }
         }

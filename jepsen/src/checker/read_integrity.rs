@@ -1,4 +1,4 @@
-//! A read returns only records that were sent before it ended, to this stream, and not refused.
+//! A read returns only records that were sent before it ended, to this stream, and not rejected.
 //!
 //! This holds on every node, for local reads, too. Records are atomic, so no read that reached the tail ends inside one.
 
@@ -48,13 +48,19 @@ fn check(history: &History) -> Verdict {
                     .get(tag)
                     .filter(|attempts| &*attempts.first.stream == part.stream);
                 let Some(Attempts { first, all_refused }) = attempts else {
-                    return broken(format!("returned {tag}, which was never sent to it"), &[event.id]);
+                    return broken(
+                        format!("returned {tag}, which was never sent to this stream"),
+                        &[event.id],
+                    );
                 };
                 if first.invoked.order > event.returned_order() {
                     return broken(format!("returned {tag} before it was sent"), &[first.id, event.id]);
                 }
                 if *all_refused {
-                    return broken(format!("returned {tag}, which was refused"), &[first.id, event.id]);
+                    return broken(
+                        format!("returned {tag}, whose append was rejected"),
+                        &[first.id, event.id],
+                    );
                 }
             }
         }

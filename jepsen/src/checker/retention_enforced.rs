@@ -1,4 +1,4 @@
-//! A stream with a retention policy deletes its oldest records as the policy says: not too early, and not too late.
+//! A stream with a retention policy deletes its oldest records neither earlier nor later than the policy specifies.
 //!
 //! Offsets never change, so every record has one position for ever, and a read from any offset returns the records that lie there. The
 //! earliest offset only grows. A record may only be deleted if it is older than the age, by clocks with an error of at most E, or if as many
@@ -57,8 +57,9 @@ fn earliest_offset_grows(events: &[&Event]) -> Result<(), Violation> {
         if let Some((other, earliest)) = before.max_by_key(|(_, earliest)| *earliest)
             && *earliest > begins
         {
-            let because =
-                format!("by call {other} it begins at {earliest}, by the later call {event} at {begins} or before");
+            let because = format!(
+                "the earliest offset regressed from {earliest} (request {other}) to at most {begins} (request {event})"
+            );
             return Err((because, vec![other.id, event.id]));
         }
     }
@@ -142,14 +143,17 @@ impl<'a> Positions<'a> {
                     && (*at, other.tag, other.end) != (start, tag, end)
                 {
                     let because = format!(
-                        "by call {shown_by} {tag} lies at {start}..{end}, by {} {} at {at}..{}",
-                        other.shown_by, other.tag, other.end
+                        "record {tag} at {start}..{end} (request {shown_by}) overlaps record {} at {at}..{} (request {})",
+                        other.tag, other.end, other.shown_by
                     );
                     return Err((because, vec![other.shown_by, shown_by]));
                 }
                 let known = *starts.entry(tag).or_insert(start);
                 if known != start {
-                    return Err((format!("{tag} lies at {known} and at {start}"), vec![shown_by]));
+                    return Err((
+                        format!("record {tag} appears at offsets {known} and {start}"),
+                        vec![shown_by],
+                    ));
                 }
                 let position = Position { tag, end, shown_by };
                 positions.by_start.entry(start).or_insert(position);
@@ -201,7 +205,7 @@ impl<'a> Positions<'a> {
                 && let Some((end, other)) = self.tail_before(event)
                 && end > next
             {
-                let because = format!("by call {other} it ended at {end}, by the later call {event} at {next}");
+                let because = format!("the tail regressed from {end} (request {other}) to {next} (request {event})");
                 return Err((because, vec![other.id, event.id]));
             }
         }
@@ -219,7 +223,7 @@ impl<'a> Positions<'a> {
     fn is_not_too_early(&self, event: &Event, earliest: u64) -> Result<(), Violation> {
         let policy = self.policy;
         if earliest == 0 {
-            let because = format!("call {event} was refused because records are deleted, but none is");
+            let because = format!("request {event} was rejected as trimmed, but the earliest offset is 0");
             return if event.is_refused() {
                 Err((because, vec![event.id]))
             } else {
@@ -230,7 +234,9 @@ impl<'a> Positions<'a> {
         if let Some((start, Position { tag, end, shown_by })) = last_deleted
             && *end > earliest
         {
-            let because = format!("by call {event} it begins at {earliest}, inside {tag} at {start}..{end}");
+            let because = format!(
+                "request {event} reported the earliest offset {earliest}, inside record {tag} at {start}..{end}"
+            );
             return Err((because, vec![*shown_by, event.id]));
         }
         let exceeds_size = policy.bytes.is_some_and(|bytes| {
@@ -251,8 +257,7 @@ impl<'a> Positions<'a> {
         if exceeds_size || exceeds_age {
             return Ok(());
         }
-        let because =
-            format!("by call {event} it begins at {earliest}, but what lay before had to be kept: {policy:?}");
+        let because = format!("request {event} found data before offset {earliest} deleted too early ({policy})");
         let operations = writer.map(|writer| writer.id).into_iter().chain([event.id]);
         Err((because, operations.collect()))
     }
@@ -268,7 +273,7 @@ impl<'a> Positions<'a> {
             return Ok(());
         }
         let because =
-            format!("call {event} found bytes at {begins}, but the tail was {tail} before, and {bytes} bytes are kept");
+            format!("request {event} found offsets {begins}..{tail} retained, beyond the limit of {bytes} bytes");
         Err((because, vec![other.id, event.id]))
     }
 
@@ -282,8 +287,9 @@ impl<'a> Positions<'a> {
             let age_ns = u64::from(age_s) * 1000 * MS;
             let due_ns = (stored.ns + age_ns + age_ns / 8 + 2 * error_ns).max(self.recovery_ns);
             if event.invoked.ns > due_ns.saturating_add(DELETED_WITHIN_NS) {
-                let because =
-                    format!("call {event} found {tag}, which {writer} appended and which is kept for {age_s} s");
+                let because = format!(
+                    "request {event} found record {tag} of request {writer} retained beyond the limit of {age_s} s"
+                );
                 return Err((because, vec![writer.id, event.id]));
             }
         }

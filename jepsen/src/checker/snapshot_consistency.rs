@@ -1,4 +1,4 @@
-//! A snapshot has the records before its offset, and is never replaced by an older one.
+//! A snapshot represents the records before its offset, and is never replaced by an older one.
 //!
 //! A bootstrap is recorded as a read from the beginning, so other properties ensure that snapshot and records together are the whole
 //! stream. Here: a snapshot that is returned was published at this offset with this content; it is not older than one that was published or
@@ -22,7 +22,7 @@ fn check(history: &History) -> Verdict {
         let published: Vec<(&Snapshot, &Event)> = part.calls().filter_map(publishing).collect();
         let known: Vec<(&str, &Event)> = part.calls().filter_map(known).collect();
         for event in part.calls() {
-            let broken = |what: String| PROPERTY.broken(format!("{stream}: {event} {what}"), [event.id]);
+            let broken = |what: String| PROPERTY.broken(format!("{stream}: request {event} {what}"), [event.id]);
             let ended = event.returned_order();
             if let Ending::Done(Answer::Newest { garbage, .. }) = &event.ending
                 && let Some(garbage) = garbage
@@ -35,7 +35,7 @@ fn check(history: &History) -> Verdict {
                 if !before.any(|(published, _)| *published == snapshot) {
                     let offset = &snapshot.offset;
                     return broken(format!(
-                        "returned a snapshot at {offset} that was never published there"
+                        "returned a snapshot at {offset} that was not published at that offset"
                     ));
                 }
             }
@@ -49,7 +49,7 @@ fn check(history: &History) -> Verdict {
                     let is_publication = publishing(by).is_some();
                     let how = if is_publication { "published" } else { "returned" };
                     let because = format!(
-                        "{stream}: {by} {how} a snapshot at {newest}, but the later call {event} returned {found}"
+                        "{stream}: request {by} {how} a snapshot at {newest}, but the later request {event} returned {found}"
                     );
                     return PROPERTY.broken(because, [by.id, event.id]);
                 }
@@ -60,11 +60,11 @@ fn check(history: &History) -> Verdict {
             };
             if let (Op::Trim { offset }, Ending::Done(Answer::Trimmed { earliest })) = (&event.op, &event.ending) {
                 if !is_replaced(Some(offset)) {
-                    return broken(format!("trimmed bytes below {offset}, but no snapshot replaces them"));
+                    return broken(format!("trimmed the data before {offset}, which no snapshot covers"));
                 }
                 if earliest < offset {
                     return broken(format!(
-                        "trimmed bytes below {offset}, but the stream begins at {earliest}"
+                        "trimmed the data before {offset}, but the earliest offset is {earliest}"
                     ));
                 }
             }
@@ -74,7 +74,7 @@ fn check(history: &History) -> Verdict {
             {
                 let earliest = earliest.as_deref().unwrap_or("an unknown offset");
                 return broken(format!(
-                    "found bytes below {earliest} deleted, but no snapshot replaces them"
+                    "found the data before {earliest} trimmed, although no snapshot covers it"
                 ));
             }
         }

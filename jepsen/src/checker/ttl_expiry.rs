@@ -59,7 +59,7 @@ fn check(history: &History) -> Verdict {
                 Some(_) => None,
             };
             if let Some((used, what)) = violation {
-                let because = format!("{stream}: call {event} {what} call {used}");
+                let because = format!("{stream}: request {event} {what} its renewal by request {used}");
                 return PROPERTY.broken(because, [used.id, event.id]);
             }
         }
@@ -88,7 +88,10 @@ fn too_early_by_clocks<'a>(
         .iter()
         .filter(|used| is_use(used) && used.precedes(absent))
         .find(is_unexpired)?;
-    Some((*used, "found no stream before any clock had shown the TTL since"))
+    Some((
+        *used,
+        "found the stream expired before any clock had advanced by the TTL since",
+    ))
 }
 
 /// The last use before a call that found no stream, if that was less than the TTL ago.
@@ -97,7 +100,7 @@ fn too_early<'a>(events: &[&'a Event], absent: &Event, least_ns: u64, recovery_n
     let used_ns = |event: &Event| used_until_ns(event, recovery_ns);
     let before = events.iter().filter(|event| is_use(event) && event.precedes(absent));
     let last = before.max_by_key(|event| used_ns(event))?;
-    (absent_ns < used_ns(last) + least_ns).then_some((*last, "found no stream less than the TTL after"))
+    (absent_ns < used_ns(last) + least_ns).then_some((*last, "found the stream expired less than one TTL after"))
 }
 
 /// The last possible use before a call that found the stream, if it should have expired by then.
@@ -106,7 +109,8 @@ fn too_late<'a>(events: &[&'a Event], found: &Event, most_ns: u64) -> Option<Vio
         .iter()
         .filter(|event| event.id != found.id && may_be_use(event) && event.invoked.order < found.returned_order());
     let last = others.max_by_key(|event| end_ns(event))?;
-    (end_ns(last) + most_ns < found.invoked.ns).then_some((*last, "found a stream long after"))
+    (end_ns(last) + most_ns < found.invoked.ns)
+        .then_some((*last, "found the stream, although the TTL had elapsed since"))
 }
 
 /// When a call certainly used the stream last. A live read does so as long as the server sends something; but in the fault phase its node

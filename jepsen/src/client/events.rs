@@ -54,7 +54,7 @@ impl Events {
 
     fn event(&self, bytes: &[u8]) -> Option<Event> {
         let Ok(text) = std::str::from_utf8(bytes) else {
-            return Some(Event::Garbage("an event is not UTF-8".into()));
+            return Some(Event::Garbage("invalid UTF-8 in an event".into()));
         };
         let (mut kind, mut data) = ("", Vec::new());
         for line in text.split('\n') {
@@ -73,11 +73,13 @@ impl Events {
             "" if data.is_empty() => None,
             "data" if self.base64 => {
                 let bytes = BASE64_STANDARD.decode(&data).ok();
-                Some(bytes.map_or_else(|| Event::Garbage("data is not base64".into()), Event::Data))
+                Some(bytes.map_or_else(|| Event::Garbage("invalid base64 in a data event".into()), Event::Data))
             }
             "data" => Some(Event::Data(data.into_bytes())),
-            "control" => Some(control(&data).unwrap_or_else(|| Event::Garbage(format!("a control event `{data}`")))),
-            _ => Some(Event::Garbage(format!("an event `{kind}`"))),
+            "control" => {
+                Some(control(&data).unwrap_or_else(|| Event::Garbage(format!("malformed control event `{data}`"))))
+            }
+            _ => Some(Event::Garbage(format!("unknown event type `{kind}`"))),
         }
     }
 }

@@ -68,7 +68,7 @@ impl Client {
             match body.next(self.deadline).await {
                 Piece::Bytes(bytes) => whole.extend_from_slice(&bytes),
                 Piece::End => return Ok(Response::from_parts(head, whole.into())),
-                Piece::Late | Piece::Broken(_) => return Err(Ending::Unknown("the answer broke off".into())),
+                Piece::Late | Piece::Broken(_) => return Err(Ending::Unknown("response truncated".into())),
             }
         }
     }
@@ -85,7 +85,8 @@ impl Client {
         let mut body = response.into_body();
         let mut events = Events::new(base64, self.bare_events);
         // Only bytes are encoded; text and JSON are sent as they are.
-        let mut wrong_encoding = (base64 != (format == Format::Bytes)).then(|| format!("events in base64: {base64}"));
+        let mut wrong_encoding = (base64 != (format == Format::Bytes))
+            .then(|| format!("wrong event encoding for the content type (base64: {base64})"));
         // Data alone is no answer: only a control event says where it ends.
         let (mut seen, mut has_begun) = (Seen::default(), false);
         // Data since the last control event. In JSON each piece is an array of its own.
@@ -134,7 +135,7 @@ impl Client {
             }
         }
         if !has_begun {
-            return Ending::Unknown("the answer broke off before the first event".into());
+            return Ending::Unknown("response ended before the first event".into());
         }
         seen.after = cursor.before;
         seen.inside_a_record = cursor.parser.inside_a_record();

@@ -1,4 +1,4 @@
-//! Names of sole users' streams that are as long as they may be, with characters that a URL must escape. A history has the short form.
+//! Names of model clients' streams that are as long as they may be, with characters that a URL must escape. A history has the short form.
 
 /// The most bytes of a name in the bucket `_default`, on the routes of snapshots.
 const IN_BUCKET_BYTES_MAX: usize = 114;

@@ -342,7 +342,7 @@ fn rfc3339(unix_ms: u64) -> String {
 
 /// The outcome of a call whose request can't be built.
 fn malformed(error: http::Error) -> Ending {
-    let code = format!("not a request: {error}");
+    let code = format!("invalid request: {error}");
     Ending::Refused(Refusal::Other { status: 0, code })
 }
 

@@ -1,4 +1,4 @@
-//! Calls to the streams of a sole user.
+//! Requests of model clients.
 
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl Client {
                 let events = Events::new(base64, self.bare_events);
                 match up_to_the_tail(response.into_body(), events, self.deadline).await {
                     Some(reply) => done(OwnReply { base64, ..reply }),
-                    None => Ending::Unknown("the answer broke off before the first event".into()),
+                    None => Ending::Unknown("response ended before the first event".into()),
                 }
             }
             Ok(response) => match self.whole(response).await {

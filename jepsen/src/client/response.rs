@@ -90,7 +90,7 @@ fn bucket_answer(op: &BucketOp, status: u16, body: &[u8]) -> Option<BucketAnswer
 pub(super) fn records(stream: &str, response: &Response<Bytes>, cursor: &mut Cursor) -> Ending {
     let (headers, format) = (response.headers(), Format::of(stream));
     let Some(next) = text(headers, "Stream-Next-Offset") else {
-        return Ending::Unknown("the answer has no Stream-Next-Offset".into());
+        return Ending::Unknown("response has no Stream-Next-Offset header".into());
     };
     let closed = is_true(headers, "Stream-Closed");
     let (tags, mut garbage) = cursor.advance(format, response.body());
@@ -98,7 +98,10 @@ pub(super) fn records(stream: &str, response: &Response<Bytes>, cursor: &mut Cur
     let content_type = text(headers, "Content-Type").unwrap_or_default();
     let is_whole = format != Format::Json || !response.body().is_empty();
     if response.status().as_u16() == 200 && (content_type != format.content_type() || !is_whole) {
-        garbage.get_or_insert(format!("{} bytes of `{content_type}`", response.body().len()));
+        garbage.get_or_insert(format!(
+            "unexpected body of {} bytes with content type `{content_type}`",
+            response.body().len()
+        ));
     }
     cursor.from.clone_from(&next);
     Ending::Done(Answer::Read(Seen {

@@ -1,5 +1,7 @@
 //! Outcomes of calls.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::OwnReply;
@@ -49,7 +51,19 @@ pub enum Ending {
     Unknown(String),
 }
 
+/// The value of [`Ending::Unknown`] that marks an ambiguous duplicate in the history format.
+const AMBIGUOUS_DUPLICATE: &str = "stored, by this call or by another";
+
 impl Ending {
+    /// The outcome of an append whose sequence number is stored, with either its own record or that of another producer.
+    pub(crate) fn ambiguous_duplicate() -> Self {
+        Self::Unknown(AMBIGUOUS_DUPLICATE.into())
+    }
+
+    pub(crate) fn is_ambiguous_duplicate(&self) -> bool {
+        *self == Self::ambiguous_duplicate()
+    }
+
     /// Whether it was an append that had been stored before.
     pub(crate) fn is_repeat(&self) -> bool {
         matches!(self, Self::Done(Answer::Appended { stored, .. }) if matches!(stored, Stored::Before(_)))
@@ -214,4 +228,30 @@ pub enum Refusal {
         /// The code in the error body, if there is one.
         code: String,
     },
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotSent => f.write_str("not sent"),
+            Self::Unavailable { code } => write!(f, "unavailable ({code})"),
+            Self::NotFound => f.write_str("not found"),
+            Self::Closed { next: None } => f.write_str("stream closed"),
+            Self::Closed { next: Some(next) } => write!(f, "stream closed at {next}"),
+            Self::ContentType => f.write_str("content type mismatch"),
+            Self::StreamSeq => f.write_str("Stream-Seq conflict"),
+            Self::Fenced { epoch } => write!(f, "fenced by epoch {epoch}"),
+            Self::Gap { expected, received } => write!(f, "sequence gap (expected {expected}, received {received})"),
+            Self::MustStartAtZero => f.write_str("a new epoch must start at sequence 0"),
+            Self::IfMatch => f.write_str("precondition failed"),
+            Self::Buried => f.write_str("stream gone"),
+            Self::Conflict => f.write_str("conflict"),
+            Self::BeyondTail => f.write_str("offset beyond the tail"),
+            Self::Gone { earliest: None } => f.write_str("offset trimmed"),
+            Self::Gone {
+                earliest: Some(earliest),
+            } => write!(f, "offset trimmed (earliest offset {earliest})"),
+            Self::Other { status, code } => write!(f, "{status} {code}"),
+        }
+    }
 }

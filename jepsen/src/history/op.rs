@@ -202,3 +202,14 @@ pub enum Live {
     /// Server-sent events, for some time.
     Sse,
 }
+
+impl std::fmt::Display for Policy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.age_s, self.bytes) {
+            (None, None) => f.write_str("no retention"),
+            (Some(age_s), None) => write!(f, "retention {age_s} s"),
+            (None, Some(bytes)) => write!(f, "retention {bytes} bytes"),
+            (Some(age_s), Some(bytes)) => write!(f, "retention {age_s} s, {bytes} bytes"),
+        }
+    }
+}

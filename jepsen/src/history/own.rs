@@ -182,7 +182,10 @@ impl fmt::Display for OwnCall {
         match &self.action {
             Action::Create(new) => {
                 match &new.source {
-                    Some(source) => write!(f, "fork {} at {:?}+{}", source.stream, source.offset, source.sub)?,
+                    Some(Source { stream, offset, sub }) => {
+                        let offset = offset.map_or("tail".into(), |offset| offset.to_string());
+                        write!(f, "fork {stream} at {offset}+{sub}")?;
+                    }
                     None => write!(f, "create {}", new.write.content_type)?,
                 }
                 if let Some(ttl_s) = new.ttl_s {
@@ -192,7 +195,7 @@ impl fmt::Display for OwnCall {
                     write!(f, " expires at {ms} ms")?;
                 }
                 if new.keeps != Policy::default() {
-                    write!(f, " {:?}", new.keeps)?;
+                    write!(f, " ({})", new.keeps)?;
                 }
                 write!(f, " with{}", new.write)?;
             }
@@ -207,18 +210,18 @@ impl fmt::Display for OwnCall {
             } => {
                 write!(f, "read from {from}")?;
                 if let Some(max) = max_bytes {
-                    write!(f, " at most {max}")?;
+                    write!(f, " max_bytes {max}")?;
                 }
                 f.write_str(match live {
-                    Some(Live::LongPoll) => " by long-poll",
-                    Some(Live::Sse) => " by events",
+                    Some(Live::LongPoll) => " (long-poll)",
+                    Some(Live::Sse) => " (sse)",
                     None => "",
                 })?;
-                f.write_str(if *gzip { " in gzip" } else { "" })?;
+                f.write_str(if *gzip { " (gzip)" } else { "" })?;
             }
-            Action::Publish { at, blob } => write!(f, "publish {} bytes at {at}", blob.len())?,
-            Action::Fetch { at } => write!(f, "fetch snapshot {at}")?,
-            Action::Trim { at } => write!(f, "trim below {at}")?,
+            Action::Publish { at, blob } => write!(f, "publish snapshot of {} bytes at {at}", blob.len())?,
+            Action::Fetch { at } => write!(f, "get snapshot at {at}")?,
+            Action::Trim { at } => write!(f, "trim before {at}")?,
         }
         for (name, condition) in [("if-match", &self.if_match), ("if-none-match", &self.if_none_match)] {
             if let Some(condition) = condition {
@@ -232,7 +235,7 @@ impl fmt::Display for OwnCall {
 impl fmt::Display for Write {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, " {} bytes", self.stored.len())?;
-        f.write_str(if self.gzip { " in gzip" } else { "" })?;
+        f.write_str(if self.gzip { " (gzip)" } else { "" })?;
         f.write_str(if self.close { " and close" } else { "" })?;
         if let Some(producer) = &self.producer {
             write!(f, " as {producer}")?;
@@ -248,15 +251,15 @@ impl fmt::Display for OwnReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.status, self.code)?;
         if let Some(next) = self.next {
-            write!(f, " up to {next}")?;
+            write!(f, " next offset {next}")?;
         }
         if let Some(earliest) = self.earliest {
-            write!(f, ", begins at {earliest}")?;
+            write!(f, ", earliest offset {earliest}")?;
         }
         if !self.body.is_empty() {
             write!(f, ", {} bytes", self.body.len())?;
         }
-        f.write_str(if self.up_to_date { ", the tail" } else { "" })?;
+        f.write_str(if self.up_to_date { ", up to date" } else { "" })?;
         f.write_str(if self.closed { ", closed" } else { "" })
     }
 }

@@ -89,7 +89,7 @@ impl Recorder {
             return if event.invoked.order > recovery_from || others.any(is_before) {
                 ending
             } else {
-                Ending::Unknown("stored, by this call or by another".into())
+                Ending::ambiguous_duplicate()
             };
         }
         Ending::Done(Answer::Appended {

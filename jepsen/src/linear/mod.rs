@@ -1,4 +1,4 @@
-//! Linearizability: some order of the calls, consistent with real time, explains every answer.
+//! Linearizability: some order of the requests, consistent with real time, explains every response.
 //!
 //! The search is that of Wing and Gong with Lowe's cache of visited states, for one stream at a time, because streams are independent
 //! (P-compositionality). These make it fast, and change no verdict:
@@ -147,7 +147,8 @@ fn check_history(stream: &StreamHistory<'_>, offsets_are_bytes: bool, budget: Bu
         Found::OutOfBudget(what) => {
             let (steps, states, calls) = (search.steps, search.visited.len(), calls.calls.len());
             Verdict::unknown(format!(
-                "{stream}: {what} spent after {steps} steps and {states} states; at most {} of {calls} calls were explained",
+                "{stream}: the search reached its {what} limit after {steps} steps and {states} states, \
+                 with {} of {calls} requests linearized",
                 search.most_taken
             ))
         }

@@ -162,7 +162,7 @@ impl<'a> Search<'a> {
             self.most_taken = self.most_taken.max(answered - self.pending.left);
         }
         if self.skipped {
-            Found::OutOfBudget("the unconfirmed writes are")
+            Found::OutOfBudget("unconfirmed-write")
         } else {
             Found::NoOrder
         }
@@ -175,9 +175,9 @@ impl<'a> Search<'a> {
         let is_full = self.visited.len() == self.visited.capacity();
         let held = self.path_bytes + if is_full { room * 3 } else { room };
         if self.steps > self.budget.steps {
-            Some("the steps are")
+            Some("step")
         } else if held > self.budget.bytes {
-            Some("the memory is")
+            Some("memory")
         } else {
             None
         }
@@ -314,8 +314,8 @@ impl<'a> Search<'a> {
             stuck.iter().map(event).collect()
         };
         let because = format!(
-            "{stream}: no order of the calls explains all answers. The longest valid prefix leads to {}; \
-             then none of {stuck:?} can come next",
+            "{stream}: the history is not linearizable: the longest valid prefix leads to the state ({}), \
+             which none of the requests {stuck:?} can follow",
             state.describe(),
         );
         let operations: BTreeSet<u32> = last.iter().map(event).chain(stuck).collect();

@@ -393,7 +393,7 @@ fn a_search_that_takes_too_many_steps_is_undecided() {
     };
     let verdict = check_stream(&run.history(), "log-0", few);
     assert!(
-        matches!(&verdict, Verdict::Unknown { because } if because.contains("steps are spent")),
+        matches!(&verdict, Verdict::Unknown { because } if because.contains("step limit")),
         "{verdict:?}"
     );
 }
@@ -412,7 +412,7 @@ fn a_search_that_takes_too_much_memory_is_undecided() {
     };
     let verdict = check_stream(&run.history(), "log-0", small);
     assert!(
-        matches!(&verdict, Verdict::Unknown { because } if because.contains("memory is spent")),
+        matches!(&verdict, Verdict::Unknown { because } if because.contains("memory limit")),
         "{verdict:?}"
     );
 }

@@ -40,7 +40,7 @@ impl From<Tag> for String {
 
 /// Text that is not a tag.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a tag like c3.17")]
+#[error("invalid record tag `{0}`: expected a tag such as c3.17")]
 pub struct NotATag(String);
 
 impl FromStr for Tag {

@@ -10,12 +10,12 @@ use super::{LEN_MIN, Tag, letters};
 /// # Errors
 /// [`Garbage`] if it is no array, or has a message that no workload sent.
 pub(super) fn messages(array: &[u8], numbers_anew: bool) -> Result<Vec<Tag>, Garbage> {
-    let wrong = |why: &str, at: &[u8]| Err(Garbage::at(why, at));
+    let wrong = |why: &'static str, at: &[u8]| Err(Garbage::at(why, at));
     if array == b"[]" {
         return Ok(Vec::new());
     }
     let Some(mut rest) = array.strip_prefix(b"[") else {
-        return wrong("no array begins here", array);
+        return wrong("expected a JSON array", array);
     };
     let mut tags = Vec::new();
     loop {
@@ -25,7 +25,7 @@ pub(super) fn messages(array: &[u8], numbers_anew: bool) -> Result<Vec<Tag>, Gar
             .or_else(|| rest.strip_prefix(b"\""))
             .unwrap_or_default();
         let Ok(Some((tag, len))) = parse_head(text) else {
-            return wrong("no message begins here", rest);
+            return wrong("expected a message", rest);
         };
         let len = len.max(LEN_MIN);
         let (before, behind) = Format::Json.shape(tag, len).around();
@@ -34,13 +34,13 @@ pub(super) fn messages(array: &[u8], numbers_anew: bool) -> Result<Vec<Tag>, Gar
             .filter(|_| rest[0] == before.as_bytes()[0])
             .and_then(|text| strip_body(text, tag, len, whole)?.strip_prefix(behind.as_bytes()));
         let Some(after) = after else {
-            return wrong("a message is not as it was written", rest);
+            return wrong("corrupt message", rest);
         };
         tags.push(tag);
         rest = match after {
             b"]" => return Ok(tags),
             [b',', rest @ ..] => rest,
-            _ => return wrong("no message ends here", after),
+            _ => return wrong("expected `,` or `]`", after),
         };
     }
 }
@@ -72,14 +72,17 @@ pub struct Cut {
 
 /// Bytes that no workload wrote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Garbage(String);
+#[error("{reason} at `{}`", .excerpt.escape_debug())]
+pub struct Garbage {
+    reason: &'static str,
+    excerpt: String,
+}
 
 impl Garbage {
     /// An error with the bytes at which it occurred.
-    fn at(why: &str, bytes: &[u8]) -> Self {
-        let shown = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).into_owned();
-        Self(format!("{why}, at `{}`", shown.escape_debug()))
+    fn at(why: &'static str, bytes: &[u8]) -> Self {
+        let excerpt = String::from_utf8_lossy(&bytes[..bytes.len().min(40)]).into_owned();
+        Self { reason: why, excerpt }
     }
 }
 
@@ -190,7 +193,7 @@ fn next_record(format: Format, bytes: &[u8]) -> Result<Option<(Tag, usize)>, Gar
         return Ok(None);
     }
     if !is_record(format, tag, len, &bytes[..len as usize]) {
-        return Err(Garbage::at("a record's bytes are not those that were written", bytes));
+        return Err(Garbage::at("corrupt record body", bytes));
     }
     Ok(Some((tag, len as usize)))
 }
@@ -235,16 +238,16 @@ fn strip_number(bytes: &[u8], mut number: u32) -> Option<&[u8]> {
 
 /// The tag and the length at the beginning of a record; `None` if there are too few bytes.
 fn parse_head(bytes: &[u8]) -> Result<Option<(Tag, u32)>, Garbage> {
-    let wrong = |why: &str| Err(Garbage::at(why, bytes));
+    let wrong = |why: &'static str| Err(Garbage::at(why, bytes));
     let head = &bytes[..bytes.len().min(LEN_MIN as usize)];
     if head.first().is_some_and(|byte| *byte != b'<') {
-        return wrong("no record begins here");
+        return wrong("expected a record");
     }
     let Some(end) = head.iter().position(|byte| *byte == b'>') else {
         return if head.len() < LEN_MIN as usize {
             Ok(None)
         } else {
-            wrong("a record's head has no end")
+            wrong("unterminated record header")
         };
     };
     let text = std::str::from_utf8(&head[1..end]).unwrap_or("");
@@ -253,8 +256,8 @@ fn parse_head(bytes: &[u8]) -> Result<Option<(Tag, u32)>, Garbage> {
         .and_then(|(tag, len)| Some((tag.parse::<Tag>().ok()?, len.parse::<u32>().ok()?)));
     match parsed {
         // Longer than any record of a workload. The parser would wait for bytes that never come.
-        Some((_, len)) if len > LEN_MAX => wrong("the length in a record's head is too large"),
+        Some((_, len)) if len > LEN_MAX => wrong("record length out of range"),
         Some(found) => Ok(Some(found)),
-        None => wrong("a record's head is malformed"),
+        None => wrong("malformed record header"),
     }
 }

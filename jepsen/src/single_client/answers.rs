@@ -1,4 +1,4 @@
-//! What each request of a sole user does, and how it is answered: `docs/api.md` as a program.
+//! The effect of each request, and its response: an executable form of `docs/api.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::contents::media_type;
 use super::expected::{Expected, precondition_failed};
 use super::stream::Stream;
-use super::{Kind, Moment, Tagged, Tags, World};
+use super::{Kind, Mismatch, Moment, Tagged, Tags, World};
 use crate::client::BEGINNING;
 use crate::history::{Action, NewStream, OwnCall, OwnReply, Producer, Source, Write};
 
@@ -153,7 +153,7 @@ impl Stream {
         match &self.snapshot {
             Some((newest, blob)) if *newest == at => {
                 let is_same = reply.is_none_or(|reply| reply.body == **blob);
-                let objection = (!is_same).then(|| "should return the snapshot as it was published".to_owned());
+                let objection = (!is_same).then_some(Mismatch::SnapshotContent);
                 Expected::refused(200, "").objecting(objection)
             }
             _ => Expected::refused(404, "snapshot_not_found"),
@@ -167,7 +167,7 @@ impl Stream {
         self.forget(at);
         let earliest = self.earliest;
         let is_same = reply.is_none_or(|reply| reply.earliest == Some(earliest));
-        let objection = (!is_same).then(|| format!("should say that the stream begins at {earliest}"));
+        let objection = (!is_same).then_some(Mismatch::EarliestOffset(earliest));
         Expected::refused(204, "").objecting(objection)
     }
 }

@@ -1,5 +1,6 @@
-//! The answer that a request of a sole user must get.
+//! The response that the model predicts for a request.
 
+use super::Mismatch;
 use super::stream::Stream;
 use crate::history::OwnReply;
 
@@ -12,7 +13,7 @@ pub(super) struct Expected {
     pub(super) closed: Option<bool>,
     pub(super) producer: Option<(u64, u64)>,
     /// What is wrong with the rest of the answer.
-    pub(super) objection: Option<String>,
+    pub(super) objection: Option<Mismatch>,
 }
 
 impl Expected {
@@ -38,31 +39,30 @@ impl Expected {
         Self { code, ..self }
     }
 
-    pub(super) fn objecting(self, objection: Option<String>) -> Self {
+    pub(super) fn objecting(self, objection: Option<Mismatch>) -> Self {
         Self { objection, ..self }
     }
 
     /// Compares it with the answer that came.
-    pub(super) fn check(&self, reply: &OwnReply) -> Result<(), String> {
+    pub(super) fn check(&self, reply: &OwnReply) -> Result<(), Mismatch> {
         let Self { status, code, .. } = self;
         if (reply.status, &*reply.code) != (*status, code) {
-            return Err(format!("should be answered {status} {code}"));
+            return Err(Mismatch::Status { status: *status, code });
         }
         if let Some(next) = self.next
             && reply.next != Some(next)
         {
-            return Err(format!("should say that the stream ends at {next}"));
+            return Err(Mismatch::NextOffset(next));
         }
         if let Some(closed) = self.closed
             && reply.closed != closed
         {
-            let is = if closed { "is" } else { "isn't" };
-            return Err(format!("should say that the stream {is} closed"));
+            return Err(Mismatch::Closed(closed));
         }
         if let Some((epoch, seq)) = self.producer
             && reply.producer != self.producer
         {
-            return Err(format!("should say that epoch {epoch} seq {seq} was accepted last"));
+            return Err(Mismatch::Producer { epoch, seq });
         }
         self.objection.clone().map_or(Ok(()), Err)
     }

@@ -1,16 +1,16 @@
-//! Prediction of the answers that a stream's only user gets, with all options of streams combined.
+//! The single-client model: predicts every response for streams that only one client uses, with any combination of options.
 //!
-//! | file | what it does |
+//! | file | content |
 //! |---|---|
-//! | `stream` | one stream: its bytes, and what it may forget |
-//! | `answers` | what each request does, and how it is answered |
+//! | `stream` | the data, retention and expiry of one stream |
+//! | `answers` | the effect of each request, and its response |
 //! | `reads` | the same for HEAD and GET |
-//! | `expected` | an answer, and its comparison with the one that came |
-//! | `contents` | bodies as users have them |
+//! | `expected`, `mismatch` | a predicted response, and how the actual one differs |
+//! | `contents` | generated request bodies |
 //!
-//! A write of unknown outcome may take effect at any later time, or never. So there may be several [`World`]s; each answer rules out those
-//! that it contradicts. Time decides when a stream expires and what it forgets. A server never does so before one of its clocks
-//! shows that it may, and shows no stream that has expired by all of them.
+//! An indeterminate write may take effect at any later time, or never. The model therefore tracks a set of candidate states ([`World`]),
+//! and each response eliminates those that contradict it. A server may expire a stream or delete data only once one of its clocks has
+//! reached the deadline, and must not serve a stream that has expired by all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,14 @@ use crate::history::{Action, Answer, Ending, History, NewStream, OwnCall, OwnRep
 mod answers;
 mod contents;
 mod expected;
+mod mismatch;
 mod reads;
 mod stream;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use contents::Kind;
+pub(crate) use mismatch::Mismatch;
 pub(crate) use stream::{Span, Stream};
 
 /// The prefix of the names of such streams. The number of their user follows.
@@ -190,7 +192,7 @@ impl Worlds {
         call: &OwnCall,
         ending: &Ending,
         moment: &Moment<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Mismatch> {
         if !matches!(ending, Ending::Done(_)) {
             self.may_have_forked(call);
         }
@@ -236,13 +238,13 @@ impl Worlds {
         reply: &OwnReply,
         used_ns: Option<u64>,
         moment: &Moment<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Mismatch> {
         let is_overdue = |world: &World| {
             let stream = world.streams.get(name).filter(|stream| stream.id != moment.event);
             stream.is_some_and(|stream| stream.must_have_expired(used_ns, moment.span, moment.clocks))
         };
         if reply.status < 400 && self.possible.iter().all(is_overdue) {
-            return Err("should find that the stream has expired".to_owned());
+            return Err(Mismatch::NotExpired);
         }
         Ok(())
     }
@@ -264,7 +266,7 @@ impl Worlds {
         call: &OwnCall,
         reply: &OwnReply,
         moment: &Moment<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Mismatch> {
         let mut before = std::mem::take(&mut self.possible);
         let mut next = 0;
         while next < before.len() {
@@ -310,14 +312,14 @@ impl Worlds {
                 Err(why) => drop(objection.get_or_insert(why)),
             }
         }
-        if self.possible.is_empty() {
-            return Err(objection.unwrap_or_default());
+        if let Some(mismatch) = objection.filter(|_| self.possible.is_empty()) {
+            return Err(mismatch);
         }
         self.learn_tag(name, call, reply)
     }
 
     /// Remembers what the entity tag of an answer stands for.
-    fn learn_tag(&mut self, name: &Arc<str>, call: &OwnCall, reply: &OwnReply) -> Result<(), String> {
+    fn learn_tag(&mut self, name: &Arc<str>, call: &OwnCall, reply: &OwnReply) -> Result<(), Mismatch> {
         let streams: Vec<u32> = self
             .possible
             .iter()
@@ -337,9 +339,7 @@ impl Worlds {
             is_tail: !is_read || reply.up_to_date || reply.closed,
         };
         match self.tags.entry(name.clone()).or_default().insert(etag.clone(), tagged) {
-            Some(before) if before != tagged => {
-                Err(format!("has the tag {etag}, which stood for another state before"))
-            }
+            Some(before) if before != tagged => Err(Mismatch::ReusedEtag(etag.clone())),
             _ => Ok(()),
         }
     }

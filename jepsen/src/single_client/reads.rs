@@ -1,8 +1,8 @@
-//! How a sole user's HEAD and GET are answered.
+//! The responses to HEAD and GET.
 
 use super::expected::Expected;
 use super::stream::Stream;
-use super::{Kind, Moment};
+use super::{Kind, Mismatch, Moment};
 use crate::client::BEGINNING;
 use crate::history::{Live, OwnCall, OwnReply};
 
@@ -13,16 +13,19 @@ const CHARACTER_BYTES_MAX: u64 = 4;
 type Options = (Option<u64>, Option<Live>);
 
 /// The first objection whose condition holds.
-fn first<const N: usize>(objections: [(bool, &str); N]) -> Option<String> {
+fn first<const N: usize>(objections: [(bool, Mismatch); N]) -> Option<Mismatch> {
     let found = objections.into_iter().find(|(holds, _)| *holds);
-    found.map(|(_, objection)| objection.to_owned())
+    found.map(|(_, objection)| objection)
 }
 
-fn differs(got: &[u8], wanted: &[u8]) -> Option<String> {
+fn differs(got: &[u8], wanted: &[u8]) -> Option<Mismatch> {
     (got != wanted).then(|| {
         let common = got.iter().zip(wanted).take_while(|(one, other)| one == other).count();
-        let (got, wanted) = (got.len(), wanted.len());
-        format!("has other bytes than were stored, from byte {common} on ({got} bytes, not {wanted})")
+        Mismatch::Body {
+            at: common,
+            got: got.len(),
+            expected: wanted.len(),
+        }
     })
 }
 
@@ -43,11 +46,11 @@ impl Stream {
         let snapshot = self.snapshot.as_ref().map(|(at, _)| *at);
         let objection = [
             (reply.content_type.as_ref() != Some(&self.content_type))
-                .then(|| format!("should have the type {}", self.content_type)),
-            (reply.ttl_s != self.ttl_s).then(|| format!("should have the TTL {:?}", self.ttl_s)),
-            (reply.keeps != self.keeps).then(|| format!("should have the retention {:?}", self.keeps)),
-            (reply.snapshot != snapshot).then(|| format!("should name the snapshot {snapshot:?}")),
-            reply.is_fresh.then(|| "should not be kept by caches".to_owned()),
+                .then(|| Mismatch::ContentType(self.content_type.clone())),
+            (reply.ttl_s != self.ttl_s).then_some(Mismatch::Ttl(self.ttl_s)),
+            (reply.keeps != self.keeps).then_some(Mismatch::Retention(self.keeps)),
+            (reply.snapshot != snapshot).then_some(Mismatch::SnapshotOffset(snapshot)),
+            reply.is_fresh.then_some(Mismatch::Cacheable),
         ];
         let status = if is_known(call, reply) { 304 } else { 200 };
         Expected::at(status, self).objecting(objection.into_iter().flatten().next())
@@ -87,11 +90,11 @@ impl Stream {
             _ => 200,
         };
         let objection = match options.1 {
-            _ if !(start..=self.tail).contains(&next) => Some(format!("should end between {start} and {}", self.tail)),
-            Some(Live::Sse) => self.objection_to_events(start, next, reply),
-            _ if from == BEGINNING && status == 200 && self.keeps_too_much() => {
-                Some("shows bytes that should be deleted".to_owned())
+            _ if !(start..=self.tail).contains(&next) => {
+                Some(Mismatch::NextOffsetOutOfRange { start, tail: self.tail })
             }
+            Some(Live::Sse) => self.objection_to_events(start, next, reply),
+            _ if from == BEGINNING && status == 200 && self.keeps_too_much() => Some(Mismatch::RetainedBeyondSize),
             _ => self.objection_to_response(start, next, options, reply),
         };
         Expected {
@@ -102,7 +105,7 @@ impl Stream {
         }
     }
 
-    fn objection_to_response(&self, start: u64, next: u64, options: Options, reply: &OwnReply) -> Option<String> {
+    fn objection_to_response(&self, start: u64, next: u64, options: Options, reply: &OwnReply) -> Option<Mismatch> {
         let (max_bytes, live) = options;
         let (kind, stored, is_tail) = (self.kind(), self.slice(start, next), next == self.tail);
         let is_continued = self.slice(next, next + 1).first().is_some_and(|byte| byte >> 6 == 0b10);
@@ -112,29 +115,20 @@ impl Stream {
         let expires = self.ttl_s.is_some() || self.expires_ms.is_some();
         let may_change = expires || is_tail && !self.closed && live.is_none();
         first([
-            (next == start && !is_tail, "should have at least one byte"),
-            (
-                reply.up_to_date != is_tail,
-                "should say rightly whether it reached the tail",
-            ),
-            (reply.ttl_s != self.ttl_s, "should have the TTL of the stream"),
-            (
-                reply.is_fresh && may_change,
-                "should be checked by caches before each use",
-            ),
-            (
-                kind != Kind::Json && is_too_long,
-                "should have at most the bytes that were asked for",
-            ),
+            (next == start && !is_tail, Mismatch::NoProgress),
+            (reply.up_to_date != is_tail, Mismatch::UpToDate),
+            (reply.ttl_s != self.ttl_s, Mismatch::Ttl(self.ttl_s)),
+            (reply.is_fresh && may_change, Mismatch::Cacheable),
+            (kind != Kind::Json && is_too_long, Mismatch::TooLong),
             (
                 kind == Kind::Text && is_continued && incomplete_character(&stored) > 0,
-                "should end between two characters",
+                Mismatch::SplitCharacter,
             ),
         ])
         .or_else(|| differs(&reply.body, &kind.as_read(&stored)).filter(|_| reply.status == 200))
     }
 
-    fn objection_to_events(&self, start: u64, next: u64, reply: &OwnReply) -> Option<String> {
+    fn objection_to_events(&self, start: u64, next: u64, reply: &OwnReply) -> Option<Mismatch> {
         let (kind, stored) = (self.kind(), self.slice(start, next));
         // What the next append may continue waits for it.
         let waiting = match self.slice(start, self.tail) {
@@ -154,20 +148,14 @@ impl Stream {
             Kind::Json => {
                 let messages = |array: &Vec<u8>| Some(array.strip_prefix(b"[")?.strip_suffix(b"]")?.to_vec());
                 let Some(messages) = reply.events.iter().map(messages).collect::<Option<Vec<_>>>() else {
-                    return Some("should have an array in each event".to_owned());
+                    return Some(Mismatch::EventNotArray);
                 };
                 ([b"[", &messages.join(&b',')[..], b"]"].concat(), kind.as_read(&stored))
             }
         };
         first([
-            (
-                reply.base64 != (kind == Kind::Bytes),
-                "should be in base64 exactly if it is neither text nor JSON",
-            ),
-            (
-                reply.up_to_date && next != self.tail - waiting,
-                "should say rightly whether it reached the tail",
-            ),
+            (reply.base64 != (kind == Kind::Bytes), Mismatch::EventEncoding),
+            (reply.up_to_date && next != self.tail - waiting, Mismatch::UpToDate),
         ])
         .or_else(|| differs(&got, &wanted))
     }

@@ -1,4 +1,4 @@
-//! One stream of a sole user: its bytes, and what it may forget.
+//! The model of one stream: its data, retention and expiry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -28,11 +28,11 @@ impl Play {
         }
     }
 
-    fn end(&mut self, name: &str, action: Action, ending: Ending) -> Result<(), String> {
+    fn end(&mut self, name: &str, action: Action, ending: Ending) -> Result<(), Mismatch> {
         self.observe(name, &OwnCall::of(action), &ending)
     }
 
-    fn observe(&mut self, name: &str, call: &OwnCall, ending: &Ending) -> Result<(), String> {
+    fn observe(&mut self, name: &str, call: &OwnCall, ending: &Ending) -> Result<(), Mismatch> {
         self.event += 1;
         self.now_ms += 1000;
         let moment = Moment {
@@ -46,7 +46,7 @@ impl Play {
         self.worlds.observe(&name.into(), call, ending, &moment)
     }
 
-    fn call(&mut self, name: &str, action: Action, reply: OwnReply) -> Result<(), String> {
+    fn call(&mut self, name: &str, action: Action, reply: OwnReply) -> Result<(), Mismatch> {
         self.end(name, action, Ending::Done(Answer::Own(Box::new(reply))))
     }
 
@@ -121,7 +121,7 @@ fn a_read_shows_exactly_what_was_stored() {
     play.call("own-1-0", append("c"), status(204, 3)).unwrap();
     play.call("own-1-0", read(), shows(3, "abc")).unwrap();
     let why = play.call("own-1-0", read(), shows(3, "abx")).unwrap_err();
-    assert!(why.contains("from byte 2 on"), "{why}");
+    assert!(matches!(why, Mismatch::Body { at: 2, .. }), "{why}");
 }
 
 #[test]

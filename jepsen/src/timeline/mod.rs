@@ -193,12 +193,12 @@ fn calls(history: &History) -> Vec<CallBar> {
             let call = &mut calls[places[id]];
             point_ns = call.from_ns.max(point_ns);
             call.point_ns = Some(point_ns);
-            call.words += &format!("\n    call {number} of {explained} in the order found for {stream}");
+            call.words += &format!("\n    position {number} of {explained} in the linearization of {stream}");
         }
         for id in &stuck {
             let call = &mut calls[places[id]];
             call.stuck = true;
-            call.words += &format!("\n    cannot come next after the {explained} calls that are explained");
+            call.words += &format!("\n    cannot follow the longest linearizable prefix ({explained} requests)");
         }
     }
     calls
