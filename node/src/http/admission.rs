@@ -1,11 +1,9 @@
 //! Admission: the classes of requests that the listener distinguishes, and its responses to those that it does not admit.
 
-use http::{HeaderValue, Method, Response, header, request::Parts};
+use http::request::Parts;
 
 use super::{
-    Http, ResponseBody,
-    errors::ErrorCode,
-    response,
+    errors::{ApiError, ErrorCode},
     routes::{AdminEndpoint, Route, route},
 };
 
@@ -49,32 +47,17 @@ pub(crate) enum NotAdmitted {
     UnreadBodies,
 }
 
-impl Http {
-    /// The response to a request that the listener does not admit.
-    pub(crate) fn reject(
-        &self,
-        method: &Method,
-        origin: Option<&HeaderValue>,
-        reason: NotAdmitted,
-    ) -> Response<ResponseBody> {
-        let error = match reason {
-            NotAdmitted::ConnectionLimit => {
+impl NotAdmitted {
+    pub(super) fn error(self) -> ApiError {
+        match self {
+            Self::ConnectionLimit => {
                 ErrorCode::Backpressure.with_message("too many connections (http.max_connections); retry later")
             }
-            NotAdmitted::NoClientCertificate => {
+            Self::NoClientCertificate => {
                 ErrorCode::Unauthorized.with_message("this node requires a TLS client certificate (tls.client_ca)")
             }
-            NotAdmitted::UnreadBodies => ErrorCode::Backpressure
+            Self::UnreadBodies => ErrorCode::Backpressure
                 .with_message("too many request bodies in flight (http.max_inflight); retry later"),
-        };
-        self.counts.rejected(error.status, error.code);
-        let mut response = response::error(error);
-        if method == Method::HEAD {
-            *response.body_mut() = ResponseBody::from(bytes::Bytes::new());
         }
-        let headers = response.headers_mut();
-        self.origins.add_headers(origin, headers);
-        headers.insert(header::DATE, self.date.now());
-        response
     }
 }

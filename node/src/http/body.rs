@@ -28,10 +28,7 @@ use http::HeaderMap;
 use http_body::Body;
 use net::rt::{self, Either, Instant};
 
-use super::{
-    errors::{ApiError, ErrorCode},
-    json,
-};
+use super::errors::{ApiError, ErrorCode};
 use crate::config;
 pub(super) use budget::{Budget, Reservation};
 use coding::{Coding, Decoder};
@@ -41,7 +38,6 @@ pub(super) struct Bodies {
     pub(super) budget: Arc<Budget>,
     max_bytes: u64,
     stall_timeout: Duration,
-    pub(super) json: json::Limits,
 }
 
 impl Bodies {
@@ -50,7 +46,6 @@ impl Bodies {
             budget: Budget::new(usize::try_from(config.max_inflight).unwrap_or(usize::MAX)),
             max_bytes: config.max_body,
             stall_timeout: config.stall_timeout,
-            json: json::Limits::of(config),
         }
     }
 

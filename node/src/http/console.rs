@@ -1,21 +1,8 @@
-//! Console: pages that show the streams and the cluster in a browser. `GET /` answers other programs with a short description in JSON.
+//! The files of the console, which shows the streams and the cluster in a browser.
 
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
-use serde_json::json;
+use http::{HeaderMap, HeaderValue, Method, header};
 
-use super::{
-    errors::ApiError,
-    request::not_allowed,
-    response::{self, full},
-    response_body::ResponseBody,
-};
-
-/// Only files of the console itself run in it, whatever streams contain.
-const CONTENT_SECURITY_POLICY: HeaderValue = HeaderValue::from_static(
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; base-uri 'none'; \
-     form-action 'none'; frame-ancestors 'none'",
-);
+use super::errors::{ApiError, not_allowed};
 
 /// The document may do anything but act as a page of this node.
 const SANDBOX: HeaderValue =
@@ -64,7 +51,8 @@ impl ConsoleFile {
         }
     }
 
-    fn content(self) -> (&'static str, &'static [u8]) {
+    /// The content type and the content.
+    pub(super) fn content(self) -> (&'static str, &'static [u8]) {
         match self {
             Self::Page => ("text/html; charset=utf-8", include_bytes!("console/index.html")),
             Self::Other(at) => match FILES[at] {
@@ -73,79 +61,10 @@ impl ConsoleFile {
             },
         }
     }
-
-    /// The response to a request with these headers.
-    pub(super) fn response(self, request: &HeaderMap) -> Response<ResponseBody> {
-        let mut response = if self == Self::Page && !accepts_html(request) {
-            let description = json!({
-                "server": "holdfast",
-                "version": env!("CARGO_PKG_VERSION"),
-                "streams": "/v1/stream/{path}",
-                "status": "/cluster/status",
-                "description": "/openapi.json",
-            });
-            response::json(StatusCode::OK, &description)
-        } else {
-            let (content_type, content) = self.content();
-            full(StatusCode::OK, content_type, Bytes::from_static(content))
-        };
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY);
-        headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-        // The next version of the program may have other files.
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        if self == Self::Page {
-            headers.append(header::VARY, HeaderValue::from_static("accept"));
-        }
-        response
-    }
 }
 
 /// Gives documents in streams an origin of their own: scripts in them must not read the token that the console keeps in that of the node.
 /// That holds for every content type, because browsers run scripts in more of them than a list would name.
 pub(super) fn isolate_documents(headers: &mut HeaderMap) {
     headers.entry(header::CONTENT_SECURITY_POLICY).or_insert(SANDBOX);
-}
-
-/// Whether the client names HTML, as browsers do for a page. `*/*` alone is how programs ask.
-fn accepts_html(request: &HeaderMap) -> bool {
-    let accepted = request.get_all(header::ACCEPT).iter();
-    let mut kinds = accepted
-        .filter_map(|list| list.to_str().ok())
-        .flat_map(|list| list.split(','));
-    kinds.any(|kind| {
-        let kind = kind.split(';').next().unwrap_or("").trim();
-        kind.eq_ignore_ascii_case("text/html")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn browsers_get_a_page_and_programs_get_json() {
-        let table = [
-            (None, "application/json"),
-            (Some("*/*"), "application/json"),
-            (Some("application/json, text/plain;q=0.5"), "application/json"),
-            (
-                Some("text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"),
-                "text/html; charset=utf-8",
-            ),
-            (
-                Some("application/json;q=0.1, Text/HTML;level=1"),
-                "text/html; charset=utf-8",
-            ),
-        ];
-        for (accept, expected) in table {
-            let mut headers = HeaderMap::new();
-            if let Some(accept) = accept {
-                headers.insert(header::ACCEPT, HeaderValue::from_static(accept));
-            }
-            let response = ConsoleFile::Page.response(&headers);
-            assert_eq!(response.headers()["content-type"], expected, "{accept:?}");
-            assert_eq!(response.headers()["vary"], "accept");
-        }
-    }
 }

@@ -267,6 +267,13 @@ impl ApiError {
     }
 }
 
+pub(super) fn not_allowed(allowed: &'static str) -> ApiError {
+    let message = format!("this path knows {allowed}");
+    ErrorCode::MethodNotAllowed
+        .with_message(message)
+        .with_header(header::ALLOW, HeaderValue::from_static(allowed))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,8 +4,7 @@ use http::{HeaderMap, HeaderName};
 
 use super::{
     errors::{ApiError, ErrorCode},
-    request::{plain_integer, single},
-    response::value,
+    headers::{plain_integer, single, value},
 };
 use crate::{
     stream::{Lifetime, Retention},

@@ -1,24 +1,22 @@
 //! Errors for refusals of the state machine, and for writes and reads that failed.
 
-use http::{HeaderName, HeaderValue, header, request::Parts};
+use http::{HeaderValue, header, request::Parts};
 
 use super::{
-    buckets,
     connection::ConnectionInfo,
     errors::{ApiError, ErrorCode},
-    forks,
-    request::{PRODUCER_EPOCH, STREAM_CLOSED},
-    response::{STREAM_NEXT_OFFSET, TRUE, value},
+    headers::{
+        PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET,
+        STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, TRUE, value,
+    },
 };
 use crate::{
-    service::{ReadError, WriteError},
-    stream::{Field, Offset, ReadRefusal, Refusal, SnapshotRefusal, StreamPosition},
+    service::{ReadError, WriteError, log_format::UpgradeUnfinished},
+    stream::{
+        BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, Offset, ReadRefusal, Refusal, SnapshotRefusal,
+        StreamPosition,
+    },
 };
-
-pub(super) const STREAM_SNAPSHOT_OFFSET: HeaderName = HeaderName::from_static("stream-snapshot-offset");
-pub(super) const STREAM_EARLIEST_OFFSET: HeaderName = HeaderName::from_static("stream-earliest-offset");
-const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("producer-expected-seq");
-const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
 
 /// The error for a refusal of the state machine.
 pub(super) fn refused(refusal: &Refusal) -> ApiError {
@@ -76,10 +74,10 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
             Field::ProducerNumber => "Producer-Epoch and Producer-Seq are at most 2^53-1",
         }),
         Refusal::Full => ErrorCode::StreamFull.with_message("the stream has reached the last offset there is"),
-        Refusal::Bucket(refusal) => buckets::refused(*refusal),
+        Refusal::Bucket(refusal) => bucket(*refusal),
         Refusal::Snapshot(refusal) => snapshot(refusal),
         Refusal::Gone => gone(),
-        Refusal::Fork(refusal) => forks::refused(*refusal),
+        Refusal::Fork(refusal) => fork(*refusal),
     }
 }
 
@@ -91,11 +89,48 @@ pub(super) fn none_match(position: &StreamPosition) -> ApiError {
 }
 
 /// 503 for a write that some members of the cluster cannot read yet.
-pub(super) fn upgrade_unfinished() -> ApiError {
+pub(super) fn upgrade_unfinished(_: UpgradeUnfinished) -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(
         "nothing was stored: until all nodes are upgraded, PUT takes no Producer headers and no Stream-Seq with a body. \
          Create the stream without a body, then send it with POST",
     )
+}
+
+/// The error of a create that its bucket refused.
+pub(super) fn bucket(refusal: BucketRefusal) -> ApiError {
+    match refusal {
+        BucketRefusal::NotFound => bucket_not_found(),
+        BucketRefusal::Busy | BucketRefusal::Sealed { .. } => {
+            ErrorCode::BucketBusy.with_message("the bucket is being deleted, nothing was stored: send it again soon")
+        }
+        BucketRefusal::TooMany => ErrorCode::TooManyBuckets
+            .with_message("there are as many buckets as there may be: use one of them, or delete empty ones"),
+    }
+}
+
+/// 404 for a bucket.
+pub(super) fn bucket_not_found() -> ApiError {
+    ErrorCode::BucketNotFound.with_message("there is no such bucket: create it with PUT /{bucket}")
+}
+
+/// The error for a refused fork.
+pub(super) fn fork(refusal: ForkRefusal) -> ApiError {
+    match refusal {
+        ForkRefusal::NoSource => {
+            ErrorCode::ForkSourceNotFound.with_message("there is no stream to fork: look at Stream-Forked-From")
+        }
+        ForkRefusal::SourceGone => ErrorCode::ForkSourceGone
+            .with_message("the source was deleted, and is kept for the forks it has: fork one of these"),
+        ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone => ErrorCode::ForkSourceChanged.with_message(
+            "the source was deleted and created again meanwhile, or this took too long: no fork was made, try again",
+        ),
+        ForkRefusal::BeyondTail { tail } => read_failed(ReadError::Refused(ReadRefusal::BeyondTail { tail })),
+        ForkRefusal::Trimmed { earliest } => read_failed(ReadError::Refused(ReadRefusal::Trimmed { earliest })),
+        ForkRefusal::TooMany => ErrorCode::TooManyForks.with_message(format!(
+            "a stream has at most {FORKS_MAX} forks, and a fork is based on at most {FORK_DEPTH_MAX} streams, one \
+                 on the other: fork another one, or copy it"
+        )),
+    }
 }
 
 /// The error for a refusal of a snapshot command.

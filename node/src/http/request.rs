@@ -3,39 +3,31 @@
 //! Invalid input is refused, never guessed at: a header given twice, a part of the producer headers, a number with a sign. Only
 //! unknown query parameters are ignored, as the protocol requires.
 
+mod buckets;
+mod forks;
+mod listing;
 mod read;
+mod snapshots;
 mod write;
 
-use std::borrow::Cow;
+use http::{Method, Uri, header, request::Parts};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header, request::Parts};
-use percent_encoding::percent_decode_str;
+pub(super) use buckets::{BucketRequest, not_a_stream};
+pub(super) use read::{HeadRequest, LiveOptions, Mode, ReadRequest};
+pub(super) use snapshots::SnapshotRequest;
+pub(super) use write::{no_messages, sequence, typed};
 
 use super::{
-    buckets::BucketRequest,
-    cluster::ClusterPath,
     console::ConsoleFile,
-    errors::{ApiError, ErrorCode},
-    forks,
-    listing::listing,
-    routes::{AdminEndpoint, Route, route},
-    snapshots,
+    errors::{ApiError, not_allowed},
+    headers::condition,
+    routes::{AdminEndpoint, ClusterPath, Route, route, stream_at, stream_in},
 };
-use crate::service::listing::Listing;
-use crate::stream::{
-    Append, BadName, CONTENT_TYPE_BYTES_MAX, Condition, Create, Delete, ForkRequest, PRODUCER_NUMBER_MAX, StreamName,
+use crate::{
+    service::listing::Listing,
+    stream::{Append, Create, Delete, ForkRequest, StreamName},
 };
-pub(super) use read::{HeadRequest, Query, ReadRequest};
-pub(super) use write::{closed, no_messages, sequence, typed};
-
-pub(super) const STREAM_CLOSED: HeaderName = HeaderName::from_static("stream-closed");
-pub(super) const STREAM_SEQ: HeaderName = HeaderName::from_static("stream-seq");
-pub(super) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id");
-pub(super) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
-pub(super) const PRODUCER_SEQ: HeaderName = HeaderName::from_static("producer-seq");
-
-/// The default content type of a stream.
-pub(super) const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
+use listing::listing;
 
 /// A request, without its body.
 #[derive(Debug)]
@@ -67,7 +59,7 @@ pub(super) enum ApiRequest {
     /// HEAD.
     Head(StreamName, HeadRequest),
     /// Anything about its snapshots.
-    Snapshots(StreamName, snapshots::SnapshotRequest),
+    Snapshots(StreamName, SnapshotRequest),
 }
 
 impl ApiRequest {
@@ -94,6 +86,27 @@ impl ApiRequest {
         }
     }
 
+    /// Makes a read local if it names no `consistency`.
+    pub(super) fn read_locally_by_default(&mut self, uri: &Uri) {
+        let mut names = uri.query().unwrap_or("").split('&').map(|pair| pair.split('=').next());
+        if names.any(|name| name == Some("consistency")) {
+            return;
+        }
+        match self {
+            Self::Read(_, ReadRequest { local, .. })
+            | Self::Head(_, HeadRequest { local, .. })
+            | Self::List(_, Listing { local, .. })
+            | Self::Bucket(_, BucketRequest::Get { local })
+            | Self::Snapshots(
+                _,
+                SnapshotRequest::Newest { local }
+                | SnapshotRequest::Fetch { local, .. }
+                | SnapshotRequest::Bootstrap { local },
+            ) => *local = true,
+            _ => {}
+        }
+    }
+
     /// Whether this node answers from its own state.
     pub(super) fn is_local(&self) -> bool {
         matches!(
@@ -112,7 +125,7 @@ pub(super) fn parse(head: &Parts) -> Result<ApiRequest, ApiError> {
         return Ok(ApiRequest::Preflight);
     }
     let stream = match route(uri.path())? {
-        Route::Stream(path) => stream(&path)?,
+        Route::Stream(path) => stream_at(&path)?,
         Route::InBucket(bucket, name) => stream_in(bucket, &name)?,
         Route::SubResource(bucket, name, resource) => {
             let request = snapshots::request(head, resource)?;
@@ -149,146 +162,4 @@ pub(super) fn parse(head: &Parts) -> Result<ApiRequest, ApiError> {
         Method::DELETE => ApiRequest::Delete(stream, write::delete(headers)?),
         _ => return Err(not_allowed("GET, HEAD, PUT, POST, DELETE, OPTIONS")),
     })
-}
-
-pub(super) fn not_allowed(allowed: &'static str) -> ApiError {
-    let message = format!("this path knows {allowed}");
-    ErrorCode::MethodNotAllowed
-        .with_message(message)
-        .with_header(header::ALLOW, HeaderValue::from_static(allowed))
-}
-
-/// The bucket of a request to `/{bucket}/{stream}`, where it must exist already.
-pub(super) fn bucket_of(head: &Parts) -> Option<&str> {
-    match route(head.uri.path()) {
-        Ok(Route::InBucket(bucket, _)) => Some(bucket),
-        _ => None,
-    }
-}
-
-/// Whether the query says `consistency=local`.
-pub(super) fn is_local(uri: &Uri) -> Result<bool, ApiError> {
-    Query::parse(uri).map(|query| query.local)
-}
-
-/// The values of these query parameters, each of which may be given once. Others are ignored.
-pub(super) fn parameters<'a, const N: usize>(
-    uri: &'a Uri,
-    names: [&str; N],
-) -> Result<[Option<Cow<'a, str>>; N], ApiError> {
-    let mut values = [const { None }; N];
-    for pair in uri.query().unwrap_or("").split('&') {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let Some(at) = names.iter().position(|known| *known == name) else {
-            continue;
-        };
-        let value = percent_decode_str(value)
-            .decode_utf8()
-            .map_err(|_| ErrorCode::BadQuery.with_message(format!("{name} is not UTF-8 after percent-decoding")))?;
-        if values[at].replace(value).is_some() {
-            return Err(ErrorCode::BadQuery.with_message(format!("{name} is given more than once")));
-        }
-    }
-    Ok(values)
-}
-
-/// The stream that a decoded path names.
-pub(super) fn stream(path: &str) -> Result<StreamName, ApiError> {
-    StreamName::flat(path).map_err(|bad| match bad {
-        BadName::Reserved => {
-            ErrorCode::NotImplemented.with_message("paths below __ds belong to subscriptions, which do not exist yet")
-        }
-        bad => ErrorCode::BadPath.with_message(bad.to_string()),
-    })
-}
-
-/// The stream with this decoded name in a bucket.
-pub(super) fn stream_in(bucket: &str, name: &str) -> Result<StreamName, ApiError> {
-    StreamName::in_bucket(bucket, name).map_err(|bad| ErrorCode::BadPath.with_message(bad.to_string()))
-}
-
-/// The value of a header that may be given once.
-pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, ApiError> {
-    let mut values = headers.get_all(name).iter();
-    let first = values.next();
-    if values.next().is_some() {
-        return Err(ErrorCode::BadHeader.with_message(format!("{name} is given more than once")));
-    }
-    Ok(first)
-}
-
-/// The value of a header as text, of at most `max` bytes.
-fn text<'a>(
-    headers: &'a HeaderMap,
-    name: &HeaderName,
-    code: ErrorCode,
-    max: usize,
-) -> Result<Option<&'a str>, ApiError> {
-    let Some(value) = single(headers, name)? else {
-        return Ok(None);
-    };
-    let value = std::str::from_utf8(value.as_bytes()).map_err(|_| code.with_message(format!("{name} is not UTF-8")))?;
-    if value.len() > max {
-        return Err(code.with_message(format!("{name} has {} bytes, at most {max} are allowed", value.len())));
-    }
-    Ok(Some(value))
-}
-
-/// `Content-Type`: `type/subtype`, perhaps with parameters. It keeps the client's spelling.
-pub(super) fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
-    let Some(value) = text(
-        headers,
-        &header::CONTENT_TYPE,
-        ErrorCode::BadContentType,
-        CONTENT_TYPE_BYTES_MAX,
-    )?
-    else {
-        return Ok(None);
-    };
-    let essence = value.split(';').next().unwrap_or("").trim();
-    let is_media_type = essence
-        .split_once('/')
-        .is_some_and(|(kind, sub)| is_token(kind) && is_token(sub));
-    // Responses repeat the parameters in a header, so they must be valid there.
-    if !is_media_type || !value.bytes().all(|b| b == b'\t' || (b' '..=b'~').contains(&b)) {
-        return Err(ErrorCode::BadContentType.with_message("Content-Type is a media type such as text/plain"));
-    }
-    Ok(Some(value.to_owned()))
-}
-
-/// RFC 9110, 5.6.2.
-fn is_token(text: &str) -> bool {
-    !text.is_empty()
-        && text
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b))
-}
-
-/// Digits only, up to [`PRODUCER_NUMBER_MAX`].
-pub(super) fn integer(value: &HeaderValue) -> Option<u64> {
-    let text = value.to_str().ok()?;
-    let is_number = text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = is_number.then(|| text.parse().ok()).flatten();
-    number.filter(|number| *number <= PRODUCER_NUMBER_MAX)
-}
-
-/// The same without leading zeros.
-pub(super) fn plain_integer(value: &HeaderValue) -> Option<u64> {
-    let is_plain = value == "0" || !value.as_bytes().starts_with(b"0");
-    integer(value).filter(|_| is_plain)
-}
-
-/// `If-Match` or `If-None-Match`; given several times they are one list (RFC 9110, 5.3).
-pub(super) fn condition(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Condition>, ApiError> {
-    let bad = |message: String| ErrorCode::BadCondition.with_message(format!("{name}: {message}"));
-    let values = headers.get_all(name).iter().map(HeaderValue::to_str);
-    let values: Vec<&str> = values
-        .collect::<Result<_, _>>()
-        .map_err(|_| bad("not printable ASCII".to_owned()))?;
-    if values.is_empty() {
-        return Ok(None);
-    }
-    Condition::parse(&values.join(","))
-        .map(Some)
-        .map_err(|e| bad(e.to_string()))
 }

@@ -1,27 +1,27 @@
 //! Responses: status and headers for each outcome.
 
-use std::fmt::{Debug, Display};
+use std::fmt::Debug;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 
 use super::{
-    HttpResult, cors,
+    cors,
     errors::{ApiError, ErrorCode},
+    headers::{
+        NO_STORE, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET,
+        STREAM_UP_TO_DATE, TRUE, value,
+    },
     refusal,
-    request::{PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED},
     response_body::ResponseBody,
-    snapshots,
 };
 use crate::{
     service::read::Reading,
     stream::{LastAccepted, Outcome, ReadPlan, ReadPosition, StreamPosition, StreamRow, is_json},
 };
 
-pub(super) const STREAM_NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
-pub(super) const STREAM_UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");
-pub(super) const TRUE: HeaderValue = HeaderValue::from_static("true");
-pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+/// The result of a handler.
+pub(super) type HttpResult = Result<Response<ResponseBody>, ApiError>;
 
 /// Most responses have at most this many headers, so that their map need not grow.
 const HEADERS: usize = 12;
@@ -162,7 +162,9 @@ pub(super) fn head(row: &StreamRow, unchanged: bool) -> Response<ResponseBody> {
     headers.insert(header::CONTENT_TYPE, value(&row.content_type));
     headers.insert(header::CACHE_CONTROL, NO_STORE);
     put_position(headers, &row.position());
-    snapshots::put_newest(headers, row.snapshot.as_deref());
+    if let Some(newest) = &row.snapshot {
+        headers.insert(STREAM_SNAPSHOT_OFFSET, value(newest.offset));
+    }
     response
 }
 
@@ -188,11 +190,6 @@ fn put_plan(headers: &mut HeaderMap, plan: &ReadPlan, read_from: ReadPosition, c
     if plan.closed {
         headers.insert(STREAM_CLOSED, TRUE);
     }
-}
-
-/// A header value from visible ASCII. (Content types are checked in requests.)
-pub(super) fn value(text: impl Display) -> HeaderValue {
-    HeaderValue::try_from(text.to_string()).unwrap_or(HeaderValue::from_static("application/octet-stream"))
 }
 
 /// The OpenAPI description of all routes.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use http_body::{Body, Frame, SizeHint};
 
-use super::{json, live::EventStream, usage::MeteredResponse};
+use super::json;
 use crate::service::{Broken, read::Reading};
 
 /// What is sent after the head of a response.
@@ -28,10 +28,8 @@ pub(crate) enum ResponseBody {
         /// Bytes still to be sent, if their number is known.
         left: Option<u64>,
     },
-    /// Events of a stream.
-    Events(Box<EventStream>),
-    /// Another body, whose bytes count on limits.
-    Metered(Box<MeteredResponse>),
+    /// A body that is defined in a higher layer: server-sent events, or a body under a rate limit.
+    Boxed(Pin<Box<dyn Body<Data = Bytes, Error = Broken> + Send>>),
 }
 
 impl ResponseBody {
@@ -88,8 +86,7 @@ impl Body for ResponseBody {
                 *left = left.map(|left| left.saturating_sub(piece.len() as u64));
                 piece
             }),
-            Self::Events(events) => events.poll_bytes(cx).map(|bytes| bytes.map(Ok)),
-            Self::Metered(metered) => return metered.poll(cx),
+            Self::Boxed(body) => return body.as_mut().poll_frame(cx),
         };
         piece.map_ok(Frame::data)
     }
@@ -98,8 +95,7 @@ impl Body for ResponseBody {
         match self {
             Self::Full(bytes) => bytes.is_empty(),
             Self::Pieces { left, .. } => *left == Some(0),
-            Self::Events(events) => events.is_over(),
-            Self::Metered(metered) => metered.body().is_end_stream(),
+            Self::Boxed(body) => body.is_end_stream(),
         }
     }
 
@@ -107,8 +103,8 @@ impl Body for ResponseBody {
         match self {
             Self::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Self::Pieces { left: Some(left), .. } => SizeHint::with_exact(*left),
-            Self::Pieces { left: None, .. } | Self::Events(_) => SizeHint::default(),
-            Self::Metered(metered) => metered.body().size_hint(),
+            Self::Pieces { left: None, .. } => SizeHint::default(),
+            Self::Boxed(body) => body.size_hint(),
         }
     }
 }

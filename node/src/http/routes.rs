@@ -3,17 +3,20 @@
 //! Streams have two forms of paths: `/v1/stream/{path}`, where the path may hold slashes, and `/{bucket}/{stream}`, where each
 //! is one segment and further segments name a resource of the stream.
 
+mod cluster;
+
 use std::borrow::Cow;
 
+use http::request::Parts;
 use percent_encoding::percent_decode_str;
 
+pub(super) use cluster::ClusterPath;
+
 use super::{
-    cluster::ClusterPath,
     console::ConsoleFile,
     errors::{ApiError, ErrorCode},
-    snapshots::SubResource,
 };
-use crate::stream::StreamName;
+use crate::stream::{BadName, StreamName};
 
 /// The route of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,6 +60,32 @@ pub(super) enum AdminEndpoint {
     Metrics,
     /// `/openapi.json`
     OpenApi,
+}
+
+/// A resource of a stream in a bucket. (On the route `/v1/stream/{path}` the same segments are part of a stream's name.)
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SubResource<'a> {
+    /// `snapshot`: the newest.
+    Newest,
+    /// `snapshot/{offset}`
+    At(&'a str),
+    /// `retention/{offset}`: the bytes that are kept.
+    Retention(&'a str),
+    /// `bootstrap`: the newest snapshot, and what came after it.
+    Bootstrap,
+}
+
+impl<'a> SubResource<'a> {
+    /// The resource that the segments after `/{bucket}/{stream}/` name.
+    pub(super) fn of(segments: &[&'a str]) -> Option<Self> {
+        match *segments {
+            ["snapshot"] => Some(Self::Newest),
+            ["snapshot", offset] => Some(Self::At(offset)),
+            ["retention", offset] => Some(Self::Retention(offset)),
+            ["bootstrap"] => Some(Self::Bootstrap),
+            _ => None,
+        }
+    }
 }
 
 /// First segments of other routes, which no bucket may be named after.
@@ -166,6 +195,29 @@ fn bad_bucket() -> ApiError {
     ErrorCode::BadBucket.with_message(
         "the name of a bucket is 4 to 64 of a-z, 0-9, _ and -: streams of other paths are at /v1/stream/{path}",
     )
+}
+
+/// The bucket of a request to `/{bucket}/{stream}`, where it must exist already.
+pub(super) fn bucket_of(head: &Parts) -> Option<&str> {
+    match route(head.uri.path()) {
+        Ok(Route::InBucket(bucket, _)) => Some(bucket),
+        _ => None,
+    }
+}
+
+/// The stream that a decoded path names.
+pub(super) fn stream_at(path: &str) -> Result<StreamName, ApiError> {
+    StreamName::flat(path).map_err(|bad| match bad {
+        BadName::Reserved => {
+            ErrorCode::NotImplemented.with_message("paths below __ds belong to subscriptions, which do not exist yet")
+        }
+        bad => ErrorCode::BadPath.with_message(bad.to_string()),
+    })
+}
+
+/// The stream with this decoded name in a bucket.
+pub(super) fn stream_in(bucket: &str, name: &str) -> Result<StreamName, ApiError> {
+    StreamName::in_bucket(bucket, name).map_err(|bad| ErrorCode::BadPath.with_message(bad.to_string()))
 }
 
 #[cfg(test)]

@@ -11,12 +11,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::header;
 use http_body::{Body, Frame, SizeHint};
 use net::rt::{self, Instant, Sleep};
 
 use super::{
     errors::{ApiError, ErrorCode},
+    headers::retry_after,
     request::ApiRequest,
     response_body::ResponseBody,
 };
@@ -77,7 +78,7 @@ impl Consumer {
         if self.accounts.is_empty() {
             return body;
         }
-        ResponseBody::Metered(Box::new(MeteredResponse {
+        ResponseBody::Boxed(Box::pin(MeteredResponse {
             body,
             consumer: self,
             pause: None,
@@ -94,30 +95,38 @@ impl Drop for Consumer {
 }
 
 /// A response body whose bytes count on limits. It pauses when they are used up, or one long read would exceed any limit.
-pub(crate) struct MeteredResponse {
+struct MeteredResponse {
     body: ResponseBody,
     consumer: Consumer,
     pause: Option<Sleep>,
 }
 
-impl MeteredResponse {
-    pub(super) fn body(&self) -> &ResponseBody {
-        &self.body
-    }
+impl Body for MeteredResponse {
+    type Data = Bytes;
+    type Error = Broken;
 
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
-        if let Some(pause) = &mut self.pause {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+        let this = self.get_mut();
+        if let Some(pause) = &mut this.pause {
             ready!(Pin::new(pause).poll(cx));
-            self.pause = None;
+            this.pause = None;
         }
-        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        let frame = Pin::new(&mut this.body).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &frame
             && let Some(data) = frame.data_ref()
         {
-            let wait = self.consumer.take_bytes(data.len() as u64);
-            self.pause = wait.filter(|_| !self.body.is_end_stream()).map(rt::sleep);
+            let wait = this.consumer.take_bytes(data.len() as u64);
+            this.pause = wait.filter(|_| !this.body.is_end_stream()).map(rt::sleep);
         }
         frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 
@@ -159,10 +168,4 @@ pub(super) fn rate_limited(reached: LimitReached) -> ApiError {
         ))
         .with_field("limit", limit)
         .with_header(header::RETRY_AFTER, retry_after(reached.retry_after))
-}
-
-/// A `Retry-After` value: whole seconds, rounded up, and at least 1.
-pub(super) fn retry_after(wait: Duration) -> HeaderValue {
-    let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    millis.div_ceil(1000).max(1).into()
 }

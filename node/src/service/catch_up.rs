@@ -17,7 +17,10 @@ use std::{
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
 
-use super::{error::ReadError, leaders::Leaders};
+use super::{
+    error::ReadError,
+    leaders::{LeaderError, Leaders},
+};
 use crate::replication::Leader;
 
 /// The lag beyond which a replica is behind.
@@ -35,6 +38,18 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const STARTING: u8 = 0;
 const CURRENT: u8 = 1;
 const BEHIND: u8 = 2;
+
+/// Why a replica on this node is not known to be current.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CatchUpError {
+    #[error(transparent)]
+    Leader(#[from] LeaderError),
+    #[error("this node has not caught up")]
+    Lagging,
+    /// The replica has stopped or failed.
+    #[error("{0}")]
+    Replica(String),
+}
 
 /// The state of each replica on this node. Atomic, because every read consults it.
 pub(super) struct CatchUp(Vec<AtomicU8>);
@@ -101,7 +116,9 @@ impl Leaders {
         loop {
             until = until.min(deadline);
             if let Ok(result) = self.while_reachable(group, began, until, &mut applied).await {
-                return result.map_err(|because| ReadError::Unavailable { because });
+                return result.map_err(|error| ReadError::Unavailable {
+                    because: error.to_string(),
+                });
             }
             // No other node is ahead of the leader, so there a retry elsewhere would not help.
             let leads = self.groups.leader(group) == Leader::ThisNode;
@@ -117,7 +134,7 @@ impl Leaders {
     ///
     /// # Errors
     /// Which of the two failed.
-    pub(crate) async fn confirm_current(&self, group: u32, deadline: Instant) -> Result<(), String> {
+    pub(crate) async fn confirm_current(&self, group: u32, deadline: Instant) -> Result<(), CatchUpError> {
         let index = self.read_index(group, deadline).await?.index;
         if self.catch_up.state(group) == CURRENT {
             return Ok(());
@@ -125,10 +142,11 @@ impl Leaders {
         self.catch_up_to(group, index, deadline).await
     }
 
-    async fn catch_up_to(&self, group: u32, index: u64, deadline: Instant) -> Result<(), String> {
+    async fn catch_up_to(&self, group: u32, index: u64, deadline: Instant) -> Result<(), CatchUpError> {
         self.note_reached(group);
         let applied = rt::timeout_at(deadline, self.groups.wait_applied(group, index)).await;
-        applied.map_err(|rt::Elapsed| "this node has not caught up".to_owned())??;
+        let applied = applied.map_err(|rt::Elapsed| CatchUpError::Lagging)?;
+        applied.map_err(|error| CatchUpError::Replica(error.to_string()))?;
         self.catch_up.caught_up(group);
         Ok(())
     }

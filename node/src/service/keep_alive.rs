@@ -14,7 +14,10 @@ use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use super::{error::ReadError, reader::Reader};
+use super::{
+    error::{ReadError, WriteError},
+    reader::Reader,
+};
 use crate::stream::{Command, Lifetime, Op, Outcome, Refusal, RenewTtl, StreamName, StreamRow};
 
 /// How long a renewal is tried that no read waits for.
@@ -35,7 +38,18 @@ pub(super) struct KeepAlives {
 type Incarnation = (StreamName, u64);
 
 /// The time of the last use in the log; `None` if there is no such stream.
-type Renewed = Result<Option<u64>, String>;
+type Renewed = Result<Option<u64>, RenewError>;
+
+/// Why the TTL of a stream was not renewed.
+#[derive(Debug, Clone, thiserror::Error)]
+enum RenewError {
+    #[error("TTL renewal timed out")]
+    Timeout,
+    #[error("unexpected outcome of TTL renewal: {0:?}")]
+    UnexpectedOutcome(Box<Outcome>),
+    #[error(transparent)]
+    Write(WriteError),
+}
 
 /// A stream is kept alive until all clones of this are dropped.
 pub(crate) struct KeepAlive {
@@ -165,7 +179,11 @@ impl Reader {
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return Err(ReadError::of_expired(row)),
-                Err(because) => return Err(ReadError::Unavailable { because }),
+                Err(error) => {
+                    return Err(ReadError::Unavailable {
+                        because: error.to_string(),
+                    });
+                }
             }
         }
     }
@@ -189,7 +207,7 @@ impl Reader {
                     Ok(Ok(renewed)) => return renewed,
                     // The read that sent it was dropped: another one does.
                     Ok(Err(_)) => continue,
-                    Err(rt::Elapsed) => return Err("the stream's lifetime could not be renewed in time".into()),
+                    Err(rt::Elapsed) => return Err(RenewError::Timeout),
                 }
             }
             let sending = Sending {
@@ -203,8 +221,8 @@ impl Reader {
             let renewed = match self.writer.repeat(renew, deadline).await.0 {
                 Ok(Outcome::Alive { last_used_ms, .. }) => Ok(Some(last_used_ms)),
                 Ok(Outcome::Refused(Refusal::NotFound | Refusal::Gone)) => Ok(None),
-                Ok(other) => Err(format!("a renewal was answered with {other:?}")),
-                Err(error) => Err(error.to_string()),
+                Ok(other) => Err(RenewError::UnexpectedOutcome(Box::new(other))),
+                Err(error) => Err(RenewError::Write(error)),
             };
             for waiting in sending.keep_alives.take(&incarnation) {
                 // A read whose client hung up doesn't receive it.

@@ -13,7 +13,7 @@ use super::{catch_up::CatchUp, error::ReadError, free_space::FullPeers, reachabi
 use crate::{
     config::Config,
     identity::node_number,
-    peer::{NotExecuted, Peers},
+    peer::{NotExecuted, PeerError, Peers},
     replication::{Groups, Leader},
 };
 
@@ -35,6 +35,22 @@ pub(crate) struct ReadIndex {
     pub(super) index: u64,
     /// The leader's time, in Unix milliseconds: no earlier than what it has stamped on commands.
     now_ms: u64,
+}
+
+/// Why the leader of a group did not provide a read index.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum LeaderError {
+    #[error("no leader")]
+    NoLeader,
+    #[error("too many read index requests in flight")]
+    Overloaded,
+    /// This node leads the group, and could not confirm that.
+    #[error("{0}")]
+    Unconfirmed(String),
+    #[error("node {node}: {error}")]
+    Peer { node: u64, error: PeerError },
+    #[error("malformed read index from node {node}")]
+    Malformed { node: u64 },
 }
 
 /// The leaders of all groups, on this node or elsewhere.
@@ -61,6 +77,11 @@ impl Leaders {
         }
     }
 
+    /// How many requests for a read index are in flight.
+    pub(super) fn read_index_requests(&self) -> u64 {
+        (REQUESTS_MAX - self.requests.available_permits()) as u64
+    }
+
     /// The pauses between attempts to reach a leader.
     pub(super) fn backoff(deadline: Instant) -> Backoff {
         Backoff::new(PAUSE_MIN, PAUSE_MAX, deadline)
@@ -81,7 +102,7 @@ impl Leaders {
                     self.catch_up.caught_up(group);
                     return Ok(now_ms);
                 }
-                Err(because) => because,
+                Err(error) => error.to_string(),
             };
             self.note_missed(group, leader, attempt_began, &because);
             backoff.deadline = self.may_wait(group, began, deadline);
@@ -103,49 +124,59 @@ impl Leaders {
     }
 
     /// The read index of a group. Waits for a leader until the deadline.
-    pub(crate) async fn commit_index(&self, group: u32, deadline: Instant) -> Result<u64, String> {
+    pub(crate) async fn commit_index(&self, group: u32, deadline: Instant) -> Result<u64, LeaderError> {
         let mut backoff = Self::backoff(deadline);
         loop {
             match self.read_index(group, deadline).await {
                 Ok(read_index) => return Ok(read_index.index),
-                Err(because) if !backoff.wait().await => return Err(because),
+                Err(error) if !backoff.wait().await => return Err(error),
                 Err(_) => {}
             }
         }
     }
 
     /// The read index of a group, from its leader, once a majority has confirmed that it leads.
-    pub(crate) async fn read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, String> {
+    pub(crate) async fn read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, LeaderError> {
         match self.groups.leader(group) {
             Leader::ThisNode => self.own_read_index(group, deadline).await,
             Leader::Other { node } => {
                 // The semaphore is never closed.
                 let Ok(_permit) = rt::timeout_at(deadline, self.requests.acquire()).await else {
-                    return Err("too many reads wait".into());
+                    return Err(LeaderError::Overloaded);
                 };
                 let left = deadline.saturating_duration_since(Instant::now());
                 let timeout = left.min(self.config.raft.rpc_deadline);
                 match self.peers.call(node, READ_INDEX, group, Vec::new(), timeout).await {
                     Ok(mut answer) => match (answer.try_get_u64(), answer.try_get_u64()) {
                         (Ok(index), Ok(now_ms)) => Ok(ReadIndex { index, now_ms }),
-                        _ => Err(format!("node {} sent a malformed read index", node_number(node))),
+                        _ => Err(LeaderError::Malformed {
+                            node: node_number(node),
+                        }),
                     },
-                    Err(error) => Err(format!("node {}: {error}", node_number(node))),
+                    Err(error) => Err(LeaderError::Peer {
+                        node: node_number(node),
+                        error,
+                    }),
                 }
             }
-            Leader::Unknown => Err("no leader is known".into()),
+            Leader::Unknown => Err(LeaderError::NoLeader),
         }
     }
 
     /// Answers [`READ_INDEX`].
     pub(crate) async fn answer_read_index(&self, group: u32) -> Result<Vec<Bytes>, NotExecuted> {
         let deadline = Instant::now() + self.config.raft.rpc_deadline;
-        let ReadIndex { index, now_ms } = self.own_read_index(group, deadline).await.map_err(NotExecuted)?;
+        let confirmed = self.own_read_index(group, deadline).await;
+        let ReadIndex { index, now_ms } = confirmed.map_err(|error| NotExecuted(error.to_string()))?;
         Ok(vec![Bytes::from([index.to_be_bytes(), now_ms.to_be_bytes()].concat())])
     }
 
-    async fn own_read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, String> {
-        let index = self.groups.read_index(group, deadline).await?;
+    async fn own_read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, LeaderError> {
+        let index = self
+            .groups
+            .read_index(group, deadline)
+            .await
+            .map_err(|error| LeaderError::Unconfirmed(error.to_string()))?;
         let now_ms = self.groups.now_ms(group);
         Ok(ReadIndex { index, now_ms })
     }

@@ -5,6 +5,7 @@
 //! | `leaders`, `reachability` | read indexes and barriers; groups that this node can't reach |
 //! | `catch_up`, `free_space` | whether this node is behind its groups; which groups can store appends |
 //! | `write` | carries a command to the leader, with retries |
+//! | `log_format` | waits until all members can read a command |
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
 //! | `keep_alive` | reads that prolong a stream's lifetime |
@@ -29,6 +30,7 @@ mod keep_alive;
 pub(crate) mod leaders;
 mod leftovers;
 pub(crate) mod listing;
+pub(crate) mod log_format;
 pub(crate) mod quotas;
 pub(crate) mod reachability;
 pub mod read;
@@ -54,11 +56,12 @@ use crate::{
     objects,
     peer::{PeerStatus, Peers},
     replication::{GroupStatus, Groups},
-    stream::{Append, Command, Op, Outcome},
+    stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders},
 };
 use buckets::{Buckets, Missing};
 use forks::Forks;
 use leaders::Leaders;
+use log_format::UpgradeUnfinished;
 use quotas::Quotas;
 use reader::Reader;
 use scrub::Scrubs;
@@ -123,7 +126,7 @@ impl Service {
         let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
         let writer = Arc::new(Writer::new(leaders.clone(), base.membership.clone(), uploads));
         let buckets = Arc::new(Buckets::new(leaders.clone(), writer.clone()));
-        let reader = Arc::new(Reader::new(leaders.clone(), writer.clone()));
+        let reader = Arc::new(Reader::new(leaders.clone(), writer.clone(), base.cold.is_some()));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
         let quotas = Arc::new(Quotas::new(leaders.clone(), reader.clone()));
         let scrubs = Arc::new(Scrubs::new(
@@ -187,6 +190,23 @@ impl Service {
             }) if tuple.seq == 0 => Box::pin(self.writer.write_of_new_producer(command, routing, deadline)).await,
             _ => self.writer.write_routed(command, routing, deadline).await,
         }
+    }
+
+    /// The sequence headers that apply to a create. They are ignored unless it `appends` data or closes the stream, because the
+    /// first append is then still to come.
+    ///
+    /// # Errors
+    /// If they apply, and some member cannot read a create that has them.
+    pub(crate) async fn create_sequence(
+        &self,
+        sequence: SequenceHeaders,
+        appends: bool,
+    ) -> Result<SequenceHeaders, UpgradeUnfinished> {
+        if !appends || sequence.is_empty() {
+            return Ok(SequenceHeaders::default());
+        }
+        log_format::wait_for(&self.membership, LOG_FORMAT_SEQUENCED).await?;
+        Ok(sequence)
     }
 
     pub(crate) fn status(&self) -> NodeStatus {

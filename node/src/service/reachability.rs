@@ -19,7 +19,7 @@ use std::{
 use futures_util::future::{join, join_all};
 use net::rt::{self, Instant, Mutex, MutexGuard};
 
-use super::leaders::Leaders;
+use super::leaders::{LeaderError, Leaders};
 use crate::{
     cluster::roster::quorum::has_quorum,
     peer::PeerState,
@@ -181,7 +181,12 @@ impl Leaders {
     ///
     /// # Errors
     /// When it is not.
-    pub(crate) async fn confirm_reachable(&self, group: u32, began: Instant, deadline: Instant) -> Result<(), String> {
+    pub(crate) async fn confirm_reachable(
+        &self,
+        group: u32,
+        began: Instant,
+        deadline: Instant,
+    ) -> Result<(), LeaderError> {
         if self.outages.of(group).is_none() {
             return Ok(());
         }
@@ -247,7 +252,7 @@ impl Leaders {
         }
         match self.read_index(group, began + ATTEMPT).await {
             Ok(_) => self.note_reached(group),
-            Err(because) => self.note_missed(group, leader, began - silence, &because),
+            Err(error) => self.note_missed(group, leader, began - silence, &error.to_string()),
         }
         let outage_min = self.outage_min();
         let mut outages = self.outages.by_group();

@@ -100,7 +100,7 @@ impl Reading {
     ///
     /// # Errors
     /// When they cannot be had.
-    pub(crate) async fn begin(&mut self) -> Result<(), Broken> {
+    pub(super) async fn begin(&mut self) -> Result<(), Broken> {
         let next = Offset(self.at.0 + 1);
         if self.left() > 0 && self.fetched.is_empty() && self.chain.recent(self.at, next).is_none() {
             self.fetched = detached(self.fetch(self.at, self.plan.end).await?);

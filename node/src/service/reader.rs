@@ -17,8 +17,11 @@ use super::{
 };
 use crate::{
     replication::GroupView,
-    stream::{Offset, ReadPosition, StreamName, StreamRow, group_of, plan},
+    stream::{Offset, ReadPlan, ReadPosition, StreamName, StreamRow, group_of, plan},
 };
+
+/// How often a read is planned if its data is trimmed or deleted while it is fetched from the object store.
+const ATTEMPTS_MAX: u32 = 3;
 
 /// A read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +36,21 @@ pub struct Query {
     pub deadline: Instant,
 }
 
+/// Decides which part of a planned read a response contains.
+pub(crate) trait Framing: Sync {
+    /// Moves the end of the read to a boundary at which a response may end. Returns `false` if its start is not such a boundary.
+    fn limit(&self, reading: &mut Reading) -> impl Future<Output = Result<bool, Broken>> + Send;
+
+    /// Whether the response contains the data. That to a conditional request may not.
+    fn sends_data(&self, plan: &ReadPlan) -> bool;
+}
+
 /// Looks up and reads streams.
 pub(crate) struct Reader {
     pub(super) leaders: Arc<Leaders>,
     pub(super) writer: Arc<Writer>,
     pub(super) keep_alives: KeepAlives,
+    has_object_store: bool,
 }
 
 impl Reader {
@@ -46,11 +59,12 @@ impl Reader {
         self.keep_alives.reservations()
     }
 
-    pub(super) fn new(leaders: Arc<Leaders>, writer: Arc<Writer>) -> Self {
+    pub(super) fn new(leaders: Arc<Leaders>, writer: Arc<Writer>, has_object_store: bool) -> Self {
         Self {
             leaders,
             writer,
             keep_alives: KeepAlives::default(),
+            has_object_store,
         }
     }
 
@@ -59,6 +73,37 @@ impl Reader {
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
     pub(crate) async fn read(self: &Arc<Self>, query: Query) -> Result<Reading, ReadError> {
+        self.lookup_and_plan(&query).await
+    }
+
+    /// Plans a read, limits it by `framing`, and prefetches its first data if that may be in the object store: once a response has
+    /// begun, an error can only abort it. Returns `None` if the read does not start at a boundary.
+    ///
+    /// # Errors
+    /// When there is nothing to read; see [`ReadError`].
+    pub(crate) async fn begin(
+        self: &Arc<Self>,
+        query: &Query,
+        framing: &impl Framing,
+    ) -> Result<Option<Reading>, ReadError> {
+        let mut attempts = 1;
+        loop {
+            let mut reading = self.lookup_and_plan(query).await?;
+            let begun = match framing.limit(&mut reading).await {
+                Ok(true) if self.has_object_store && framing.sends_data(reading.plan()) => {
+                    reading.begin().await.map(|()| true)
+                }
+                limited => limited,
+            };
+            match begun {
+                // The next attempt reports whether the data was trimmed or the stream was deleted.
+                Err(broken) if broken.gone && attempts < ATTEMPTS_MAX => attempts += 1,
+                begun => return Ok(begun?.then_some(reading)),
+            }
+        }
+    }
+
+    async fn lookup_and_plan(self: &Arc<Self>, query: &Query) -> Result<Reading, ReadError> {
         let mut used = self.used(&query.stream, query.local, query.deadline).await;
         if let ReadPosition::At(offset) = query.read_from
             && query.local
@@ -74,7 +119,7 @@ impl Reader {
             }
         }
         let (view, row) = used?;
-        self.plan(&query, view, row).await
+        self.plan(query, view, row).await
     }
 
     /// Plans a read of a row that was looked up.

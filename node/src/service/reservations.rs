@@ -11,6 +11,7 @@ impl Service {
             ("bytes of events for several readers", self.tails.shared_bytes() as u64),
             ("appends that wait for their predecessor", self.writer.early_appends()),
             ("room in quotas", self.quotas.reserved()),
+            ("read index requests", self.leaders.read_index_requests()),
         ];
         all.extend(self.reader.reservations());
         all.extend(self.groups.reservations());

@@ -8,8 +8,8 @@ use percent_encoding::percent_decode_str;
 use super::super::{
     cors::CORP,
     errors::ApiError,
-    request::{parameters, single},
-    response::NO_STORE,
+    headers::{NO_STORE, single},
+    query::parameters,
 };
 use crate::access::Right;
 

@@ -5,7 +5,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::super::{
     errors::{ApiError, ErrorCode},
-    request::PRODUCER_ID,
+    headers::PRODUCER_ID,
 };
 use crate::access::{Denied, MissingPermission};
 

@@ -14,21 +14,24 @@ mod denial;
 mod lease;
 mod permissions;
 
+use std::sync::Arc;
+
 use http::request::Parts;
+use net::clock::Clock;
 
 pub(super) use credentials::{Credentials, TokenSource};
 pub(super) use denial::avoid_forbidden_for_producers;
 pub(super) use lease::Lease;
 
 use super::{
-    Http,
     errors::ApiError,
     request::ApiRequest,
     usage::{Consumer, rate_limited},
 };
 use crate::{
-    access::{Grant, Quota, Right},
+    access::{Access, Grant, Quota, Right},
     config::OnSnapshot,
+    service::Service,
 };
 use permissions::Requirements;
 
@@ -43,53 +46,52 @@ pub(super) struct RequestContext {
     pub(super) lease: Option<Lease>,
 }
 
-impl Http {
-    /// Authenticates a request, checks its permissions, and charges it to the rate limits of its token and its bucket. A listing of
-    /// buckets is restricted to those that the token may read.
-    ///
-    /// # Errors
-    /// 401 without a valid token, 403 without a permission, 429 at a rate limit, 503 if the token cannot be verified now.
-    pub(super) async fn authorize(
-        &self,
-        head: &Parts,
-        credentials: Result<Option<Credentials<'_>>, ApiError>,
-        request: &mut ApiRequest,
-    ) -> Result<RequestContext, ApiError> {
-        let access = &self.node.access;
-        // Read first, so that a lease misses no later change.
-        let version = access.version();
-        let snapshots_trim = self.node.config.http.on_snapshot == OnSnapshot::Trim;
-        let Some(required) = Requirements::of(&head.method, request, access.policy(), snapshots_trim) else {
-            return Ok(RequestContext::default());
-        };
-        let credentials = credentials?;
-        let token = credentials.as_ref().and_then(|sent| sent.token_for(required.right()));
-        let grant = access.authenticate(token, self.clock.now_ms()).await;
-        let grant = grant.map_err(denial::unauthenticated)?;
-        required
-            .check(&grant)
-            .map_err(|missing| denial::missing_permission(&missing, token.is_some()))?;
-        if let ApiRequest::ListBuckets(listing) = request {
-            let readable = grant.buckets(Right::Read);
-            listing.only = readable.map(|buckets| buckets.into_iter().map(str::to_owned).collect());
-        }
-        let consumer = Consumer::new(access.clone(), &grant, request).map_err(rate_limited)?;
-        let lease = request
-            .live_stream()
-            .map(|stream| Lease::new(access.clone(), self.clock.clone(), token, stream, version, &grant));
-        Ok(RequestContext {
-            consumer: Some(consumer),
-            quotas: self.quotas(&grant, request),
-            lease,
-        })
+/// Authenticates a request, checks its permissions, and charges it to the rate limits of its token and its bucket. A listing of
+/// buckets is restricted to those that the token may read.
+///
+/// # Errors
+/// 401 without a valid token, 403 without a permission, 429 at a rate limit, 503 if the token cannot be verified now.
+pub(super) async fn authorize(
+    node: &Service,
+    clock: &Arc<dyn Clock>,
+    head: &Parts,
+    credentials: Result<Option<Credentials<'_>>, ApiError>,
+    request: &mut ApiRequest,
+) -> Result<RequestContext, ApiError> {
+    let access = &node.access;
+    // Read first, so that a lease misses no later change.
+    let version = access.version();
+    let snapshots_trim = node.config.http.on_snapshot == OnSnapshot::Trim;
+    let Some(required) = Requirements::of(&head.method, request, access.policy(), snapshots_trim) else {
+        return Ok(RequestContext::default());
+    };
+    let credentials = credentials?;
+    let token = credentials.as_ref().and_then(|sent| sent.token_for(required.right()));
+    let grant = access.authenticate(token, clock.now_ms()).await;
+    let grant = grant.map_err(denial::unauthenticated)?;
+    required
+        .check(&grant)
+        .map_err(|missing| denial::missing_permission(&missing, token.is_some()))?;
+    if let ApiRequest::ListBuckets(listing) = request {
+        let readable = grant.buckets(Right::Read);
+        listing.only = readable.map(|buckets| buckets.into_iter().map(str::to_owned).collect());
     }
+    let consumer = Consumer::new(access.clone(), &grant, request).map_err(rate_limited)?;
+    let lease = request
+        .live_stream()
+        .map(|stream| Lease::new(access.clone(), clock.clone(), token, stream, version, &grant));
+    Ok(RequestContext {
+        consumer: Some(consumer),
+        quotas: quotas(access, &grant, request),
+        lease,
+    })
+}
 
-    fn quotas(&self, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
-        let (right, stream) = match request {
-            ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, stream),
-            ApiRequest::Append(stream, _) => (Right::Append, stream),
-            _ => return Vec::new(),
-        };
-        self.node.access.write_quotas(grant, right, stream)
-    }
+fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
+    let (right, stream) = match request {
+        ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, stream),
+        ApiRequest::Append(stream, _) => (Right::Append, stream),
+        _ => return Vec::new(),
+    };
+    access.write_quotas(grant, right, stream)
 }

@@ -2,7 +2,10 @@
 
 use http::Method;
 
-use super::super::{buckets::BucketRequest, request::ApiRequest, routes::AdminEndpoint, snapshots::SnapshotRequest};
+use super::super::{
+    request::{ApiRequest, BucketRequest, SnapshotRequest},
+    routes::AdminEndpoint,
+};
 use crate::access::{Grant, MissingPermission, Policy, Right, Target};
 
 type Permission<'a> = (Right, Target<'a>);

@@ -22,13 +22,13 @@ const INTERVAL_MS: u64 = 20_000;
 const JITTER_MAX: u64 = 3_600_000 / INTERVAL_MS;
 
 /// Makes cursors.
-pub(super) struct Cursors {
+pub(in crate::http) struct Cursors {
     clock: Arc<dyn Clock>,
     rng: Mutex<rng::RngStream>,
 }
 
 impl Cursors {
-    pub(super) fn new(clock: Arc<dyn Clock>, rng: rng::RngStream) -> Self {
+    pub(in crate::http) fn new(clock: Arc<dyn Clock>, rng: rng::RngStream) -> Self {
         Self {
             clock,
             rng: Mutex::new(rng),
@@ -41,7 +41,7 @@ impl Cursors {
     }
 
     /// The least cursor of a response to this one: the present interval, or a later one than was sent.
-    pub(super) fn after(&self, sent: Option<u64>) -> u64 {
+    pub(in crate::http) fn after(&self, sent: Option<u64>) -> u64 {
         let now = self.now();
         match sent {
             Some(sent) if sent >= now => sent.saturating_add(self.random(1, JITTER_MAX)),

@@ -17,31 +17,31 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Response, header};
+use http_body::{Body, Frame};
 use net::{
     rt::{self, Instant},
     serve::InputEnd,
 };
 
 use super::{
-    super::{
-        Http, HttpResult,
-        authorization::Lease,
-        json,
-        request::ReadRequest,
-        response::{self, STREAM_NEXT_OFFSET, value},
-        response_body::ResponseBody,
-    },
     cursor::Cursors,
     event::{EventEncoding, write_control},
 };
 use crate::{
+    config::Config,
+    http::{
+        authorization::Lease,
+        headers::{STREAM_NEXT_OFFSET, value},
+        json,
+        response_body::ResponseBody,
+    },
     service::{
         Broken,
         leaders::Leaders,
         read::Reading,
         subscriptions::{Event, EventPlace, StreamChange, Waiter},
     },
-    stream::{Offset, StreamName, StreamPosition},
+    stream::{Offset, StreamPosition},
 };
 
 /// With `no`, a proxy such as nginx forwards each event at once instead of buffering.
@@ -55,8 +55,20 @@ const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 /// The first pause between heartbeats to a reader that has closed its sending side; each is twice as long as the one before.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
+/// The client of an event stream.
+pub(in crate::http) struct Subscriber {
+    /// Registered before the stream is read again, so that no change is missed.
+    pub(in crate::http) waiter: Waiter,
+    /// The cursor that the client sent.
+    pub(in crate::http) cursor: Option<u64>,
+    pub(in crate::http) input_end: Option<InputEnd>,
+    pub(in crate::http) lease: Option<Lease>,
+    /// Set for a local read.
+    pub(in crate::http) local: Option<Arc<Leaders>>,
+}
+
 /// The events for one reader.
-pub(crate) struct EventStream {
+struct EventStream {
     state: State,
     waiter: Waiter,
     encoding: EventEncoding,
@@ -106,68 +118,71 @@ enum Next {
     Wait,
 }
 
-impl Http {
-    /// Answers a read with events.
-    pub(in super::super) async fn sse(
-        &self,
-        stream: StreamName,
-        read: ReadRequest,
-        cursor: Option<u64>,
-        input_end: Option<InputEnd>,
-        lease: Option<Lease>,
-    ) -> HttpResult {
-        let reading = self.begin(&stream, &read, self.node.config.cache.read_piece).await?;
-        if read.reconnects && reading.plan().is_empty() && reading.plan().closed {
-            // 204 is the only response after which a browser's event source does not reconnect.
-            return Ok(response::nothing_yet(reading.plan()));
-        }
-        let waiter = super::wait(&self.node, &stream)?;
-        let keep_alive = self.node.reader.keep_alive(&stream, reading.lifetime());
-        let reading = reading.keeping(keep_alive);
-        let encoding = EventEncoding::of(reading.content_type());
-        let next = reading.plan().start;
-        let (config, cursors, now) = (&self.node.config, &self.live.cursors, Instant::now());
-        let heartbeat = config.http.sse_heartbeat;
-        let ends = now + cursors.jittered(config.http.sse_lifetime);
-        let events = EventStream {
-            seen: next,
-            state: State::Between(Box::new(reading)),
-            waiter,
-            encoding,
-            sent_position: false,
-            cursor: cursors.after(cursor),
-            cursors: cursors.clone(),
-            event_bytes: config.cache.read_piece,
-            heartbeat,
-            pause: heartbeat,
-            input_end,
-            ends,
-            timer: rt::sleep_until(ends.min(now + heartbeat)),
-            lease,
-            local: read.local.then(|| self.node.leaders.clone()),
-            owes_up_to_date: false,
-        };
-        let mut response = Response::new(ResponseBody::Events(Box::new(events)));
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
-        headers.insert(STREAM_NEXT_OFFSET, value(next));
-        if encoding == EventEncoding::Base64 {
-            headers.insert(STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
-        }
-        Ok(response)
+/// The response that sends `reading`, and all later appends, as events.
+pub(in crate::http) fn response(
+    reading: Reading,
+    subscriber: Subscriber,
+    cursors: &Arc<Cursors>,
+    config: &Config,
+) -> Response<ResponseBody> {
+    let Subscriber {
+        waiter,
+        cursor,
+        input_end,
+        lease,
+        local,
+    } = subscriber;
+    let encoding = EventEncoding::of(reading.content_type());
+    let next = reading.plan().start;
+    let now = Instant::now();
+    let heartbeat = config.http.sse_heartbeat;
+    let ends = now + cursors.jittered(config.http.sse_lifetime);
+    let events = EventStream {
+        seen: next,
+        state: State::Between(Box::new(reading)),
+        waiter,
+        encoding,
+        sent_position: false,
+        cursor: cursors.after(cursor),
+        cursors: cursors.clone(),
+        event_bytes: config.cache.read_piece,
+        heartbeat,
+        pause: heartbeat,
+        input_end,
+        ends,
+        timer: rt::sleep_until(ends.min(now + heartbeat)),
+        lease,
+        local,
+        owes_up_to_date: false,
+    };
+    let mut response = Response::new(ResponseBody::Boxed(Box::pin(events)));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
+    headers.insert(STREAM_NEXT_OFFSET, value(next));
+    if encoding == EventEncoding::Base64 {
+        headers.insert(STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
+    }
+    response
+}
+
+impl Body for EventStream {
+    type Data = Bytes;
+    type Error = Broken;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+        self.get_mut().poll_bytes(cx).map(|bytes| Some(Ok(Frame::data(bytes?))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self.state, State::Over)
     }
 }
 
 impl EventStream {
-    /// Whether nothing follows.
-    pub(crate) fn is_over(&self) -> bool {
-        matches!(self.state, State::Over)
-    }
-
     /// The next bytes to send; none at the end.
-    pub(crate) fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    fn poll_bytes(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         loop {
             match std::mem::replace(&mut self.state, State::Over) {
                 State::Over => return Poll::Ready(None),

@@ -1,23 +1,35 @@
 //! Parser of GET and HEAD of a stream.
 
-use std::borrow::Cow;
-
 use http::{HeaderMap, HeaderName, Uri, header};
 
-use super::{ApiRequest, condition, parameters, single};
 use crate::{
     http::{
-        buckets::BucketRequest,
         errors::{ApiError, ErrorCode},
-        live::{LiveOptions, Mode},
-        snapshots,
+        headers::{condition, single},
+        query::Query,
     },
-    service::listing::Listing,
     stream::{Condition, ETag, Offset, ReadPlan, ReadPosition},
 };
 
 /// The `id` of the last event that a browser's event source received, when it reconnects.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// The kind of a live read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) enum Mode {
+    /// `live=long-poll`
+    LongPoll,
+    /// `live=sse`
+    Sse,
+}
+
+/// Options of a live read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) struct LiveOptions {
+    pub(in crate::http) mode: Mode,
+    /// The cursor of the response before.
+    pub(in crate::http) cursor: Option<u64>,
+}
 
 /// GET.
 #[derive(Debug, PartialEq, Eq)]
@@ -126,65 +138,12 @@ fn byte_count(text: &str) -> Result<u64, ApiError> {
     }
 }
 
-impl ApiRequest {
-    /// Makes a read local if it names no `consistency`.
-    pub(in crate::http) fn read_locally_by_default(&mut self, uri: &Uri) {
-        let mut names = uri.query().unwrap_or("").split('&').map(|pair| pair.split('=').next());
-        if names.any(|name| name == Some("consistency")) {
-            return;
-        }
-        match self {
-            Self::Read(_, ReadRequest { local, .. })
-            | Self::Head(_, HeadRequest { local, .. })
-            | Self::List(_, Listing { local, .. })
-            | Self::Bucket(_, BucketRequest::Get { local })
-            | Self::Snapshots(
-                _,
-                snapshots::SnapshotRequest::Newest { local }
-                | snapshots::SnapshotRequest::Fetch { local, .. }
-                | snapshots::SnapshotRequest::Bootstrap { local },
-            ) => *local = true,
-            _ => {}
-        }
-    }
-}
-
 pub(super) fn head(uri: &Uri, headers: &HeaderMap) -> Result<HeadRequest, ApiError> {
     Ok(HeadRequest {
         local: Query::parse(uri)?.local,
         if_match: condition(headers, &header::IF_MATCH)?,
         if_none_match: condition(headers, &header::IF_NONE_MATCH)?,
     })
-}
-
-/// The query parameters of reads.
-pub(in crate::http) struct Query<'a> {
-    offset: Option<Cow<'a, str>>,
-    pub(in crate::http) live: Option<Cow<'a, str>>,
-    cursor: Option<Cow<'a, str>>,
-    max_bytes: Option<Cow<'a, str>>,
-    pub(in crate::http) local: bool,
-}
-
-impl<'a> Query<'a> {
-    pub(in crate::http) fn parse(uri: &'a Uri) -> Result<Self, ApiError> {
-        let names = ["offset", "live", "cursor", "max_bytes", "consistency"];
-        let [offset, live, cursor, max_bytes, consistency] = parameters(uri, names)?;
-        let local = match consistency.as_deref() {
-            None | Some("linearizable") => false,
-            Some("local") => true,
-            Some(_) => {
-                return Err(ErrorCode::BadQuery.with_message("consistency is linearizable or local"));
-            }
-        };
-        Ok(Self {
-            offset,
-            live,
-            cursor,
-            max_bytes,
-            local,
-        })
-    }
 }
 
 #[cfg(test)]

@@ -2,13 +2,13 @@
 
 use http::{HeaderMap, HeaderValue, header};
 
-use super::{
-    DEFAULT_CONTENT_TYPE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_SEQ, condition,
-    content_type, integer, single, text,
-};
 use crate::{
     http::{
         errors::{ApiError, ErrorCode},
+        headers::{
+            DEFAULT_CONTENT_TYPE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_SEQ, condition,
+            content_type, integer, single, text,
+        },
         lifetime,
     },
     stream::{
@@ -81,7 +81,7 @@ pub(super) fn delete(headers: &HeaderMap) -> Result<Delete, ApiError> {
 }
 
 /// `Stream-Closed`: `true`, in either case. Any other value counts as absent (protocol, section 4.1).
-pub(in crate::http) fn closed(headers: &HeaderMap) -> Result<bool, ApiError> {
+pub(super) fn closed(headers: &HeaderMap) -> Result<bool, ApiError> {
     let value = single(headers, &STREAM_CLOSED)?;
     Ok(value.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true")))
 }

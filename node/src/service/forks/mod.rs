@@ -3,6 +3,7 @@
 //! [`ForkOp`] describes the steps, and why nothing is left behind whatever fails between them. This module takes them in order, and
 //! repeats each while its outcome is unknown. What a crash leaves over is finished by [`reconcile`].
 
+mod error;
 mod origin;
 mod reconcile;
 
@@ -23,6 +24,7 @@ use crate::stream::{
     AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRequest, Op,
     Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate, StreamName, Token, group_of,
 };
+use error::CleanupError;
 
 /// How long a request waits for steps that don't change its response.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -175,7 +177,7 @@ impl Forks {
     ///
     /// # Errors
     /// What could not be done in time. It may be repeated.
-    pub(crate) async fn release(&self, pending_release: PendingRelease, deadline: Instant) -> Result<(), String> {
+    pub(crate) async fn release(&self, pending_release: PendingRelease, deadline: Instant) -> Result<(), CleanupError> {
         let mut next = Some(pending_release);
         while let Some(PendingRelease { token: index, intent }) = next.take() {
             let release = ForkOp::Release {
@@ -187,7 +189,7 @@ impl Forks {
             };
             next = match self.done(&intent.source, release, deadline).await? {
                 ForkOutcome::Released { pending_release } => pending_release.map(|pending_release| *pending_release),
-                other => return Err(format!("a release was answered with {other:?}")),
+                other => return Err(CleanupError::UnexpectedOutcome(Box::new(Outcome::Fork(other)))),
             };
             self.done(&intent.fork, ForkOp::Finish { token: index }, deadline)
                 .await?;
@@ -198,7 +200,7 @@ impl Forks {
     /// Releases a reference while a client waits: only briefly, because [`reconcile`] does it, too.
     pub(crate) async fn release_now(&self, pending_release: PendingRelease) {
         if let Err(because) = self.release(pending_release, Instant::now() + AFTERMATH).await {
-            tracing::debug!(because, "a reference to a source is released later");
+            tracing::debug!(%because, "a reference to a source is released later");
         }
     }
 
@@ -210,7 +212,7 @@ impl Forks {
                 pending_release: Some(pending_release),
             }) => self.release_now(*pending_release).await,
             Ok(_) => {}
-            Err(because) => tracing::debug!(because, "an attempt to fork is given up later"),
+            Err(because) => tracing::debug!(%because, "an attempt to fork is given up later"),
         }
     }
 
@@ -225,17 +227,16 @@ impl Forks {
         drop(rt::spawn("fork: confirm", async move {
             let done = forks.done(&source, confirm, Instant::now() + AFTERMATH).await;
             if let Err(because) = done {
-                tracing::debug!(because, "a reference is confirmed later");
+                tracing::debug!(%because, "a reference is confirmed later");
             }
         }));
     }
 
     /// Takes a step that is never refused.
-    async fn done(&self, stream: &StreamName, op: ForkOp, deadline: Instant) -> Result<ForkOutcome, String> {
-        match self.step(stream, op, deadline).await {
-            Ok(Outcome::Fork(done)) => Ok(done),
-            Ok(other) => Err(format!("it was answered with {other:?}")),
-            Err(error) => Err(error.to_string()),
+    async fn done(&self, stream: &StreamName, op: ForkOp, deadline: Instant) -> Result<ForkOutcome, CleanupError> {
+        match self.step(stream, op, deadline).await? {
+            Outcome::Fork(done) => Ok(done),
+            other => Err(CleanupError::UnexpectedOutcome(Box::new(other))),
         }
     }
 

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 
-use super::Forks;
+use super::{Forks, error::CleanupError};
 use crate::service::leftovers::Leftovers;
 use crate::{
     replication::{Leader, UnconfirmedReference},
@@ -62,18 +62,18 @@ pub(crate) async fn reconcile(forks: Arc<Forks>) {
             if groups.leader(group) == Leader::ThisNode
                 && let Err(because) = forks.reconcile_group(group, &mut leftovers).await
             {
-                tracing::debug!(group, because, "not all that forks left over could be finished");
+                tracing::debug!(group, %because, "not all that forks left over could be finished");
             }
         }
     }
 }
 
 impl Forks {
-    async fn reconcile_group(&self, group: u32, leftovers: &mut Leftovers<Item>) -> Result<(), String> {
+    async fn reconcile_group(&self, group: u32, leftovers: &mut Leftovers<Item>) -> Result<(), CleanupError> {
         let view = self.reader.leaders.groups.view(group);
         let (mut after, mut failed) = ((0, None), Vec::new());
         for _ in 0..PAGES {
-            let (intents, unconfirmed_references) = view.unfinished_forks(after).map_err(|error| error.to_string())?;
+            let (intents, unconfirmed_references) = view.unfinished_forks(after)?;
             if (intents.is_empty() && unconfirmed_references.is_empty()) || failed.len() >= FAILURES {
                 break;
             }
@@ -100,7 +100,7 @@ impl Forks {
     }
 
     /// Gives up an attempt that no request works on any more.
-    async fn abandon(&self, pending_release: PendingRelease) -> Result<(), String> {
+    async fn abandon(&self, pending_release: PendingRelease) -> Result<(), CleanupError> {
         let deadline = Instant::now() + EFFORT;
         let abort = ForkOp::Abort {
             token: pending_release.token,
@@ -117,7 +117,7 @@ impl Forks {
     }
 
     /// Confirms a reference whose fork exists, and releases one whose fork doesn't.
-    async fn resolve(&self, item: UnconfirmedReference) -> Result<(), String> {
+    async fn resolve(&self, item: UnconfirmedReference) -> Result<(), CleanupError> {
         let UnconfirmedReference {
             token,
             incarnation,
@@ -151,20 +151,22 @@ impl Forks {
     }
 
     /// The present state of a token.
-    async fn state_of(&self, token: Token, fork: &StreamName, deadline: Instant) -> Result<TokenState, String> {
+    async fn state_of(&self, token: Token, fork: &StreamName, deadline: Instant) -> Result<TokenState, CleanupError> {
         if token.group != self.group_of(fork) {
-            return Err(format!("a reference names {fork} and group {}", token.group));
+            return Err(CleanupError::WrongGroup {
+                fork: fork.clone(),
+                group: token.group,
+            });
         }
         let leaders = &self.reader.leaders;
-        let barrier = leaders.barrier(token.group, deadline).await;
-        barrier.map_err(|error| error.to_string())?;
+        leaders.barrier(token.group, deadline).await?;
         let view = leaders.groups.view(token.group);
         // The intent first: once it isn't open any more, the fork exists, or never will.
-        let intent = view.intent(token.index).map_err(|error| error.to_string())?;
+        let intent = view.intent(token.index)?;
         if intent.is_some_and(|intent| !intent.release_pending) {
             return Ok(TokenState::Open);
         }
-        let row = view.row(fork).map_err(|error| error.to_string())?;
+        let row = view.row(fork)?;
         Ok(match row {
             Some(row) if row.is_based_on(token.index) => TokenState::Exists,
             _ => TokenState::Gone,

@@ -2,7 +2,7 @@
 
 use std::{
     sync::Arc,
-    task::{Context, Poll, Waker},
+    task::{Context, Waker},
 };
 
 use http::{Method, Request};
@@ -11,7 +11,7 @@ use net::{clock::SystemClock, rng::RngSource};
 use storage::memory::{MemoryDisk, MemoryIndex};
 
 use super::*;
-use crate::{Node, config::Config, server::Environment};
+use crate::{Node, http::Http, server::Environment};
 
 /// The first line of an event.
 const ID_BYTES: usize = "id: 00000000000000000007\n".len();
@@ -70,7 +70,7 @@ impl Server {
     /// A reader that has received the position of the tail, and waits there.
     async fn reader(&self, target: &str) -> ResponseBody {
         let mut reader = self.call(Method::GET, "", target, "").await.into_body();
-        assert!(matches!(reader, ResponseBody::Events(_)));
+        assert!(matches!(reader, ResponseBody::Boxed(_)));
         let event = frame(&mut reader).await;
         assert!(event[ID_BYTES..].starts_with(b"event: control\n"), "{event:?}");
         assert!(is_waiting(&mut reader), "nothing is there yet");
@@ -84,10 +84,8 @@ async fn frame(reader: &mut ResponseBody) -> Bytes {
 }
 
 fn is_waiting(reader: &mut ResponseBody) -> bool {
-    let ResponseBody::Events(sse) = reader else {
-        return false;
-    };
-    matches!(sse.poll_bytes(&mut Context::from_waker(Waker::noop())), Poll::Pending)
+    let mut cx = Context::from_waker(Waker::noop());
+    Pin::new(reader).poll_frame(&mut cx).is_pending()
 }
 
 #[test]

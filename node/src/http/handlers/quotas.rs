@@ -2,41 +2,39 @@
 
 use http::header;
 
-use super::{
-    Http,
-    errors::{ApiError, ErrorCode},
-    refusal,
-    usage::retry_after,
-};
+use super::context::Context;
 use crate::{
     access::Quota,
+    http::{
+        errors::{ApiError, ErrorCode},
+        headers::retry_after,
+        refusal,
+    },
     service::quotas::{Admission, Amount, NoRoom, QuotaFull, Resource, Room},
     stream::Command,
 };
 
-impl Http {
-    /// Admits a create or an append to its quotas. Called once the body has arrived: its size is known then, and a slow client
-    /// delays no other.
-    ///
-    /// # Errors
-    /// See [`rejected`].
-    pub(super) async fn admit(&self, quotas: &[Quota], command: &Command) -> Result<Admission, ApiError> {
-        let admitted = self.node.quotas.admit(quotas, command, self.deadline()).await;
-        admitted.map_err(rejected)
-    }
+/// Admits a create or an append to its quotas. Called once the body has arrived: its size is known then, and a slow client
+/// delays no other.
+///
+/// # Errors
+/// See [`rejected`].
+pub(super) async fn admit(cx: &Context, quotas: &[Quota], command: &Command) -> Result<Admission, ApiError> {
+    let admitted = cx.node.quotas.admit(quotas, command, cx.deadline()).await;
+    admitted.map_err(rejected)
+}
 
-    /// Reserves capacity for a fork that does not exist yet, with its first bytes.
-    ///
-    /// # Errors
-    /// See [`rejected`].
-    pub(super) async fn reserve_fork(&self, quotas: &[Quota], body: &[u8]) -> Result<Room, ApiError> {
-        let fork = Amount {
-            streams: 1,
-            stored: body.len() as u64,
-        };
-        let reserved = self.node.quotas.reserve(quotas, fork, self.deadline()).await;
-        reserved.map_err(rejected)
-    }
+/// Reserves capacity for a fork that does not exist yet, with its first bytes.
+///
+/// # Errors
+/// See [`rejected`].
+pub(super) async fn reserve_fork(cx: &Context, quotas: &[Quota], body: &[u8]) -> Result<Room, ApiError> {
+    let fork = Amount {
+        streams: 1,
+        stored: body.len() as u64,
+    };
+    let reserved = cx.node.quotas.reserve(quotas, fork, cx.deadline()).await;
+    reserved.map_err(rejected)
 }
 
 /// 429 at a full quota, 503 if the deadline passes, 500 if usage cannot be counted.

@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 
-use super::super::{json, response_body::ResponseBody};
 use crate::{
+    http::{json, response_body::ResponseBody},
     service::{Broken, read::Reading},
     stream::{Offset, is_json},
 };

@@ -2,37 +2,13 @@
 
 use http::{Method, header::IF_MATCH, request::Parts};
 
-use super::super::{
-    errors::{ApiError, ErrorCode},
-    request,
+use crate::http::{
+    errors::{ApiError, ErrorCode, not_allowed},
+    headers::{DEFAULT_CONTENT_TYPE, condition, content_type},
+    query::Query,
+    routes::SubResource,
 };
 use crate::stream::{Condition, Offset, ReadPosition};
-
-/// A resource of a stream in a bucket. (On the route `/v1/stream/{path}` the same segments are part of a stream's name.)
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::http) enum SubResource<'a> {
-    /// `snapshot`: the newest.
-    Newest,
-    /// `snapshot/{offset}`
-    At(&'a str),
-    /// `retention/{offset}`: the bytes that are kept.
-    Retention(&'a str),
-    /// `bootstrap`: the newest snapshot, and what came after it.
-    Bootstrap,
-}
-
-impl<'a> SubResource<'a> {
-    /// The resource that the segments after `/{bucket}/{stream}/` name.
-    pub(in crate::http) fn of(segments: &[&'a str]) -> Option<Self> {
-        match *segments {
-            ["snapshot"] => Some(Self::Newest),
-            ["snapshot", offset] => Some(Self::At(offset)),
-            ["retention", offset] => Some(Self::Retention(offset)),
-            ["bootstrap"] => Some(Self::Bootstrap),
-            _ => None,
-        }
-    }
-}
 
 /// A request about the snapshots of a stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,39 +32,39 @@ pub(in crate::http) enum SnapshotRequest {
 }
 
 /// Parses a request about the snapshots of a stream.
-pub(in crate::http) fn request(head: &Parts, resource: SubResource<'_>) -> Result<SnapshotRequest, ApiError> {
+pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<SnapshotRequest, ApiError> {
     let Parts {
         method, uri, headers, ..
     } = head;
-    let query = request::Query::parse(uri)?;
+    let query = Query::parse(uri)?;
     let local = query.local;
     let gets = method == Method::GET || method == Method::HEAD;
     Ok(match resource {
         SubResource::Newest | SubResource::At("") if gets => SnapshotRequest::Newest { local },
-        SubResource::Newest => return Err(request::not_allowed("GET, HEAD, OPTIONS")),
+        SubResource::Newest => return Err(not_allowed("GET, HEAD, OPTIONS")),
         SubResource::At(offset) if gets => SnapshotRequest::Fetch {
             offset: offset_in_path(offset)?,
             local,
         },
         SubResource::At(offset) if method == Method::PUT => SnapshotRequest::Publish {
             offset: offset_in_path(offset)?,
-            content_type: request::content_type(headers)?.unwrap_or_else(|| request::DEFAULT_CONTENT_TYPE.to_owned()),
-            if_match: request::condition(headers, &IF_MATCH)?,
+            content_type: content_type(headers)?.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
+            if_match: condition(headers, &IF_MATCH)?,
         },
         SubResource::At(offset) if method == Method::DELETE => SnapshotRequest::Remove {
             offset: offset_in_path(offset)?,
         },
-        SubResource::At(_) => return Err(request::not_allowed("GET, HEAD, PUT, DELETE, OPTIONS")),
+        SubResource::At(_) => return Err(not_allowed("GET, HEAD, PUT, DELETE, OPTIONS")),
         SubResource::Retention(offset) if method == Method::PUT => SnapshotRequest::Trim {
             offset: offset_in_path(offset)?,
         },
-        SubResource::Retention(_) => return Err(request::not_allowed("PUT, OPTIONS")),
+        SubResource::Retention(_) => return Err(not_allowed("PUT, OPTIONS")),
         SubResource::Bootstrap if gets && query.live.is_some() => {
             return Err(ErrorCode::BadLive
                 .with_message("a bootstrap ends at the tail: read it, then read live from its Stream-Next-Offset"));
         }
         SubResource::Bootstrap if gets => SnapshotRequest::Bootstrap { local },
-        SubResource::Bootstrap => return Err(request::not_allowed("GET, HEAD, OPTIONS")),
+        SubResource::Bootstrap => return Err(not_allowed("GET, HEAD, OPTIONS")),
     })
 }
 

@@ -1,18 +1,17 @@
-//! Pages of names, with `?prefix=&after=&limit=`: `GET /{bucket}/streams` in the format of Ursula, and `GET /cluster/buckets`.
+//! Parser of the query of a listing: `?prefix=&after=&limit=`.
 
 use std::borrow::Cow;
 
-use http::{Method, StatusCode, Uri};
-use serde_json::json;
+use http::{Method, Uri};
 
-use super::{
-    Http, HttpResult, buckets,
-    errors::{ApiError, ErrorCode},
-    refusal,
-    request::{is_local, not_allowed, parameters},
-    response,
+use crate::{
+    http::{
+        errors::{ApiError, ErrorCode, not_allowed},
+        query::{is_local, parameters},
+    },
+    service::listing::Listing,
+    stream::NAME_BYTES_MAX,
 };
-use crate::{service::listing::Listing, stream::NAME_BYTES_MAX};
 
 /// Most streams on a page, which is also the default.
 const LIMIT_MAX: usize = 1000;
@@ -51,52 +50,6 @@ pub(super) fn listing(method: &Method, uri: &Uri) -> Result<Listing, ApiError> {
 fn whole(text: &str) -> Option<usize> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit()) && text.len() <= 4;
     plain.then(|| text.parse().ok()).flatten()
-}
-
-impl Http {
-    pub(super) async fn list(&self, bucket: &str, listing: Listing) -> HttpResult {
-        let prefix = listing.prefix.clone();
-        let listed = self.node.buckets.list(bucket, listing, self.deadline()).await;
-        let Some(page) = listed.map_err(refusal::read_failed)? else {
-            return Err(buckets::not_found());
-        };
-        let next = page.streams.last_key_value().map(|(name, _)| name.clone());
-        let streams: Vec<_> = page
-            .streams
-            .iter()
-            .map(|(name, row)| {
-                json!({
-                    "stream_id": name,
-                    "status": if row.closed.is_some() { "closed" } else { "open" },
-                    "content_type": row.content_type,
-                    "tail_offset": row.tail.0,
-                    "created_at_ms": row.created_ms,
-                    "last_write_at_ms": row.written_ms,
-                })
-            })
-            .collect();
-        let body = json!({
-            "bucket_id": bucket,
-            "prefix": prefix,
-            "stream_count": streams.len(),
-            "streams": streams,
-            "next_cursor": next,
-            "has_more": page.has_more,
-        });
-        Ok(response::json(StatusCode::OK, &body))
-    }
-
-    pub(super) async fn list_buckets(&self, listing: Listing) -> HttpResult {
-        let listed = self.node.buckets.list_buckets(listing, self.deadline()).await;
-        let (buckets, has_more) = listed.map_err(refusal::read_failed)?;
-        let next = buckets.last().map(|(name, _)| name.clone());
-        let buckets: Vec<_> = buckets
-            .into_iter()
-            .map(|(name, streams)| json!({ "bucket_id": name, "streams": streams }))
-            .collect();
-        let body = json!({ "buckets": buckets, "next_cursor": next, "has_more": has_more });
-        Ok(response::json(StatusCode::OK, &body))
-    }
 }
 
 #[cfg(test)]

@@ -12,15 +12,16 @@ use net::rt;
 use sha2::{Digest, Sha256};
 use std::{pin::pin, time::Duration};
 
-use super::super::{
-    Http, HttpResult,
-    body::{self, BodyReader},
-    errors::{ApiError, ErrorCode},
-    refusal::{self, STREAM_SNAPSHOT_OFFSET},
-    request, response,
-};
+use super::super::{context::Context, read::check_boundary};
 use crate::{
     config::OnSnapshot,
+    http::{
+        body::{self, BodyReader},
+        errors::{ApiError, ErrorCode},
+        headers::{STREAM_SNAPSHOT_OFFSET, condition, value},
+        refusal,
+        response::{self, HttpResult},
+    },
     service::WriteError,
     stream::{Command, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome, StreamName, check_snapshot_offset},
 };
@@ -33,7 +34,7 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An upload that has begun.
 struct Upload<'a> {
-    http: &'a Http,
+    cx: &'a Context,
     head: &'a Parts,
     stream: StreamName,
     blob: u64,
@@ -50,78 +51,76 @@ enum Failed {
     Unknown(String),
 }
 
-impl Http {
-    /// `PUT snapshot/{offset}`.
-    pub(super) async fn publish(
-        &self,
-        head: &Parts,
-        stream: StreamName,
-        offset: Offset,
-        begin: SnapshotOp,
-        content_type: String,
-        body: impl Body<Data = Bytes>,
-    ) -> HttpResult {
-        let limits = body::Limits {
-            max_bytes: self.node.config.http.max_snapshot,
-            ..self.bodies.limits(&head.headers)
-        };
-        limits.check(&body)?;
-        let mut upload = self.begin_upload(head, stream, offset, begin).await?;
-        let mut body = pin!(body);
-        let mut reader = BodyReader::new(body.as_mut(), limits);
-        let published = match upload.take(&mut reader).await {
-            Ok(()) => upload.publish(offset, content_type).await,
-            Err(error) => Err(error),
-        };
-        if published.is_err() {
-            upload.give_up().await;
-        }
-        published
+/// `PUT snapshot/{offset}`.
+pub(super) async fn publish(
+    cx: &Context,
+    head: &Parts,
+    stream: StreamName,
+    offset: Offset,
+    begin: SnapshotOp,
+    content_type: String,
+    body: impl Body<Data = Bytes>,
+) -> HttpResult {
+    let limits = body::Limits {
+        max_bytes: cx.node.config.http.max_snapshot,
+        ..cx.bodies.limits(&head.headers)
+    };
+    limits.check(&body)?;
+    let mut upload = begin_upload(cx, head, stream, offset, begin).await?;
+    let mut body = pin!(body);
+    let mut reader = BodyReader::new(body.as_mut(), limits);
+    let published = match upload.take(&mut reader).await {
+        Ok(()) => upload.publish(offset, content_type).await,
+        Err(error) => Err(error),
+    };
+    if published.is_err() {
+        upload.give_up().await;
     }
+    published
+}
 
-    /// Begins an upload, or refuses it if that is possible before any byte arrives.
-    async fn begin_upload<'a>(
-        &'a self,
-        head: &'a Parts,
-        stream: StreamName,
-        offset: Offset,
-        begin: SnapshotOp,
-    ) -> Result<Upload<'a>, ApiError> {
-        let if_none_match = request::condition(&head.headers, &IF_NONE_MATCH)?;
-        let row = self.row(&stream, false).await?;
-        let is_there = row.snapshot.as_ref().is_some_and(|newest| newest.offset == offset);
-        if is_there && if_none_match.is_some_and(|condition| condition.has(&row.position().etag())) {
-            return Err(refusal::none_match(&row.position()));
-        }
-        check_snapshot_offset(&row, offset).map_err(|refusal| refusal::snapshot(&refusal))?;
-        self.check_boundary(&stream, &row, offset).await?;
-        let mut upload = Upload {
-            http: self,
-            head,
-            stream,
-            blob: 0,
-            len: 0,
-            digest: Sha256::new(),
-        };
-        let begin = upload.command(begin, Bytes::new());
-        match upload.execute(begin).await.map_err(nothing_published)? {
-            SnapshotOutcome::Begun { blob } => upload.blob = blob,
-            other => return Err(unexpected_outcome(other)),
-        }
-        Ok(upload)
+/// Begins an upload, or refuses it if that is possible before any byte arrives.
+async fn begin_upload<'a>(
+    cx: &'a Context,
+    head: &'a Parts,
+    stream: StreamName,
+    offset: Offset,
+    begin: SnapshotOp,
+) -> Result<Upload<'a>, ApiError> {
+    let if_none_match = condition(&head.headers, &IF_NONE_MATCH)?;
+    let row = cx.row(&stream, false).await?;
+    let is_there = row.snapshot.as_ref().is_some_and(|newest| newest.offset == offset);
+    if is_there && if_none_match.is_some_and(|condition| condition.has(&row.position().etag())) {
+        return Err(refusal::none_match(&row.position()));
     }
+    check_snapshot_offset(&row, offset).map_err(|refusal| refusal::snapshot(&refusal))?;
+    check_boundary(cx, &stream, &row, offset).await?;
+    let mut upload = Upload {
+        cx,
+        head,
+        stream,
+        blob: 0,
+        len: 0,
+        digest: Sha256::new(),
+    };
+    let begin = upload.command(begin, Bytes::new());
+    match upload.execute(begin).await.map_err(nothing_published)? {
+        SnapshotOutcome::Begun { blob } => upload.blob = blob,
+        other => return Err(unexpected_outcome(other)),
+    }
+    Ok(upload)
 }
 
 impl Upload<'_> {
     /// Stores the whole body.
     async fn take(&mut self, reader: &mut BodyReader<'_, impl Body<Data = Bytes>>) -> Result<(), ApiError> {
-        let config = &self.http.node.config.http;
+        let config = &self.cx.node.config.http;
         // A part that goes to the cold store at once is as large as such bodies are.
         let part = config
             .snapshot_part
-            .max(self.http.node.config.cold.external_body_min().unwrap_or(0));
+            .max(self.cx.node.config.cold.external_body_min().unwrap_or(0));
         let part_bytes = usize::try_from(part.min(config.max_body)).unwrap_or(usize::MAX);
-        let budget = &self.http.bodies.budget;
+        let budget = &self.cx.bodies.budget;
         let mut next = reader.part(part_bytes, budget).await?;
         while let Some((part, held)) = next {
             self.digest.update(&part);
@@ -152,13 +151,13 @@ impl Upload<'_> {
             len: self.len,
             content_type,
             digest: std::mem::take(&mut self.digest).finalize().into(),
-            trim: self.http.node.config.http.on_snapshot == OnSnapshot::Trim,
+            trim: self.cx.node.config.http.on_snapshot == OnSnapshot::Trim,
         };
         let publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
         match self.execute(publish).await {
             Ok(SnapshotOutcome::Published { position }) => {
                 let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
-                let offset = response::value(offset);
+                let offset = value(offset);
                 response.headers_mut().insert(STREAM_SNAPSHOT_OFFSET, offset);
                 Ok(response)
             }
@@ -172,7 +171,7 @@ impl Upload<'_> {
     async fn give_up(&self) {
         let (blob, len) = (self.blob, self.len);
         let command = self.command(SnapshotOp::Drop { blob, len }, Bytes::new());
-        let writer = &self.http.node.writer;
+        let writer = &self.cx.node.writer;
         if let Err(error) = writer.write(command, rt::Instant::now() + DROP_TIMEOUT).await {
             tracing::debug!(blob, %error, "an upload that broke off is left to the leader");
         }
@@ -185,9 +184,9 @@ impl Upload<'_> {
     /// Sends a command to the leader until its outcome is known. All commands here are idempotent but `Begin`: if that is executed
     /// twice, the leader drops the upload that makes no progress.
     async fn execute(&self, command: Command) -> Result<SnapshotOutcome, Failed> {
-        let deadline = self.http.deadline();
-        let writer = &self.http.node.writer;
-        let routing = self.http.routing(self.head);
+        let deadline = self.cx.deadline();
+        let writer = &self.cx.node.writer;
+        let routing = self.cx.routing(self.head);
         let mut unknown = None;
         loop {
             let because = match writer.write_routed(command.clone(), routing, deadline).await {

@@ -1,0 +1,108 @@
+//! Buckets over HTTP: PUT, GET, HEAD and DELETE of `/{bucket}`.
+
+use bytes::Bytes;
+use http::{Response, StatusCode, request::Parts};
+use http_body::Body;
+
+use super::context::Context;
+use crate::{
+    http::{
+        body,
+        errors::{ApiError, ErrorCode},
+        lifetime, refusal,
+        request::{BucketRequest, not_a_stream},
+        response::{self, HttpResult},
+        response_body::ResponseBody,
+    },
+    stream::{BucketOutcome, BucketRefusal, Retention},
+};
+
+/// Answers a request to a bucket.
+pub(super) async fn bucket(
+    cx: &Context,
+    bucket: &str,
+    request: BucketRequest,
+    head: &Parts,
+    body: impl Body<Data = Bytes>,
+) -> HttpResult {
+    let outcome = match request {
+        BucketRequest::Get { local } => {
+            let looked = cx.node.buckets.look(bucket, local, cx.deadline()).await;
+            let Some((streams, retention)) = looked.map_err(refusal::read_failed)? else {
+                return Err(refusal::bucket_not_found());
+            };
+            return Ok(bucket_response(StatusCode::OK, bucket, streams, retention));
+        }
+        BucketRequest::Create { retention } => {
+            check_no_body(cx, bucket, head, body).await?;
+            let made = cx.node.buckets.make(bucket, retention, cx.deadline()).await;
+            if matches!(made, Ok(BucketOutcome::Created { .. })) {
+                return Ok(bucket_response(StatusCode::CREATED, bucket, 0, retention));
+            }
+            made
+        }
+        BucketRequest::Delete => cx.node.buckets.delete(bucket, cx.deadline()).await,
+    };
+    match outcome.map_err(|error| refusal::write_failed(error, head))? {
+        BucketOutcome::Deleted => Ok(response::empty(StatusCode::NO_CONTENT)),
+        BucketOutcome::Exists { .. } => {
+            Err(ErrorCode::BucketExists.with_message("a bucket of this name exists: use it as it is"))
+        }
+        BucketOutcome::NotEmpty { streams } => Err(ErrorCode::BucketNotEmpty
+            .with_message(
+                "the bucket holds streams: delete them first (what was deleted and has forks, or has expired, counts \
+                 until it is collected)",
+            )
+            .with_field("streams", streams)),
+        BucketOutcome::NotFound => Err(refusal::bucket_not_found()),
+        BucketOutcome::Busy => Err(refusal::bucket(BucketRefusal::Busy)),
+        BucketOutcome::TooMany => Err(refusal::bucket(BucketRefusal::TooMany)),
+        other => Err(response::internal("bucket", &other)),
+    }
+}
+
+/// Rejects the creation of a bucket with a body, which would be lost. A chunked body is known to be empty only at its end.
+async fn check_no_body(
+    cx: &Context,
+    bucket: &str,
+    head: &Parts,
+    body: impl Body<Data = Bytes>,
+) -> Result<(), ApiError> {
+    if body.is_end_stream() {
+        return Ok(());
+    }
+    let limits = body::Limits {
+        max_bytes: 0,
+        ..cx.bodies.limits(&head.headers)
+    };
+    match body::collect(body, limits, &cx.bodies.budget).await {
+        Err(error) if error.status == StatusCode::PAYLOAD_TOO_LARGE => Err(not_a_stream(bucket, "a body")),
+        collected => collected.map(drop),
+    }
+}
+
+/// Turns a missing stream into a missing bucket, if the request named a `bucket` that does not exist.
+pub(in crate::http) async fn or_no_bucket(
+    cx: &Context,
+    answer: HttpResult,
+    bucket: Option<&str>,
+    local: bool,
+) -> HttpResult {
+    match (answer, bucket) {
+        (Err(error), Some(bucket)) if error.code == "stream_not_found" => {
+            match cx.node.buckets.row(bucket, local, cx.deadline()).await {
+                Ok(None) => Err(refusal::bucket_not_found()),
+                // Where the bucket is unknown, the missing stream is certain.
+                Ok(Some(_)) | Err(_) => Err(error),
+            }
+        }
+        (answer, _) => answer,
+    }
+}
+
+/// The response that describes a bucket.
+fn bucket_response(status: StatusCode, bucket: &str, streams: u64, retention: Retention) -> Response<ResponseBody> {
+    let mut response = response::json(status, &serde_json::json!({ "bucket_id": bucket, "streams": streams }));
+    lifetime::put_retention(response.headers_mut(), retention);
+    response
+}

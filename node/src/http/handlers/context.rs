@@ -1,0 +1,91 @@
+//! The state that all handlers share.
+
+use std::sync::Arc;
+
+use http::{HeaderValue, header, request::Parts};
+use net::{
+    clock::Clock,
+    rng::{RngSource, RngStream},
+    rt::{self, Mutex},
+};
+
+use crate::{
+    admin::ProcessSource,
+    config::{CacheScope, WriteRouting},
+    http::{body::Bodies, counts::Counts, errors::ApiError, json, live::cursor::Cursors, refusal},
+    operations::Operations,
+    service::Service,
+    stream::{StreamName, StreamRow},
+};
+
+/// The node that handlers serve, and the limits and counters of its HTTP API.
+pub(in crate::http) struct Context {
+    pub(in crate::http) node: Arc<Service>,
+    pub(in crate::http) bodies: Bodies,
+    pub(in crate::http) counts: Counts,
+    pub(super) operations: Arc<Operations>,
+    pub(super) process: Arc<ProcessSource>,
+    pub(super) json_limits: json::Limits,
+    /// `Cache-Control` of responses that remain valid.
+    pub(super) cache_for_a_minute: HeaderValue,
+    /// `Cache-Control` of responses that the next append or close invalidates.
+    pub(super) cache_and_revalidate: HeaderValue,
+    pub(super) cursors: Arc<Cursors>,
+    /// Random numbers for the boundaries of multipart responses.
+    pub(super) boundaries: Mutex<RngStream>,
+}
+
+impl Context {
+    /// The clock and the random numbers determine the cursors of live reads.
+    pub(in crate::http) fn new(
+        node: Arc<Service>,
+        operations: Arc<Operations>,
+        process: Arc<ProcessSource>,
+        clock: Arc<dyn Clock>,
+        rng: &RngSource,
+    ) -> Self {
+        let config = &node.config.http;
+        let (cache_for_a_minute, cache_and_revalidate) = match config.cache {
+            CacheScope::Public => ("public, max-age=60, stale-while-revalidate=300", "public, no-cache"),
+            CacheScope::Private => ("private, max-age=60, stale-while-revalidate=300", "private, no-cache"),
+        };
+        let bodies = Bodies::new(config);
+        Self {
+            boundaries: Mutex::new(rng.stream("boundaries")),
+            cache_for_a_minute: HeaderValue::from_static(cache_for_a_minute),
+            cache_and_revalidate: HeaderValue::from_static(cache_and_revalidate),
+            cursors: Arc::new(Cursors::new(clock, rng.stream("live"))),
+            counts: Counts::new(bodies.budget.clone()),
+            json_limits: json::Limits::of(config),
+            bodies,
+            node,
+            operations,
+            process,
+        }
+    }
+
+    /// The deadline of a request that arrives now.
+    pub(super) fn deadline(&self) -> rt::Instant {
+        rt::Instant::now() + self.node.config.http.request_deadline
+    }
+
+    /// Whether a read is `local`, and this node knows that its replica may lack committed writes.
+    pub(super) fn is_stale(&self, stream: &StreamName, local: bool) -> bool {
+        local && self.node.leaders.is_stale(stream)
+    }
+
+    /// The state of a stream, without its bytes.
+    pub(super) async fn row(&self, stream: &StreamName, local: bool) -> Result<Arc<StreamRow>, ApiError> {
+        let row = self.node.reader.look(stream, local, self.deadline()).await;
+        row.map_err(refusal::read_failed)
+    }
+
+    /// How a write reaches a leader on another node. Browsers and most clients drop `Authorization` on a cross-origin redirect, so a
+    /// request with that header is always forwarded.
+    pub(super) fn routing(&self, head: &Parts) -> WriteRouting {
+        match self.node.config.http.write_routing {
+            WriteRouting::Redirect if !head.headers.contains_key(header::AUTHORIZATION) => WriteRouting::Redirect,
+            _ => WriteRouting::Forward,
+        }
+    }
+}

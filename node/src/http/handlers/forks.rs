@@ -1,0 +1,113 @@
+//! PUT with `Stream-Forked-From`: creates a fork of a stream.
+
+use bytes::Bytes;
+use http::request::Parts;
+use http_body::Body;
+
+use super::{context::Context, quotas::reserve_fork, write::created};
+use crate::{
+    access::Quota,
+    http::{
+        body,
+        errors::{ApiError, ErrorCode},
+        json, refusal, request,
+        response::HttpResult,
+        routes::bucket_of,
+    },
+    service::{Broken, ReadError, buckets::Missing, forks::NoOrigin},
+    stream::{ForkRefusal, ForkRequest, Outcome, Refusal, StreamName, find_duplicate, is_json},
+};
+
+/// How often a fork is tried if its source is replaced meanwhile.
+const ATTEMPTS: usize = 3;
+
+/// PUT of a fork.
+pub(super) async fn fork(
+    cx: &Context,
+    head: &Parts,
+    quotas: &[Quota],
+    stream: StreamName,
+    mut request: ForkRequest,
+    body: impl Body<Data = Bytes>,
+) -> HttpResult {
+    let sequence = request::sequence(&head.headers)?;
+    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
+    let missing = match bucket_of(head) {
+        Some(_) => Missing::Refused,
+        None => Missing::Made,
+    };
+    let deadline = cx.deadline();
+    for _ in 0..ATTEMPTS {
+        // A fork that exists already is returned, even if its source is gone.
+        match cx.node.reader.row(&stream, false, deadline).await {
+            Ok((view, row, _)) => {
+                let known = match &sequence.producer {
+                    Some(tuple) => view.producer(&stream, &tuple.id),
+                    None => Ok(None),
+                };
+                let known = known.map_err(|error| refusal::read_failed(Broken::of(error).into()))?;
+                let producer_state = known
+                    .and_then(|(now, producer_state)| producer_state.filter(|_| now.incarnation == row.incarnation));
+                // As in `sequence`: a request without bytes appends nothing.
+                let appends = !body.is_empty() || request.closed;
+                let tuple = sequence.producer.as_ref().filter(|_| appends);
+                let producer = tuple.and_then(|tuple| find_duplicate(producer_state.as_ref(), tuple));
+                // It may have been closed since it was created.
+                request.closed |= producer.is_some() && row.closed.is_some();
+                let outcome = match (row.match_fork_request(&request), producer) {
+                    (Ok(_), Some(producer)) => Outcome::Duplicate {
+                        position: row.position(),
+                        producer,
+                    },
+                    (outcome, _) => outcome.unwrap_or_else(Outcome::Refused),
+                };
+                return created(cx, head, outcome, &row.content_type, row.lifetime, None);
+            }
+            Err(ReadError::NotFound) if request.if_match.is_none() => {}
+            Err(ReadError::NotFound) => return Err(refusal::refused(&Refusal::IfMatch { position: None })),
+            Err(ReadError::Gone) => return Err(refusal::name_taken()),
+            Err(error) => return Err(refusal::read_failed(error)),
+        }
+        let _reservation = reserve_fork(cx, quotas, &body).await?;
+        let forks = &cx.node.forks;
+        let origin = forks.origin(&request, json::END, deadline).await;
+        let origin = origin.map_err(no_origin)?;
+        let content_type = origin.row.content_type.clone();
+        let lifetime = request.lifetime.unwrap_or(origin.row.lifetime);
+        let first = if is_json(&content_type) && !body.is_empty() {
+            json::read(body.clone(), cx.json_limits, &mut held).await?
+        } else {
+            body.clone()
+        };
+        let sequence = cx
+            .node
+            .create_sequence(sequence.clone(), !first.is_empty() || request.closed)
+            .await;
+        let sequence = sequence.map_err(refusal::upgrade_unfinished)?;
+        sequence.may_begin().map_err(|refusal| refusal::refused(&refusal))?;
+        let tuple = sequence.producer.clone();
+        let first = (first, sequence);
+        let forked = forks.fork(&stream, request.clone(), &origin, first, missing, deadline);
+        match forked.await.map_err(|error| refusal::write_failed(error, head))? {
+            Outcome::Refused(Refusal::Fork(ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone)) => {}
+            outcome => return created(cx, head, outcome, &content_type, lifetime, tuple.as_ref()),
+        }
+    }
+    Err(refusal::fork(ForkRefusal::IncarnationChanged))
+}
+
+fn no_origin(error: NoOrigin) -> ApiError {
+    match error {
+        NoOrigin::Refused(refusal) => refusal::fork(refusal),
+        NoOrigin::ContentType { expected } => ErrorCode::ContentTypeMismatch
+            .with_message(format!("the source's content type is {expected}: send that, or none"))
+            .with_field("expected", expected),
+        NoOrigin::NoBoundary => refusal::not_a_boundary(),
+        NoOrigin::PastAppend => ErrorCode::ForkSubOffsetBeyondAppend.with_message(
+            "Stream-Fork-Sub-Offset goes past the end of the append at Stream-Fork-Offset: count from a later offset",
+        ),
+        NoOrigin::Read(ReadError::NotFound) => refusal::fork(ForkRefusal::NoSource),
+        NoOrigin::Read(ReadError::Gone) => refusal::fork(ForkRefusal::SourceGone),
+        NoOrigin::Read(error) => refusal::read_failed(error),
+    }
+}

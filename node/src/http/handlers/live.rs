@@ -1,0 +1,157 @@
+//! Live reads: long-poll and server-sent events.
+//!
+//! Both begin like any other read, linearizable by default. Then they wait for what this node applies.
+
+use std::future::pending;
+
+use http::{HeaderName, request::Parts};
+use net::{
+    rt::{self, Either},
+    serve::InputEnd,
+};
+
+use super::{context::Context, read};
+use crate::{
+    http::{
+        authorization::Lease,
+        errors::ApiError,
+        headers::value,
+        lifetime,
+        live::sse::{self, Subscriber},
+        refusal,
+        request::{LiveOptions, Mode, ReadRequest},
+        response::{self, HttpResult},
+    },
+    service::{
+        Service,
+        read::Reading,
+        subscriptions::{StreamChange, TooMany, Waiter},
+    },
+    stream::{StreamName, group_of},
+};
+
+const STREAM_CURSOR: HeaderName = HeaderName::from_static("stream-cursor");
+
+/// Handles a live read, which ends with its `lease`.
+pub(super) async fn live_read(
+    cx: &Context,
+    head: &Parts,
+    stream: StreamName,
+    read: ReadRequest,
+    options: LiveOptions,
+    lease: Option<Lease>,
+) -> HttpResult {
+    let input_end = head.extensions.get::<InputEnd>();
+    match (options.mode, lease) {
+        (Mode::LongPoll, None) => long_poll(cx, stream, read, options.cursor, input_end).await,
+        (Mode::LongPoll, Some(lease)) => {
+            Box::pin(lease.guard(long_poll(cx, stream, read, options.cursor, input_end))).await
+        }
+        (Mode::Sse, lease) => events(cx, stream, read, options.cursor, input_end.cloned(), lease).await,
+    }
+}
+
+/// Responds with server-sent events.
+async fn events(
+    cx: &Context,
+    stream: StreamName,
+    read: ReadRequest,
+    cursor: Option<u64>,
+    input_end: Option<InputEnd>,
+    lease: Option<Lease>,
+) -> HttpResult {
+    let reading = read::begin(cx, &stream, &read, cx.node.config.cache.read_piece).await?;
+    if read.reconnects && reading.plan().is_empty() && reading.plan().closed {
+        // 204 is the only response after which a browser's event source does not reconnect.
+        return Ok(response::nothing_yet(reading.plan()));
+    }
+    let subscriber = Subscriber {
+        waiter: wait(&cx.node, &stream)?,
+        cursor,
+        input_end,
+        lease,
+        local: read.local.then(|| cx.node.leaders.clone()),
+    };
+    let keep_alive = cx.node.reader.keep_alive(&stream, reading.lifetime());
+    Ok(sse::response(
+        reading.keeping(keep_alive),
+        subscriber,
+        &cx.cursors,
+        &cx.node.config,
+    ))
+}
+
+/// Responds as soon as there is data or the stream is closed, or with an empty response after a timeout.
+async fn long_poll(
+    cx: &Context,
+    stream: StreamName,
+    read: ReadRequest,
+    cursor: Option<u64>,
+    input_end: Option<&InputEnd>,
+) -> HttpResult {
+    let want_bytes = read::want_bytes(cx, &read);
+    let mut reading = read::begin(cx, &stream, &read, want_bytes).await?;
+    if !says_something(&reading) {
+        until_something(cx, &stream, &mut reading, input_end).await?;
+        read::limit(&mut reading, want_bytes).await?;
+    }
+    let mut response = if reading.plan().is_empty() {
+        let mut nothing = response::nothing_yet(reading.plan());
+        lifetime::put_lifetime(nothing.headers_mut(), reading.lifetime());
+        if cx.is_stale(&stream, read.local) {
+            response::withhold_up_to_date(nothing.headers_mut());
+        }
+        nothing
+    } else {
+        read::read_response(cx, &stream, &read, reading)
+    };
+    let cursor = cx.cursors.after(cursor);
+    response.headers_mut().insert(STREAM_CURSOR, value(cursor));
+    Ok(response)
+}
+
+/// Waits until there are bytes or the stream is closed, or for the timeout. A client that has closed its sending side gets a
+/// response at once: it may be gone, and only a response shows that.
+async fn until_something(
+    cx: &Context,
+    stream: &StreamName,
+    reading: &mut Reading,
+    input_end: Option<&InputEnd>,
+) -> Result<(), ApiError> {
+    let ended = async {
+        match input_end {
+            Some(input_end) => input_end.reached().await,
+            None => pending().await,
+        }
+    };
+    let mut ended = std::pin::pin!(ended);
+    let until = rt::Instant::now() + cx.node.config.http.long_poll_timeout;
+    let mut waiter = wait(&cx.node, stream)?;
+    let _kept = cx.node.reader.keep_alive(stream, reading.lifetime());
+    while waiter.last_change() != StreamChange::Shutdown {
+        reading
+            .go_on(stream, cx.node.config.http.max_read)
+            .map_err(refusal::read_failed)?;
+        if says_something(reading) {
+            break;
+        }
+        let changed = rt::timeout_at(until, waiter.change());
+        if !matches!(rt::race(changed, ended.as_mut()).await, Either::Left(Ok(_))) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn says_something(reading: &Reading) -> bool {
+    reading.left() > 0 || reading.plan().closed
+}
+
+/// Begins to wait for a stream. Callers read the stream afterwards, so that they miss no change.
+fn wait(service: &Service, stream: &StreamName) -> Result<Waiter, ApiError> {
+    let group = group_of(stream, service.groups.count());
+    service
+        .tails
+        .wait(group, stream)
+        .map_err(|TooMany| refusal::too_many_wait())
+}

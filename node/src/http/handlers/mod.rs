@@ -1,0 +1,67 @@
+//! Handlers: they execute a parsed and authorized request against the [service](crate::service), and build its response.
+//!
+//! Each file uses only those in the rows above it.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `context` | the state that all handlers share |
+//! | `admin`, `cluster`, `console` | health and metrics of this node; the admin API; the console |
+//! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
+//! | `read`, `write` | GET and HEAD; PUT, POST and DELETE of a stream |
+//! | `live`, `forks`, `snapshots` | long-poll and server-sent events; PUT of a fork; snapshots and trimming |
+
+mod admin;
+mod buckets;
+mod cluster;
+mod console;
+mod context;
+mod forks;
+mod listing;
+mod live;
+mod quotas;
+mod read;
+mod snapshots;
+mod write;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http_body::Body;
+
+pub(super) use buckets::or_no_bucket;
+pub(super) use context::Context;
+
+use super::{
+    authorization::RequestContext,
+    request::ApiRequest,
+    response::{self, HttpResult},
+};
+
+/// Dispatches a request to its handler. Rare handlers are boxed to keep the future small.
+pub(super) async fn handle(
+    cx: &Context,
+    head: &Parts,
+    context: &mut RequestContext,
+    request: ApiRequest,
+    body: impl Body<Data = Bytes>,
+) -> HttpResult {
+    let quotas = &context.quotas;
+    match request {
+        ApiRequest::Preflight => Ok(response::preflight(&head.headers)),
+        ApiRequest::Admin(endpoint) => Ok(admin::report(cx, endpoint).await),
+        ApiRequest::Console(file) => Ok(console::response(file, &head.headers)),
+        ApiRequest::ListBuckets(listing) => listing::list_buckets(cx, listing).await,
+        ApiRequest::Cluster(path) => Box::pin(cluster::cluster(cx, head, path, body)).await,
+        ApiRequest::Bucket(bucket, request) => Box::pin(buckets::bucket(cx, &bucket, request, head, body)).await,
+        ApiRequest::List(bucket, listing) => listing::list(cx, &bucket, listing).await,
+        ApiRequest::Create(stream, create) => write::create(cx, head, quotas, stream, create, body).await,
+        ApiRequest::Fork(stream, options) => Box::pin(forks::fork(cx, head, quotas, stream, options, body)).await,
+        ApiRequest::Append(stream, append) => write::append(cx, head, quotas, stream, append, body).await,
+        ApiRequest::Delete(stream, delete) => write::delete(cx, head, quotas, stream, delete).await,
+        ApiRequest::Read(stream, read) => match read.live {
+            None => read::catch_up(cx, &stream, &read).await,
+            Some(options) => live::live_read(cx, head, stream, read, options, context.lease.take()).await,
+        },
+        ApiRequest::Head(stream, request) => read::head(cx, stream, request).await,
+        ApiRequest::Snapshots(stream, request) => Box::pin(snapshots::snapshots(cx, head, stream, request, body)).await,
+    }
+}

@@ -1,0 +1,132 @@
+//! Header names of the protocol, and the parsing and formatting of header values.
+
+use std::{fmt::Display, time::Duration};
+
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use percent_encoding::{CONTROLS, utf8_percent_encode};
+
+use super::errors::{ApiError, ErrorCode};
+use crate::stream::{CONTENT_TYPE_BYTES_MAX, Condition, PRODUCER_NUMBER_MAX};
+
+pub(super) const STREAM_CLOSED: HeaderName = HeaderName::from_static("stream-closed");
+pub(super) const STREAM_SEQ: HeaderName = HeaderName::from_static("stream-seq");
+pub(super) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id");
+pub(super) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
+pub(super) const PRODUCER_SEQ: HeaderName = HeaderName::from_static("producer-seq");
+pub(super) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("producer-expected-seq");
+pub(super) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
+pub(super) const STREAM_SNAPSHOT_OFFSET: HeaderName = HeaderName::from_static("stream-snapshot-offset");
+pub(super) const STREAM_EARLIEST_OFFSET: HeaderName = HeaderName::from_static("stream-earliest-offset");
+pub(super) const STREAM_NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
+pub(super) const STREAM_UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");
+pub(super) const FORKED_FROM: HeaderName = HeaderName::from_static("stream-forked-from");
+pub(super) const FORK_OFFSET: HeaderName = HeaderName::from_static("stream-fork-offset");
+pub(super) const FORK_SUB_OFFSET: HeaderName = HeaderName::from_static("stream-fork-sub-offset");
+
+pub(super) const TRUE: HeaderValue = HeaderValue::from_static("true");
+pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+
+/// The default content type of a stream.
+pub(super) const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
+
+/// The value of a header that may be given once.
+pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, ApiError> {
+    let mut values = headers.get_all(name).iter();
+    let first = values.next();
+    if values.next().is_some() {
+        return Err(ErrorCode::BadHeader.with_message(format!("{name} is given more than once")));
+    }
+    Ok(first)
+}
+
+/// The value of a header as text, of at most `max` bytes.
+pub(super) fn text<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+    code: ErrorCode,
+    max: usize,
+) -> Result<Option<&'a str>, ApiError> {
+    let Some(value) = single(headers, name)? else {
+        return Ok(None);
+    };
+    let value = std::str::from_utf8(value.as_bytes()).map_err(|_| code.with_message(format!("{name} is not UTF-8")))?;
+    if value.len() > max {
+        return Err(code.with_message(format!("{name} has {} bytes, at most {max} are allowed", value.len())));
+    }
+    Ok(Some(value))
+}
+
+/// `Content-Type`: `type/subtype`, perhaps with parameters. It keeps the client's spelling.
+pub(super) fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
+    let Some(value) = text(
+        headers,
+        &header::CONTENT_TYPE,
+        ErrorCode::BadContentType,
+        CONTENT_TYPE_BYTES_MAX,
+    )?
+    else {
+        return Ok(None);
+    };
+    let essence = value.split(';').next().unwrap_or("").trim();
+    let is_media_type = essence
+        .split_once('/')
+        .is_some_and(|(kind, sub)| is_token(kind) && is_token(sub));
+    // Responses repeat the parameters in a header, so they must be valid there.
+    if !is_media_type || !value.bytes().all(|b| b == b'\t' || (b' '..=b'~').contains(&b)) {
+        return Err(ErrorCode::BadContentType.with_message("Content-Type is a media type such as text/plain"));
+    }
+    Ok(Some(value.to_owned()))
+}
+
+/// RFC 9110, 5.6.2.
+fn is_token(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b))
+}
+
+/// Digits only, up to [`PRODUCER_NUMBER_MAX`].
+pub(super) fn integer(value: &HeaderValue) -> Option<u64> {
+    let text = value.to_str().ok()?;
+    let is_number = text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_digit());
+    let number = is_number.then(|| text.parse().ok()).flatten();
+    number.filter(|number| *number <= PRODUCER_NUMBER_MAX)
+}
+
+/// The same without leading zeros.
+pub(super) fn plain_integer(value: &HeaderValue) -> Option<u64> {
+    let is_plain = value == "0" || !value.as_bytes().starts_with(b"0");
+    integer(value).filter(|_| is_plain)
+}
+
+/// `If-Match` or `If-None-Match`; given several times they are one list (RFC 9110, 5.3).
+pub(super) fn condition(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Condition>, ApiError> {
+    let bad = |message: String| ErrorCode::BadCondition.with_message(format!("{name}: {message}"));
+    let values = headers.get_all(name).iter().map(HeaderValue::to_str);
+    let values: Vec<&str> = values
+        .collect::<Result<_, _>>()
+        .map_err(|_| bad("not printable ASCII".to_owned()))?;
+    if values.is_empty() {
+        return Ok(None);
+    }
+    Condition::parse(&values.join(","))
+        .map(Some)
+        .map_err(|e| bad(e.to_string()))
+}
+
+/// A header value from visible ASCII. (Content types are checked in requests.)
+pub(super) fn value(text: impl Display) -> HeaderValue {
+    HeaderValue::try_from(text.to_string()).unwrap_or(HeaderValue::from_static("application/octet-stream"))
+}
+
+/// A `Retry-After` value: whole seconds, rounded up, and at least 1.
+pub(super) fn retry_after(wait: Duration) -> HeaderValue {
+    let millis = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+    millis.div_ceil(1000).max(1).into()
+}
+
+/// A path in characters that a header may hold: a client may have sent others raw.
+pub(super) fn in_ascii(path: &str) -> impl Display + '_ {
+    utf8_percent_encode(path, CONTROLS)
+}

@@ -1,0 +1,67 @@
+//! Parser of PUT, GET, HEAD and DELETE of `/{bucket}`.
+
+use http::{HeaderMap, HeaderName, Method};
+
+use crate::{
+    http::{
+        errors::{ApiError, ErrorCode, not_allowed},
+        headers::{FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_SEQ},
+        lifetime::{self, STREAM_EXPIRES_AT, STREAM_TTL},
+        query::is_local,
+        routes::check_bucket_name,
+    },
+    stream::Retention,
+};
+
+/// Request headers that show that a PUT was meant to create a stream.
+const STREAM_HEADERS: [HeaderName; 6] = [
+    STREAM_CLOSED,
+    STREAM_TTL,
+    STREAM_EXPIRES_AT,
+    STREAM_SEQ,
+    PRODUCER_ID,
+    FORKED_FROM,
+];
+
+/// A request to a bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) enum BucketRequest {
+    /// PUT.
+    Create {
+        /// For streams that are created without one.
+        retention: Retention,
+    },
+    /// GET or HEAD.
+    Get {
+        /// `?consistency=local`.
+        local: bool,
+    },
+    /// DELETE.
+    Delete,
+}
+
+impl BucketRequest {
+    pub(super) fn parse(bucket: &str, method: &Method, uri: &http::Uri, headers: &HeaderMap) -> Result<Self, ApiError> {
+        Ok(match *method {
+            Method::PUT => {
+                check_bucket_name(bucket)?;
+                if let Some(name) = STREAM_HEADERS.into_iter().find(|name| headers.contains_key(name)) {
+                    return Err(not_a_stream(bucket, &format!("the header {name}")));
+                }
+                let retention = lifetime::retention(headers)?;
+                Self::Create { retention }
+            }
+            Method::GET | Method::HEAD => Self::Get { local: is_local(uri)? },
+            Method::DELETE => Self::Delete,
+            _ => return Err(not_allowed("GET, HEAD, PUT, DELETE, OPTIONS")),
+        })
+    }
+}
+
+/// 400 for a PUT of a bucket with something that only a stream can take.
+pub(in crate::http) fn not_a_stream(bucket: &str, what: &str) -> ApiError {
+    ErrorCode::NotAStream.with_message(format!(
+        "nothing was created: /{bucket} is a bucket, and cannot take {what}. To create a stream, send the request to \
+         /v1/stream/{bucket}"
+    ))
+}

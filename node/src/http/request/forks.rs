@@ -1,0 +1,77 @@
+//! Parser of PUT with `Stream-Forked-From`.
+
+use http::{HeaderMap, HeaderValue, Uri, header};
+
+use super::write::closed;
+use crate::{
+    http::{
+        errors::{ApiError, ErrorCode},
+        headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, condition, content_type, plain_integer, single},
+        lifetime,
+        routes::{Route, route, stream_at, stream_in},
+    },
+    stream::{ForkRequest, Lifetime, Offset, ReadPosition, Retention, StreamName},
+};
+
+/// The options of a PUT that creates a fork; none for any other.
+///
+/// # Errors
+/// 400 if a header is invalid, or lacks another one that it needs.
+pub(super) fn request(headers: &HeaderMap) -> Result<Option<ForkRequest>, ApiError> {
+    let source = single(headers, &FORKED_FROM)?;
+    let offset = single(headers, &FORK_OFFSET)?;
+    let sub = single(headers, &FORK_SUB_OFFSET)?;
+    let Some(source) = source else {
+        return match (offset, sub) {
+            (None, None) => Ok(None),
+            _ => Err(ErrorCode::BadFork
+                .with_message("Stream-Fork-Offset and Stream-Fork-Sub-Offset come with Stream-Forked-From")),
+        };
+    };
+    Ok(Some(ForkRequest {
+        content_type: content_type(headers)?,
+        closed: closed(headers)?,
+        if_match: condition(headers, &header::IF_MATCH)?,
+        lifetime: Some(lifetime::lifetime(headers)?).filter(|lifetime| *lifetime != Lifetime::Forever),
+        retention: lifetime::retention(headers)?,
+        retention_default: Retention::default(),
+        sub: match sub.map(sub_offset).transpose()? {
+            Some(1..) if offset.is_none() => {
+                return Err(ErrorCode::BadFork.with_message(
+                    "a Stream-Fork-Sub-Offset above 0 says what it is counted from: send Stream-Fork-Offset, too",
+                ));
+            }
+            sub => sub.unwrap_or(0),
+        },
+        source: source_name(source)?,
+        offset: offset.map(fork_offset).transpose()?,
+    }))
+}
+
+/// The stream that a path or a URL of this server names.
+fn source_name(value: &HeaderValue) -> Result<StreamName, ApiError> {
+    let bad = || {
+        ErrorCode::BadFork
+            .with_message("Stream-Forked-From is the path of a stream on this server, such as /v1/stream/mystream")
+    };
+    let uri: Uri = value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(bad)?;
+    match route(uri.path()) {
+        Ok(Route::Stream(path)) => stream_at(&path),
+        Ok(Route::InBucket(bucket, name)) => stream_in(bucket, &name),
+        _ => Err(bad()),
+    }
+}
+
+fn fork_offset(value: &HeaderValue) -> Result<Offset, ApiError> {
+    let parsed = value.to_str().ok().and_then(|text| Offset::parse(text).ok());
+    match parsed {
+        Some(ReadPosition::At(offset)) => Ok(offset),
+        _ => Err(ErrorCode::BadOffset.with_message("Stream-Fork-Offset is an offset that this server returned")),
+    }
+}
+
+fn sub_offset(value: &HeaderValue) -> Result<u64, ApiError> {
+    plain_integer(value).ok_or_else(|| {
+        ErrorCode::BadFork.with_message("Stream-Fork-Sub-Offset is a whole number, in digits: of bytes, or of messages")
+    })
+}

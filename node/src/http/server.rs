@@ -1,0 +1,219 @@
+//! The request pipeline: checks, parses and authorizes a request, calls its handler, and adds the headers that all responses have.
+
+use std::sync::{Arc, atomic::AtomicU64};
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, Request, Response, header, request::Parts};
+use http_body::Body;
+use net::{clock::Clock, rng::RngSource, rt};
+
+use super::{
+    admission::NotAdmitted,
+    authorization::{Credentials, RequestContext, TokenSource, authorize, avoid_forbidden_for_producers},
+    console,
+    cors::AllowedOrigins,
+    date::Date,
+    errors::ErrorCode,
+    framing, gzip,
+    handlers::{self, Context},
+    request::{self, ApiRequest},
+    response::{self, HttpResult},
+    response_body::ResponseBody,
+    restored_tags,
+    routes::bucket_of,
+    usage::{Consumer, CountedRequest},
+};
+use crate::{
+    admin,
+    config::ReadConsistency,
+    operations::Operations,
+    service::Service,
+    traces::{Recorder, RequestTrace, Traces},
+};
+
+/// What the response to a request depends on, whether the request succeeds or fails.
+#[derive(Default)]
+struct Caller {
+    token_source: Option<TokenSource>,
+    consumer: Option<Consumer>,
+}
+
+/// Answers the requests of one node.
+pub(crate) struct Http {
+    cx: Context,
+    clock: Arc<dyn Clock>,
+    traces: Option<Arc<dyn Traces>>,
+    origins: AllowedOrigins,
+    date: Date,
+}
+
+impl Http {
+    /// Serves `node` as its configuration says. The clock sets the `Date` of responses; together with the random numbers it
+    /// makes the cursors of live reads.
+    pub(crate) fn new(
+        node: Arc<Service>,
+        operations: Arc<Operations>,
+        clock: Arc<dyn Clock>,
+        rng: &RngSource,
+        process: Arc<admin::ProcessSource>,
+        traces: Option<Arc<dyn Traces>>,
+    ) -> Self {
+        Self {
+            origins: AllowedOrigins::new(&node.config.http.cors_origin),
+            date: Date::new(clock.clone()),
+            cx: Context::new(node, operations, process, clock.clone(), rng),
+            clock,
+            traces,
+        }
+    }
+
+    /// Bytes of bodies that requests hold.
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 2] {
+        let budget = &self.cx.bodies.budget;
+        [
+            ("bytes of bodies", budget.held() as u64),
+            ("bytes of slow bodies", budget.held_by_slow() as u64),
+        ]
+    }
+
+    /// Answers one request. Errors are responses, too.
+    pub(crate) async fn answer(&self, mut request: Request<impl Body<Data = Bytes> + Unpin>) -> Response<ResponseBody> {
+        let Some(traces) = &self.traces else {
+            return self.answer_untraced(request).await;
+        };
+        let parent = request
+            .headers()
+            .get("traceparent")
+            .and_then(|parent| parent.to_str().ok());
+        let parent = parent.map(str::to_owned);
+        let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
+        let recorder = Recorder::new();
+        request.extensions_mut().insert(recorder.clone());
+        let response = self.answer_untraced(request).await;
+        let (took, steps) = recorder.finish();
+        let status = response.status().as_u16();
+        traces.take(RequestTrace {
+            parent,
+            method,
+            path,
+            status,
+            took,
+            steps,
+        });
+        response
+    }
+
+    async fn answer_untraced(&self, request: Request<impl Body<Data = Bytes> + Unpin>) -> Response<ResponseBody> {
+        let started = rt::Instant::now();
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let origin = request.headers().get(header::ORIGIN).cloned();
+        let accepts_gzip = gzip::is_accepted(request.headers());
+        let mut caller = Caller::default();
+        let mut response = self.respond(request, &mut caller).await.unwrap_or_else(|error| {
+            self.cx.counts.rejected(error.status, error.code);
+            response::error(error)
+        });
+        if method == Method::GET {
+            response = gzip::compress(accepts_gzip, response);
+        }
+        let headers = response.headers_mut();
+        if let Some(restore) = self.cx.node.membership.last_restore() {
+            restored_tags::qualify(headers, restore);
+        }
+        if method == Method::GET && !self.cx.node.access.is_open() {
+            console::isolate_documents(headers);
+        }
+        self.origins.add_headers(origin.as_ref(), headers);
+        if let Some(source) = caller.token_source {
+            source.protect(headers);
+        }
+        headers.insert(header::DATE, self.date.now());
+        self.cx
+            .counts
+            .answered(&method, uri.query(), response.status(), started.elapsed());
+        if method == Method::HEAD {
+            *response.body_mut() = ResponseBody::from(Bytes::new());
+        }
+        match caller.consumer {
+            None => response,
+            Some(consumer) => response.map(|body| consumer.metered(body)),
+        }
+    }
+
+    /// The response to a request that the listener does not admit.
+    pub(crate) fn reject(
+        &self,
+        method: &Method,
+        origin: Option<&HeaderValue>,
+        reason: NotAdmitted,
+    ) -> Response<ResponseBody> {
+        let error = reason.error();
+        self.cx.counts.rejected(error.status, error.code);
+        let mut response = response::error(error);
+        if method == Method::HEAD {
+            *response.body_mut() = ResponseBody::from(Bytes::new());
+        }
+        let headers = response.headers_mut();
+        self.origins.add_headers(origin, headers);
+        headers.insert(header::DATE, self.date.now());
+        response
+    }
+
+    /// Request bodies that take much longer from now on are refused: the node is shutting down.
+    pub(crate) fn end_uploads(&self) {
+        self.cx.bodies.budget.begin_shutdown();
+    }
+
+    /// Answers a request, and records who sent it.
+    async fn respond(&self, request: Request<impl Body<Data = Bytes> + Unpin>, caller: &mut Caller) -> HttpResult {
+        let (mut head, body) = request.into_parts();
+        let knows_its_tags = self.resolve_tags(&mut head);
+        let credentials = (!self.cx.node.access.is_open()).then(|| Credentials::of(&head));
+        if let Some(Ok(Some(credentials))) = &credentials {
+            caller.token_source = Some(credentials.source);
+        }
+        let denied = |error| avoid_forbidden_for_producers(error, &head);
+        framing::check(&head)?;
+        self.origins.check(&head).map_err(denied)?;
+        let mut request = request::parse(&head)?;
+        if !knows_its_tags && !matches!(request, ApiRequest::Console(_) | ApiRequest::Admin(_)) {
+            let message = "this node has not joined its cluster yet, and cannot evaluate entity tags; retry later";
+            return Err(ErrorCode::NoLeader.with_message(message));
+        }
+        if self.cx.node.config.http.read_consistency == ReadConsistency::Local {
+            request.read_locally_by_default(&head.uri);
+        }
+        let local = request.is_local();
+        let mut context = RequestContext::default();
+        if let Some(credentials) = credentials {
+            // Boxed to keep the future small on a node without access rules.
+            let authorized = Box::pin(authorize(&self.cx.node, &self.clock, &head, credentials, &mut request)).await;
+            context = authorized.map_err(denied)?;
+            caller.consumer = context.consumer.take();
+        }
+        let received = AtomicU64::new(0);
+        let counted = CountedRequest {
+            body,
+            received: &received,
+        };
+        let result = handlers::handle(&self.cx, &head, &mut context, request, counted).await;
+        if let (Some(consumer), received @ 1..) = (&caller.consumer, received.into_inner()) {
+            consumer.take_bytes(received);
+        }
+        handlers::or_no_bucket(&self.cx, result, bucket_of(&head), local).await
+    }
+
+    /// Turns the tags in the conditions of a request into plain ones. `false`: there are some, and this node does not know yet whether
+    /// its cluster was restored.
+    fn resolve_tags(&self, head: &mut Parts) -> bool {
+        if !restored_tags::names_a_tag(&head.headers) {
+            return true;
+        }
+        let membership = &self.cx.node.membership;
+        let is_member = membership.is_member();
+        if let Some(restore) = membership.last_restore() {
+            restored_tags::resolve(&mut head.headers, restore);
+        }
+        is_member
+    }
+}

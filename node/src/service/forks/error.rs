@@ -1,0 +1,23 @@
+//! Errors of the steps that clean up after a fork.
+
+use std::io;
+
+use crate::{
+    service::error::{ReadError, WriteError},
+    stream::{Outcome, StreamName},
+};
+
+/// Why a reference or an intent could not be confirmed, released or aborted. The step may be repeated.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CleanupError {
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("cannot read the index: {0}")]
+    Index(#[from] io::Error),
+    #[error("unexpected outcome of a fork command: {0:?}")]
+    UnexpectedOutcome(Box<Outcome>),
+    #[error("the reference to fork {fork} names the wrong group ({group})")]
+    WrongGroup { fork: StreamName, group: u32 },
+}
