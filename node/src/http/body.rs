@@ -96,7 +96,7 @@ impl Limits {
         let max_bytes = self.max_bytes;
         ErrorCode::BodyTooLarge
             .with_message(format!(
-                "a body may have {max_bytes} bytes here: split it into several appends"
+                "request body exceeds the limit of {max_bytes} bytes; split it into several appends"
             ))
             .with_field("max_bytes", max_bytes)
     }
@@ -234,7 +234,7 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
                     break;
                 }
                 Some(Err(_broken)) => {
-                    let message = "the body broke off before its end: send it again, whole";
+                    let message = "request body is truncated; resend the whole request";
                     return Err(ErrorCode::BodyIncomplete.with_message(message));
                 }
             };
@@ -339,15 +339,13 @@ impl Pieces {
 
 fn too_slow() -> ApiError {
     ErrorCode::BodyTimeout.with_message(
-        "nothing of the body arrived for too long, and nothing was stored: send this again, without such a pause",
+        "timed out waiting for the request body (http.stall_timeout); nothing was stored, resend the request",
     )
 }
 
 fn shutting_down() -> ApiError {
-    ErrorCode::ShuttingDown.with_message(
-        "this node is shutting down and could not wait for the rest of the body: nothing was stored, send it to another \
-         node",
-    )
+    ErrorCode::ShuttingDown
+        .with_message("this node shut down before the request body arrived; nothing was stored, retry on another node")
 }
 
 #[cfg(test)]

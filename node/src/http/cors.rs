@@ -58,7 +58,7 @@ impl AllowedOrigins {
         {
             return Ok(());
         }
-        let message = "pages of this origin may not write here: name it in http.cors_origin if they are to";
+        let message = "writes from this origin are not allowed; add it to http.cors_origin";
         Err(ErrorCode::OriginNotAllowed.with_message(message))
     }
 

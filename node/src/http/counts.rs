@@ -16,9 +16,9 @@ use super::body::Budget;
 use crate::admin::exposition::{self, Metric, Samples, metric_table};
 
 const METRICS: &[Metric<Counts>] = metric_table! {
-    Counter "holdfast_http_requests_total" "Requests answered, by method and status." |counts| counts.requests();
-    Histogram "holdfast_http_first_byte_seconds" "From a request's head to its answer's head." |counts| counts.times();
-    Counter "holdfast_http_rejections_total" "Requests refused for the server's sake, by error code."
+    Counter "holdfast_http_requests_total" "HTTP requests, by method and response status." |counts| counts.requests();
+    Histogram "holdfast_http_first_byte_seconds" "Time from receiving the request headers to sending the response headers." |counts| counts.times();
+    Counter "holdfast_http_rejections_total" "Requests rejected because of a limit or a server-side failure, by error code."
         |counts| counts.rejections();
     Gauge "holdfast_http_held_bytes" "Bytes of request bodies held in memory." |counts| counts.budget.held();
 };

@@ -268,7 +268,7 @@ impl ApiError {
 }
 
 pub(super) fn not_allowed(allowed: &'static str) -> ApiError {
-    let message = format!("this path knows {allowed}");
+    let message = format!("method not allowed; this route supports {allowed}");
     ErrorCode::MethodNotAllowed
         .with_message(message)
         .with_header(header::ALLOW, HeaderValue::from_static(allowed))

@@ -19,10 +19,10 @@ fn check_host(head: &Parts) -> Result<(), ApiError> {
     let message = match (values.next(), values.next()) {
         // HTTP/1.0 has no `Host`, and HTTP/2 has `:authority`.
         (None, _) if head.version != Version::HTTP_11 => return Ok(()),
-        (None, _) => "Host is missing: HTTP/1.1 requires it",
-        (Some(_), Some(_)) => "Host is given more than once",
+        (None, _) => "missing Host header, which HTTP/1.1 requires",
+        (Some(_), Some(_)) => "Host must not be repeated",
         (Some(host), None) if is_host(host) => return Ok(()),
-        (Some(_), None) => "Host is a name or an address, and a port where it is not the default one",
+        (Some(_), None) => "Host must be a host name or an IP address, with an optional port",
     };
     Err(ErrorCode::BadHeader.with_message(message))
 }
@@ -54,14 +54,16 @@ fn check_transfer_encoding(headers: &HeaderMap) -> Result<(), ApiError> {
         let codings = value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
         for coding in codings.filter(|coding| !coding.is_empty()) {
             if !coding.eq_ignore_ascii_case(b"chunked") {
-                return Err(ErrorCode::NotImplemented.with_message("the only transfer coding here is chunked: a body packed with gzip is sent with Content-Encoding: gzip",
+                return Err(ErrorCode::NotImplemented.with_message(
+                    "unsupported Transfer-Encoding: only chunked is supported; for a compressed body use \
+                     Content-Encoding: gzip",
                 ));
             }
             chunked += 1;
         }
     }
     if chunked > 1 {
-        return Err(ErrorCode::BadHeader.with_message("Transfer-Encoding says chunked more than once"));
+        return Err(ErrorCode::BadHeader.with_message("Transfer-Encoding must not list chunked more than once"));
     }
     Ok(())
 }

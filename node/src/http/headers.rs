@@ -34,7 +34,7 @@ pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Op
     let mut values = headers.get_all(name).iter();
     let first = values.next();
     if values.next().is_some() {
-        return Err(ErrorCode::BadHeader.with_message(format!("{name} is given more than once")));
+        return Err(ErrorCode::BadHeader.with_message(format!("{name} must not be repeated")));
     }
     Ok(first)
 }
@@ -49,9 +49,10 @@ pub(super) fn text<'a>(
     let Some(value) = single(headers, name)? else {
         return Ok(None);
     };
-    let value = std::str::from_utf8(value.as_bytes()).map_err(|_| code.with_message(format!("{name} is not UTF-8")))?;
+    let value =
+        std::str::from_utf8(value.as_bytes()).map_err(|_| code.with_message(format!("{name} is not valid UTF-8")))?;
     if value.len() > max {
-        return Err(code.with_message(format!("{name} has {} bytes, at most {max} are allowed", value.len())));
+        return Err(code.with_message(format!("{name} is {} bytes long; the limit is {max}", value.len())));
     }
     Ok(Some(value))
 }
@@ -73,7 +74,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> Result<Option<String>, ApiErr
         .is_some_and(|(kind, sub)| is_token(kind) && is_token(sub));
     // Responses repeat the parameters in a header, so they must be valid there.
     if !is_media_type || !value.bytes().all(|b| b == b'\t' || (b' '..=b'~').contains(&b)) {
-        return Err(ErrorCode::BadContentType.with_message("Content-Type is a media type such as text/plain"));
+        return Err(ErrorCode::BadContentType.with_message("Content-Type must be a media type, such as text/plain"));
     }
     Ok(Some(value.to_owned()))
 }
@@ -106,7 +107,7 @@ pub(super) fn condition(headers: &HeaderMap, name: &HeaderName) -> Result<Option
     let values = headers.get_all(name).iter().map(HeaderValue::to_str);
     let values: Vec<&str> = values
         .collect::<Result<_, _>>()
-        .map_err(|_| bad("not printable ASCII".to_owned()))?;
+        .map_err(|_| bad("must be printable ASCII".to_owned()))?;
     if values.is_empty() {
         return Ok(None);
     }

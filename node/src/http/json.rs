@@ -83,21 +83,21 @@ fn error(invalid: InvalidBody, limits: Limits) -> ApiError {
     let (depth, messages, message_bytes) = (limits.depth, limits.messages, limits.message_bytes);
     match invalid {
         InvalidBody::Invalid(because) => {
-            ErrorCode::InvalidJson.with_message(format!("the body is not one JSON text: {because}"))
+            ErrorCode::InvalidJson.with_message(format!("request body is not valid JSON: {because}"))
         }
         InvalidBody::TooDeep => ErrorCode::JsonTooDeep
             .with_message(format!(
-                "arrays and objects may lie {depth} deep in each other here: flatten the message"
+                "JSON nesting exceeds the limit of {depth} levels; flatten the message"
             ))
             .with_field("max_depth", depth),
         InvalidBody::TooMany => ErrorCode::JsonTooManyMessages
             .with_message(format!(
-                "a body may hold {messages} messages here: split it into several appends"
+                "request body exceeds the limit of {messages} messages; split it into several appends"
             ))
             .with_field("max_messages", messages),
         InvalidBody::TooLong => ErrorCode::JsonMessageTooLarge
             .with_message(format!(
-                "a message may have {message_bytes} bytes here: split it into several messages"
+                "JSON message exceeds the limit of {message_bytes} bytes; split it into several messages"
             ))
             .with_field("max_bytes", message_bytes),
     }
@@ -106,7 +106,7 @@ fn error(invalid: InvalidBody, limits: Limits) -> ApiError {
 /// The messages of a body that is exactly one JSON text in UTF-8.
 fn messages(body: &Bytes, limits: Limits) -> Result<Bytes, InvalidBody> {
     let invalid = InvalidBody::Invalid;
-    let text = std::str::from_utf8(body).map_err(|e| invalid(format!("not UTF-8 at byte {}", e.valid_up_to())))?;
+    let text = std::str::from_utf8(body).map_err(|e| invalid(format!("invalid UTF-8 at byte {}", e.valid_up_to())))?;
     // Editors and shells put a byte order mark in front, which a reader may ignore (RFC 8259, 8.1).
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     serde_json::from_str::<IgnoredAny>(text).map_err(|e| invalid(e.to_string()))?;

@@ -24,17 +24,17 @@ pub(super) fn lifetime(headers: &HeaderMap) -> Result<Lifetime, ApiError> {
         (None, None) => Ok(Lifetime::Forever),
         (Some(ttl), None) => match plain_integer(ttl) {
             Some(seconds) => Ok(Lifetime::Ttl { ms: seconds * 1000 }),
-            None => Err(ErrorCode::BadTtl
-                .with_message("Stream-TTL is whole seconds from 0 to 2^53-1, in digits without sign or leading zeros")),
+            None => Err(ErrorCode::BadTtl.with_message(
+                "Stream-TTL must be a number of seconds from 0 to 2^53-1, without sign or leading zeros",
+            )),
         },
         (None, Some(timestamp)) => match timestamp.to_str().ok().and_then(timestamp::parse) {
             Some(ms) => Ok(Lifetime::ExpiresAt { ms }),
-            None => Err(ErrorCode::BadExpiresAt.with_message(
-                "Stream-Expires-At is a moment as in 2026-07-01T12:00:00Z or 2026-07-01T14:00:00.000+02:00",
-            )),
+            None => Err(ErrorCode::BadExpiresAt
+                .with_message("Stream-Expires-At must be an RFC 3339 timestamp, such as 2026-07-01T12:00:00Z")),
         },
         (Some(_), Some(_)) => {
-            Err(ErrorCode::BadTtl.with_message("Stream-TTL and Stream-Expires-At exclude each other: send one"))
+            Err(ErrorCode::BadTtl.with_message("Stream-TTL and Stream-Expires-At are mutually exclusive"))
         }
     }
 }
@@ -46,7 +46,7 @@ pub(super) fn retention(headers: &HeaderMap) -> Result<Retention, ApiError> {
         Some(sent) => match plain_integer(sent) {
             Some(number) if number > 0 => Ok(Some(number)),
             _ => Err(ErrorCode::BadRetention.with_message(format!(
-                "{name} is a whole number from 1 to 2^53-1, in digits without sign or leading zeros"
+                "{name} must be an integer from 1 to 2^53-1, without sign or leading zeros"
             ))),
         },
     };

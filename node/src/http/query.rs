@@ -24,7 +24,7 @@ impl<'a> Query<'a> {
             None | Some("linearizable") => false,
             Some("local") => true,
             Some(_) => {
-                return Err(ErrorCode::BadQuery.with_message("consistency is linearizable or local"));
+                return Err(ErrorCode::BadQuery.with_message("consistency must be linearizable or local"));
             }
         };
         Ok(Self {
@@ -53,11 +53,11 @@ pub(super) fn parameters<'a, const N: usize>(
         let Some(at) = names.iter().position(|known| *known == name) else {
             continue;
         };
-        let value = percent_decode_str(value)
-            .decode_utf8()
-            .map_err(|_| ErrorCode::BadQuery.with_message(format!("{name} is not UTF-8 after percent-decoding")))?;
+        let value = percent_decode_str(value).decode_utf8().map_err(|_| {
+            ErrorCode::BadQuery.with_message(format!("{name} is not valid UTF-8 after percent-decoding"))
+        })?;
         if values[at].replace(value).is_some() {
-            return Err(ErrorCode::BadQuery.with_message(format!("{name} is given more than once")));
+            return Err(ErrorCode::BadQuery.with_message(format!("{name} must not be repeated")));
         }
     }
     Ok(values)

@@ -24,8 +24,8 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::NotFound => not_found(),
         Refusal::Conflict { position, content_type } => ErrorCode::StreamExists
             .with_message(
-                "a stream of this name exists with another content type, closed state, lifetime or retention: use it as \
-                 it is, or delete it",
+                "stream already exists with a different content type, closed state, lifetime or retention; use it as \
+                 it is, or delete it first",
             )
             .with_field("content_type", content_type.as_str())
             .with_field("closed", position.closed)
@@ -34,46 +34,54 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::ContentType { expected } => content_type_mismatch(expected),
         Refusal::StreamSeq { position, last } => ErrorCode::StreamSeqConflict
             // Clients look for the first two words.
-            .with_message("sequence conflict: Stream-Seq must be greater, byte by byte, than the last one appended")
+            .with_message(
+                "sequence conflict: Stream-Seq must be lexicographically greater than that of the previous append",
+            )
             .with_field("last", last.as_str())
             .with_position(position),
         Refusal::Fenced { epoch } => ErrorCode::ProducerFenced
             .with_message(
-                "a newer epoch of this producer has written: stop, or claim the id with a higher Producer-Epoch and seq 0",
+                "producer is fenced by a newer epoch; stop, or claim the producer id with a higher Producer-Epoch and \
+                 Producer-Seq 0",
             )
             .with_field("epoch", *epoch)
             .with_header(PRODUCER_EPOCH, (*epoch).into()),
         Refusal::Gap { expected, received } => ErrorCode::ProducerSeqConflict
-            .with_message("appends of this producer are missing in between: send the expected Producer-Seq first")
+            .with_message(format!(
+                "producer sequence gap: expected Producer-Seq {expected}, received {received}; send the missing \
+                 appends first"
+            ))
             .with_field("expected", *expected)
             .with_field("received", *received)
             .with_header(PRODUCER_EXPECTED_SEQ, (*expected).into())
             .with_header(PRODUCER_RECEIVED_SEQ, (*received).into()),
         Refusal::MustStartAtZero { received } => ErrorCode::ProducerSeqNotZero
-            .with_message("the first append of a producer's epoch has Producer-Seq 0")
+            .with_message("the first append of a producer epoch must have Producer-Seq 0")
             .with_field("received", *received),
         Refusal::ProducerEvicted { received } => ErrorCode::ProducerForgotten
             .with_message(
-                "this producer was idle for so long that the stream has forgotten it: look which of its appends are \
-                 there, then begin a new epoch with seq 0",
+                "the stream has evicted this idle producer; check which of its appends are stored, then start a new \
+                 epoch with Producer-Seq 0",
             )
             .with_field("received", *received),
         Refusal::TooManyProducers => ErrorCode::TooManyProducers.with_message(
-            "this stream remembers as many producers as it may, and none was idle for http.producer_idle: keep a \
-             producer's id and raise its epoch instead",
+            "too many producers on this stream, and none has been idle for http.producer_idle; reuse a producer id \
+             with a higher epoch",
         ),
         Refusal::IfMatch { position } => ErrorCode::PreconditionFailed
-            .with_message("If-Match does not hold: look at the stream again (HEAD), then decide")
+            .with_message("If-Match precondition failed; get the current ETag with HEAD")
             .with_position(position),
-        Refusal::EmptyAppend => ErrorCode::EmptyBody.with_message("an append has a body, or closes the stream"),
+        Refusal::EmptyAppend => ErrorCode::EmptyBody.with_message("an append must have a body, or close the stream"),
         Refusal::TooLong { field } => ErrorCode::TooLong.with_message(match field {
-            Field::Name => "the stream path is too long",
+            Field::Name => "stream path is too long",
             Field::ContentType => "Content-Type is too long",
             Field::StreamSeq => "Stream-Seq is too long",
             Field::ProducerId => "Producer-Id is empty or too long",
-            Field::ProducerNumber => "Producer-Epoch and Producer-Seq are at most 2^53-1",
+            Field::ProducerNumber => "Producer-Epoch and Producer-Seq must not exceed 2^53-1",
         }),
-        Refusal::Full => ErrorCode::StreamFull.with_message("the stream has reached the last offset there is"),
+        Refusal::Full => {
+            ErrorCode::StreamFull.with_message("stream has reached the maximum offset; continue in a new stream")
+        }
         Refusal::Bucket(refusal) => bucket(*refusal),
         Refusal::Snapshot(refusal) => snapshot(refusal),
         Refusal::Gone => gone(),
@@ -84,15 +92,17 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
 /// 412 for a write whose `If-None-Match` names the present state of the stream.
 pub(super) fn none_match(position: &StreamPosition) -> ApiError {
     ErrorCode::PreconditionFailed
-        .with_message("If-None-Match names the stream as it is: nothing was changed")
+        .with_message(
+            "If-None-Match precondition failed: it matches the current state of the stream; nothing was changed",
+        )
         .with_position(position)
 }
 
 /// 503 for a write that some members of the cluster cannot read yet.
 pub(super) fn upgrade_unfinished(_: UpgradeUnfinished) -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(
-        "nothing was stored: until all nodes are upgraded, PUT takes no Producer headers and no Stream-Seq with a body. \
-         Create the stream without a body, then send it with POST",
+        "PUT with a body does not support producer headers or Stream-Seq until all nodes are upgraded; nothing was \
+         stored. Create the stream without a body, then append with POST",
     )
 }
 
@@ -101,34 +111,35 @@ pub(super) fn bucket(refusal: BucketRefusal) -> ApiError {
     match refusal {
         BucketRefusal::NotFound => bucket_not_found(),
         BucketRefusal::Busy | BucketRefusal::Sealed { .. } => {
-            ErrorCode::BucketBusy.with_message("the bucket is being deleted, nothing was stored: send it again soon")
+            ErrorCode::BucketBusy.with_message("bucket is being deleted; nothing was stored, retry later")
         }
-        BucketRefusal::TooMany => ErrorCode::TooManyBuckets
-            .with_message("there are as many buckets as there may be: use one of them, or delete empty ones"),
+        BucketRefusal::TooMany => {
+            ErrorCode::TooManyBuckets.with_message("too many buckets; use an existing bucket, or delete empty ones")
+        }
     }
 }
 
 /// 404 for a bucket.
 pub(super) fn bucket_not_found() -> ApiError {
-    ErrorCode::BucketNotFound.with_message("there is no such bucket: create it with PUT /{bucket}")
+    ErrorCode::BucketNotFound.with_message("bucket not found; create it with PUT /{bucket}")
 }
 
 /// The error for a refused fork.
 pub(super) fn fork(refusal: ForkRefusal) -> ApiError {
     match refusal {
         ForkRefusal::NoSource => {
-            ErrorCode::ForkSourceNotFound.with_message("there is no stream to fork: look at Stream-Forked-From")
+            ErrorCode::ForkSourceNotFound.with_message("source stream not found; check Stream-Forked-From")
         }
         ForkRefusal::SourceGone => ErrorCode::ForkSourceGone
-            .with_message("the source was deleted, and is kept for the forks it has: fork one of these"),
+            .with_message("source stream is deleted, and retained only for its forks; fork one of those instead"),
         ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone => ErrorCode::ForkSourceChanged.with_message(
-            "the source was deleted and created again meanwhile, or this took too long: no fork was made, try again",
+            "source stream was recreated during the request, or the request timed out; no fork was created, retry",
         ),
         ForkRefusal::BeyondTail { tail } => read_failed(ReadError::Refused(ReadRefusal::BeyondTail { tail })),
         ForkRefusal::Trimmed { earliest } => read_failed(ReadError::Refused(ReadRefusal::Trimmed { earliest })),
         ForkRefusal::TooMany => ErrorCode::TooManyForks.with_message(format!(
-            "a stream has at most {FORKS_MAX} forks, and a fork is based on at most {FORK_DEPTH_MAX} streams, one \
-                 on the other: fork another one, or copy it"
+            "fork limit reached ({FORKS_MAX} forks per stream, {FORK_DEPTH_MAX} levels of nesting); fork another \
+             stream, or copy this one"
         )),
     }
 }
@@ -137,29 +148,30 @@ pub(super) fn fork(refusal: ForkRefusal) -> ApiError {
 pub(super) fn snapshot(refusal: &SnapshotRefusal) -> ApiError {
     match refusal {
         SnapshotRefusal::BeyondTail { position } => ErrorCode::SnapshotBeyondTail
-            .with_message("the stream does not reach this offset: a snapshot is at Stream-Next-Offset or before")
+            .with_message("snapshot offset is beyond the tail of the stream; use an offset up to Stream-Next-Offset")
             .with_position(position),
         SnapshotRefusal::Trimmed { position } => trimmed(position.earliest),
         SnapshotRefusal::Older { newest } => ErrorCode::SnapshotOlder
-            .with_message("there is a newer snapshot: this one is not needed any more")
+            .with_message("a newer snapshot already exists; see Stream-Snapshot-Offset")
             .with_newest_snapshot(*newest),
         SnapshotRefusal::Differs { newest } => ErrorCode::SnapshotExists
             .with_message(
-                "there is another snapshot at this offset, and snapshots never change: publish at a later one",
+                "a different snapshot already exists at this offset, and snapshots are immutable; publish at a later \
+                 offset",
             )
             .with_newest_snapshot(*newest),
         SnapshotRefusal::IncarnationChanged => ErrorCode::StreamRecreated
-            .with_message("the stream was deleted and created again during the upload: look at it again, then decide"),
+            .with_message("stream was deleted and recreated during the upload; check its state before you retry"),
         SnapshotRefusal::UploadGone | SnapshotRefusal::PartsMissing { .. } => ErrorCode::UploadLost
-            .with_message("nothing was published, the upload was given up because it made no progress: send it again"),
+            .with_message("snapshot upload stalled and was aborted; nothing was published, upload it again"),
         SnapshotRefusal::TooLarge => {
-            ErrorCode::BodyTooLarge.with_message("the snapshot is larger than any server stores: make it smaller")
+            ErrorCode::BodyTooLarge.with_message("snapshot exceeds the maximum supported size")
         }
         SnapshotRefusal::TooManyUploads => ErrorCode::Backpressure
-            .with_message("nothing was published, too many snapshots are being uploaded: send it again soon"),
+            .with_message("too many snapshot uploads in flight; nothing was published, retry later"),
         SnapshotRefusal::NotCovered { newest } => ErrorCode::NoSnapshot
             .with_message(
-                "only bytes that a snapshot covers can be deleted: publish one at this offset or a later one first",
+                "only data covered by a snapshot can be trimmed; publish a snapshot at this offset or later first",
             )
             .with_newest_snapshot(*newest),
     }
@@ -192,39 +204,42 @@ impl ApiError {
 /// 410 for bytes that are no longer kept.
 fn trimmed(earliest: Offset) -> ApiError {
     ErrorCode::OffsetTrimmed
-        .with_message("the bytes there are no longer kept: read from Stream-Earliest-Offset")
+        .with_message("data at this offset has been trimmed; read from Stream-Earliest-Offset")
         .with_field("earliest", earliest.to_string())
         .with_header(STREAM_EARLIEST_OFFSET, value(earliest))
 }
 
 /// 404 for a stream.
 pub(super) fn not_found() -> ApiError {
-    ErrorCode::StreamNotFound.with_message("there is no such stream: create it with PUT")
+    ErrorCode::StreamNotFound.with_message("stream not found; create it with PUT")
 }
 
 /// 410 for a deleted stream that is kept for its forks.
 pub(super) fn gone() -> ApiError {
-    ErrorCode::StreamGone.with_message("the stream was deleted: only the forks it has can still be used")
+    ErrorCode::StreamGone.with_message("stream is deleted; only its forks remain accessible")
 }
 
 /// 409 for a PUT with the name of such a stream.
 pub(super) fn name_taken() -> ApiError {
     ErrorCode::StreamGoneOnCreate.with_message(
-        "a stream of this name was deleted and is kept for its forks: delete these first, or use another name",
+        "this name belongs to a deleted stream that is retained for its forks; delete the forks first, or use another \
+         name",
     )
 }
 
 /// 409 for a closed stream.
 pub(super) fn closed(position: &StreamPosition) -> ApiError {
     ErrorCode::StreamClosed
-        .with_message("the stream is closed: nothing can be appended any more")
+        .with_message("stream is closed and accepts no more appends")
         .with_position(position)
 }
 
 /// 409 for a body of another type than the stream's.
 pub(super) fn content_type_mismatch(expected: &str) -> ApiError {
     ErrorCode::ContentTypeMismatch
-        .with_message(format!("the stream's content type is {expected}: send that"))
+        .with_message(format!(
+            "content type mismatch: the stream has {expected}; send that Content-Type"
+        ))
         .with_field("expected", expected)
 }
 
@@ -243,30 +258,30 @@ fn url_at(node: &str, head: &Parts) -> String {
 pub(super) fn write_failed(error: WriteError, head: &Parts) -> ApiError {
     match error {
         WriteError::NoLeader { because } => ErrorCode::NoLeader.with_message(format!(
-            "nothing was stored, no leader could take it ({because}): send it again soon"
+            "no leader available ({because}); nothing was stored, retry later"
         )),
         WriteError::Overloaded => {
-            ErrorCode::Backpressure.with_message("nothing was stored, the node has too much to do: send it again soon")
+            ErrorCode::Backpressure.with_message("node overloaded; nothing was stored, retry later")
         }
         WriteError::ColdBehind => ErrorCode::Backpressure.with_message(
-            "nothing was stored, the journal is full because the cold store does not take the old bytes: send it again \
+            "the journal is full of data that could not be uploaded to the object store; nothing was stored, retry \
              later",
         ),
         WriteError::DiskFull => ErrorCode::DiskFull.with_message(
-            "nothing was stored, the disk is nearly full: free space on the nodes that `holdfast cluster status` names, or \
+            "disk nearly full; nothing was stored. Free space on the nodes that `holdfast cluster status` reports, or \
              delete or trim streams",
         ),
-        WriteError::Stopping => {
-            ErrorCode::ShuttingDown.with_message("nothing was stored, this node is shutting down: use another one")
-        }
+        WriteError::Stopping => ErrorCode::ShuttingDown
+            .with_message("this node is shutting down; nothing was stored, retry on another node"),
         WriteError::Unknown { because } => ErrorCode::OutcomeUnknown.with_message(format!(
-            "the write may or may not be stored ({because}): retry it with the same producer headers, or look first"
+            "write outcome unknown ({because}); retry with the same producer headers, or read the stream to check"
         )),
         WriteError::Redirect { leader } => match HeaderValue::try_from(url_at(&leader, head)) {
             Ok(location) => ErrorCode::NotLeader
-                .with_message(format!("{leader} leads this stream: send it there"))
+                .with_message(format!("this node is not the leader; send the request to {leader}"))
                 .with_header(header::LOCATION, location),
-            Err(_) => ErrorCode::NoLeader.with_message("the leader's address cannot be named here: send it again soon"),
+            Err(_) => ErrorCode::NoLeader
+                .with_message("cannot redirect to the leader, because its address is not a valid URL; retry later"),
         },
     }
 }
@@ -277,34 +292,33 @@ pub(super) fn read_failed(error: ReadError) -> ApiError {
         ReadError::NotFound => not_found(),
         ReadError::Gone => gone(),
         ReadError::Refused(ReadRefusal::BeyondTail { tail }) => ErrorCode::OffsetBeyondTail
-            .with_message("the stream does not reach this offset: read from Stream-Next-Offset or before")
+            .with_message("offset is beyond the tail of the stream; read from an offset up to Stream-Next-Offset")
             .with_field("tail", tail.to_string())
             .with_header(STREAM_NEXT_OFFSET, value(tail)),
         ReadError::Refused(ReadRefusal::Trimmed { earliest }) => trimmed(earliest),
         ReadError::Unavailable { because } => ErrorCode::NoLeader.with_message(format!(
-            "no majority could confirm what is newest ({because}): try again; consistency=local reads what this node has"
+            "linearizable read failed ({because}); retry later, or use consistency=local to read possibly stale data"
         )),
-        ReadError::Broken(broken) if broken.may_pass => ErrorCode::ColdUnreachable.with_message(format!(
-            "these bytes are old, and the store that holds them does not answer ({broken}): try again"
+        ReadError::Broken(broken) if broken.may_pass => {
+            ErrorCode::ColdUnreachable.with_message(format!("object store unreachable ({broken}); retry later"))
+        }
+        ReadError::Broken(broken) if broken.everywhere => {
+            ErrorCode::ReadFailed.with_message(format!("cannot read cold data from the object store: {broken}"))
+        }
+        ReadError::Broken(broken) => ErrorCode::ReadFailed.with_message(format!(
+            "this node cannot read its replica ({broken}); retry on another node"
         )),
-        ReadError::Broken(broken) if broken.everywhere => ErrorCode::ReadFailed.with_message(format!(
-            "these bytes are old, and cannot be read from the store that holds them: {broken}"
-        )),
-        ReadError::Broken(broken) => ErrorCode::ReadFailed
-            .with_message(format!("this node cannot read its copy ({broken}): ask another node")),
     }
 }
 
 /// 503 for a live read beyond `http.max_waiters`.
 pub(super) fn too_many_wait() -> ApiError {
-    ErrorCode::Backpressure.with_message(
-        "as many readers wait at this node as may (http.max_waiters): try again soon, or ask another node",
-    )
+    ErrorCode::Backpressure.with_message("too many waiting readers (http.max_waiters); retry later, or on another node")
 }
 
 /// 400 for an offset inside a message of a JSON stream.
 pub(super) fn not_a_boundary() -> ApiError {
-    ErrorCode::BadOffset.with_message("the offset lies inside a message: use one that this server returned")
+    ErrorCode::BadOffset.with_message("offset is inside a JSON message; use an offset returned by this server")
 }
 
 #[cfg(test)]

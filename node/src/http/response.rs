@@ -101,9 +101,8 @@ pub(super) fn unexpected_outcome(method: &'static str, outcome: &Outcome) -> Api
 
 /// The error for an outcome that belongs to another command.
 pub(super) fn internal(command: &'static str, outcome: &impl Debug) -> ApiError {
-    tracing::error!(command, ?outcome, "an outcome belongs to another command");
-    ErrorCode::Internal
-        .with_message("this node failed in an unexpected way: look first whether the request was executed")
+    tracing::error!(command, ?outcome, "unexpected outcome for command");
+    ErrorCode::Internal.with_message("internal server error; check whether the request was executed before you retry")
 }
 
 /// A response without a body that says where the stream ends.

@@ -102,7 +102,7 @@ const STREAMS: &str = "streams";
 pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
     if let Some(rest) = path.strip_prefix("/v1/stream/") {
         if rest == "__ds" || rest.starts_with("__ds/") {
-            return Err(ErrorCode::NotImplemented.with_message("subscriptions (/v1/stream/__ds/) do not exist yet"));
+            return Err(ErrorCode::NotImplemented.with_message("subscriptions (/v1/stream/__ds/) are not implemented"));
         }
         return Ok(Route::Stream(decoded(rest)?));
     }
@@ -155,12 +155,14 @@ fn in_bucket(path: &str) -> Result<Route<'_>, ApiError> {
 fn decoded(text: &str) -> Result<Cow<'_, str>, ApiError> {
     let is_code = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_code) {
-        return Err(ErrorCode::BadPath
-            .with_message("a % in a path stands before two hexadecimal digits: write %25 for the sign itself"));
+        return Err(ErrorCode::BadPath.with_message(
+            "invalid percent-encoding in the path: % must be followed by two hexadecimal digits; write a literal \
+                 % as %25",
+        ));
     }
-    percent_decode_str(text).decode_utf8().map_err(|_| {
-        ErrorCode::BadPath.with_message("the stream path is not UTF-8 after percent-decoding: encode it as UTF-8")
-    })
+    percent_decode_str(text)
+        .decode_utf8()
+        .map_err(|_| ErrorCode::BadPath.with_message("stream path is not valid UTF-8 after percent-decoding"))
 }
 
 /// The name of an existing bucket. One that was created with its first stream may have any name that a path can begin with.
@@ -174,7 +176,8 @@ fn existing_bucket(segment: &str) -> Result<Cow<'_, str>, ApiError> {
 
 fn nothing_here() -> ApiError {
     ErrorCode::RouteNotFound.with_message(
-        "nothing is served here: streams are at /v1/stream/{path} and /{bucket}/{stream}, health at /healthz",
+        "no route matches this path; streams are at /v1/stream/{path} and /{bucket}/{stream}, the health check at \
+         /healthz",
     )
 }
 
@@ -193,7 +196,7 @@ pub(super) fn check_bucket_name(bucket: &str) -> Result<(), ApiError> {
 
 fn bad_bucket() -> ApiError {
     ErrorCode::BadBucket.with_message(
-        "the name of a bucket is 4 to 64 of a-z, 0-9, _ and -: streams of other paths are at /v1/stream/{path}",
+        "bucket name must be 4 to 64 characters of a-z, 0-9, _ and -; use /v1/stream/{path} for other stream paths",
     )
 }
 
@@ -208,9 +211,8 @@ pub(super) fn bucket_of(head: &Parts) -> Option<&str> {
 /// The stream that a decoded path names.
 pub(super) fn stream_at(path: &str) -> Result<StreamName, ApiError> {
     StreamName::flat(path).map_err(|bad| match bad {
-        BadName::Reserved => {
-            ErrorCode::NotImplemented.with_message("paths below __ds belong to subscriptions, which do not exist yet")
-        }
+        BadName::Reserved => ErrorCode::NotImplemented
+            .with_message("paths under __ds are reserved for subscriptions, which are not implemented"),
         bad => ErrorCode::BadPath.with_message(bad.to_string()),
     })
 }

@@ -71,8 +71,8 @@ impl Http {
     pub(crate) fn reservations(&self) -> [(&'static str, u64); 2] {
         let budget = &self.cx.bodies.budget;
         [
-            ("bytes of bodies", budget.held() as u64),
-            ("bytes of slow bodies", budget.held_by_slow() as u64),
+            ("bytes of request bodies", budget.held() as u64),
+            ("bytes of slow request bodies", budget.held_by_slow() as u64),
         ]
     }
 

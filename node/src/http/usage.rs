@@ -164,7 +164,7 @@ pub(super) fn rate_limited(reached: LimitReached) -> ApiError {
     let LimitReached { what, limit, .. } = reached;
     ErrorCode::RateLimited
         .with_message(format!(
-            "the request was not executed: the limit of {limit} {what} is reached; retry later"
+            "limit of {limit} {what} reached; the request was not executed, retry later"
         ))
         .with_field("limit", limit)
         .with_header(header::RETRY_AFTER, retry_after(reached.retry_after))

@@ -204,7 +204,10 @@ impl<'a> Key<'a> {
     pub fn decode(key: &'a [u8]) -> Result<Self, BadFormat> {
         Self::read(key).ok_or_else(|| BadFormat::Damaged {
             what: "index key",
-            because: format!("no key of layout {LAYOUT_VERSION}: {:02x?}", &key[..key.len().min(64)]),
+            because: format!(
+                "not a valid key of layout {LAYOUT_VERSION}: {:02x?}",
+                &key[..key.len().min(64)]
+            ),
         })
     }
 }

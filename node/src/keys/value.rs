@@ -169,7 +169,7 @@ pub mod number {
     pub fn decode(bytes: &[u8]) -> Result<u64, BadFormat> {
         let eight = bytes.try_into().map_err(|_| BadFormat::Damaged {
             what: "index number",
-            because: format!("{} bytes instead of 8", bytes.len()),
+            because: format!("expected 8 bytes, found {}", bytes.len()),
         })?;
         Ok(u64::from_be_bytes(eight))
     }

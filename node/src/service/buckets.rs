@@ -242,7 +242,7 @@ impl Buckets {
             match sealed.map_err(|error| unknown(error.to_string()))? {
                 BucketOutcome::Sealed => {}
                 BucketOutcome::NotEmpty { streams } => held += streams,
-                other => return Err(unknown(format!("a group answered a seal with {other:?}"))),
+                other => return Err(unknown(format!("unexpected outcome of sealing the bucket: {other:?}"))),
             }
         }
         let last = if held > 0 {
@@ -253,7 +253,7 @@ impl Buckets {
         match self.registry(bucket, last, deadline).await {
             Ok(BucketOutcome::Deleted) => Ok(BucketOutcome::Deleted),
             Ok(BucketOutcome::Aborted) => Ok(BucketOutcome::NotEmpty { streams: held }),
-            Ok(_) => Err(unknown("another request has ended this deletion".into())),
+            Ok(_) => Err(unknown("another request completed or aborted the deletion".into())),
             Err(error) => Err(unknown(error.to_string())),
         }
     }
@@ -289,7 +289,7 @@ fn outcome(written: Result<Outcome, WriteError>) -> Result<BucketOutcome, WriteE
     match written? {
         Outcome::Bucket(outcome) => Ok(outcome),
         other => Err(WriteError::Unknown {
-            because: format!("a command on a bucket was answered {other:?}"),
+            because: format!("unexpected outcome of a bucket command: {other:?}"),
         }),
     }
 }
@@ -307,7 +307,7 @@ pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
         let under_way = match groups.view(REGISTRY_GROUP).bucket_deletions(DELETIONS_MAX) {
             Ok(under_way) => under_way,
             Err(error) => {
-                tracing::warn!(%error, "deletions of buckets cannot be read");
+                tracing::warn!(%error, "failed to read pending bucket deletions");
                 continue;
             }
         };
@@ -325,10 +325,12 @@ pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
                         bucket,
                         begun,
                         ?outcome,
-                        "an abandoned deletion of a bucket was finished"
+                        "completed abandoned bucket deletion"
                     );
                 }
-                Err(error) => tracing::debug!(bucket, begun, %error, "an abandoned deletion of a bucket is still open"),
+                Err(error) => {
+                    tracing::debug!(bucket, begun, %error, "failed to complete abandoned bucket deletion; will retry")
+                }
             }
         }
     }

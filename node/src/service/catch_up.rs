@@ -66,7 +66,11 @@ impl CatchUp {
     /// Records that a replica has applied a read index.
     pub(super) fn caught_up(&self, group: u32) {
         if self.state(group) != CURRENT && self.0[group as usize].swap(CURRENT, Ordering::Relaxed) == BEHIND {
-            tracing::info!(event = "replica_caught_up", group, "this node has caught up");
+            tracing::info!(
+                event = "replica_caught_up",
+                group,
+                "replica has caught up with the leader"
+            );
         }
     }
 
@@ -75,7 +79,7 @@ impl CatchUp {
             tracing::warn!(
                 event = "replica_behind",
                 group,
-                "this node is far behind the leader, and rejects reads"
+                "replica lags far behind the leader; rejecting reads"
             );
         }
     }
@@ -159,7 +163,7 @@ impl Leaders {
     /// Why a load balancer should send clients to another node: the groups that this one has to catch up with.
     pub(crate) fn lagging(&self) -> Vec<String> {
         let reason = |group| match self.catch_up.state(group) {
-            STARTING => Some(format!("group {group}: this node has not caught up since its start")),
+            STARTING => Some(format!("group {group}: this node has not caught up since it started")),
             BEHIND => Some(format!("group {group}: this node is far behind the leader")),
             _ => None,
         };

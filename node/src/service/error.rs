@@ -19,31 +19,31 @@ pub(crate) fn is_unknown_kind(error: &PeerError) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// Certainly not stored: no leader took it before the deadline.
-    #[error("not stored, no leader took it: {because}")]
+    #[error("not stored: no leader accepted the write: {because}")]
     NoLeader {
         /// What the last attempt met.
         because: String,
     },
     /// Certainly not stored: the group has as many writes under way as it may.
-    #[error("not stored, too many writes are under way")]
+    #[error("not stored: too many writes in flight")]
     Overloaded,
     /// Certainly not stored: the journal is full of old bytes that the object store does not take.
-    #[error("not stored, the cold store does not take old bytes and the journal is full of them")]
+    #[error("not stored: the journal is full of data that could not be uploaded to the object store")]
     ColdBehind,
     /// Certainly not stored: the disks of the leader, or of too many voters, are nearly full.
-    #[error("not stored, the disk is nearly full")]
+    #[error("not stored: disk nearly full")]
     DiskFull,
     /// Certainly not stored: this node is shutting down.
-    #[error("not stored, this node is shutting down")]
+    #[error("not stored: this node is shutting down")]
     Stopping,
     /// Certainly not stored: this node redirects to the leader.
-    #[error("not stored, {leader} leads")]
+    #[error("not stored: the leader is {leader}")]
     Redirect {
         /// `host:port`.
         leader: String,
     },
     /// It may be stored, or may yet be.
-    #[error("may or may not be stored: {because}")]
+    #[error("write outcome unknown: {because}")]
     Unknown {
         /// What happened.
         because: String,
@@ -54,16 +54,16 @@ pub enum WriteError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// There is no such stream.
-    #[error("there is no such stream")]
+    #[error("stream not found")]
     NotFound,
     /// The stream was deleted, and is kept for its forks only.
-    #[error("the stream is deleted, and kept for its forks only")]
+    #[error("stream is deleted, and retained only for its forks")]
     Gone,
     /// The stream has no bytes at that offset.
-    #[error("nothing can be read there: {0:?}")]
+    #[error("offset out of range: {0:?}")]
     Refused(ReadRefusal),
     /// No majority confirmed the newest state before the deadline.
-    #[error("the newest state could not be confirmed: {because}")]
+    #[error("linearizable read failed: {because}")]
     Unavailable {
         /// What the last attempt met.
         because: String,

@@ -91,8 +91,8 @@ impl Reader {
 fn lost(view: &GroupView, stream: &StreamName, row: &StreamRow) -> ReadError {
     match view.row(stream) {
         Ok(Some(now)) if now.incarnation == row.incarnation => {
-            tracing::error!(%stream, "the source of a fork is missing");
-            Broken::of("the source of this fork is missing").into()
+            tracing::error!(%stream, "fork source is missing from the index");
+            Broken::of("the source of this fork is missing from the index").into()
         }
         Ok(_) => ReadError::NotFound,
         Err(error) => Broken::of(error).into(),

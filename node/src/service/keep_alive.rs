@@ -96,7 +96,7 @@ impl KeepAlives {
     /// How many renewals are under way, and how many streams are kept alive.
     pub(super) fn reservations(&self) -> [(&'static str, u64); 2] {
         [
-            ("renewals of lifetimes", self.renewals().len() as u64),
+            ("TTL renewals", self.renewals().len() as u64),
             ("streams kept alive", self.kept().len() as u64),
         ]
     }
@@ -193,7 +193,7 @@ impl Reader {
         let (reader, stream) = (self.clone(), stream.clone());
         drop(rt::spawn("renew a lifetime", async move {
             if let Err(error) = reader.renew_now(&stream, Instant::now() + BACKGROUND_DEADLINE).await {
-                tracing::debug!(%stream, %error, "a local read did not renew the stream's lifetime");
+                tracing::debug!(%stream, %error, "failed to renew TTL after local read");
             }
         }));
     }

@@ -164,7 +164,7 @@ impl Leaders {
             && outage.is_logged
         {
             let lasted = outage.since.elapsed();
-            tracing::info!(event = "group_reached", group, ?lasted, "a group is reachable again");
+            tracing::info!(event = "group_reached", group, ?lasted, "group is reachable again");
         }
     }
 
@@ -266,7 +266,7 @@ impl Leaders {
                 event = "group_out_of_reach",
                 group,
                 because,
-                "a group is unreachable: its requests are refused"
+                "group is unreachable; rejecting its requests"
             );
         }
     }

@@ -8,9 +8,9 @@ impl Service {
         let mut all = vec![
             ("waiting readers", self.tails.waiters() as u64),
             ("streams with waiting readers", self.tails.topics() as u64),
-            ("bytes of events for several readers", self.tails.shared_bytes() as u64),
-            ("appends that wait for their predecessor", self.writer.early_appends()),
-            ("room in quotas", self.quotas.reserved()),
+            ("bytes of shared events", self.tails.shared_bytes() as u64),
+            ("out-of-order producer appends", self.writer.early_appends()),
+            ("quota reservations", self.quotas.reserved()),
             ("read index requests", self.leaders.read_index_requests()),
         ];
         all.extend(self.reader.reservations());

@@ -86,11 +86,11 @@ impl Reader {
 
     async fn drop_upload(&self, blob: u64, upload: BlobRow) {
         let BlobRow { stream, len, .. } = upload;
-        tracing::info!(event = "snapshot_upload_abandoned", blob, %stream, len, "an upload of a snapshot stood still and is dropped");
+        tracing::info!(event = "snapshot_upload_abandoned", blob, %stream, len, "aborting stalled snapshot upload");
         let command = Command::new(stream, Op::Snapshot(SnapshotOp::Drop { blob, len }), Bytes::new());
         let deadline = Instant::now() + self.leaders.config.http.request_deadline;
         if let Err(error) = self.writer.write(command, deadline).await {
-            tracing::debug!(blob, %error, "an upload could not be dropped yet");
+            tracing::debug!(blob, %error, "failed to abort snapshot upload; will retry");
         }
     }
 }

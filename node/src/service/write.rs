@@ -179,7 +179,7 @@ impl Writer {
         match self.leaders.peers.known().remove(&node) {
             Some(leader) => WriteError::Redirect { leader },
             None => WriteError::NoLeader {
-                because: format!("the address of node {} is not known", node_number(node)),
+                because: format!("the address of node {} is unknown", node_number(node)),
             },
         }
     }
@@ -193,7 +193,7 @@ impl Writer {
         deadline: Instant,
     ) -> Result<Outcome, AttemptError> {
         if leader == Leader::Unknown {
-            return Err(AttemptError::NotStored("no leader is known".into()));
+            return Err(AttemptError::NotStored("no leader".into()));
         }
         let reachable = self.leaders.confirm_reachable(group, began, deadline).await;
         reachable.map_err(|error| AttemptError::NotStored(error.to_string()))?;
@@ -237,7 +237,7 @@ impl Writer {
         match answer? {
             // The stream is not where the uploaded body was to go.
             Outcome::Tiered { is_valid: false } => Err(AttemptError::NotStored(
-                "leadership moved, or the stream is another".into(),
+                "the leader changed or the stream was recreated during the upload".into(),
             )),
             outcome => Ok(outcome),
         }

@@ -101,10 +101,10 @@ pub struct Tag {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadCondition {
     /// Not a list of entity tags.
-    #[error("a condition is * or a comma-separated list of quoted entity tags, as answered in ETag")]
+    #[error("expected * or a comma-separated list of quoted entity tags, as returned in ETag")]
     Syntax,
     /// More than [`CONDITION_TAGS_MAX`].
-    #[error("a condition names at most {CONDITION_TAGS_MAX} entity tags")]
+    #[error("too many entity tags; the limit is {CONDITION_TAGS_MAX}")]
     TooMany,
 }
 

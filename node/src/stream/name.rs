@@ -25,28 +25,28 @@ pub struct StreamName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadName {
     /// The path or one of its segments is empty.
-    #[error("a stream path has no empty segments: remove doubled and trailing slashes")]
+    #[error("stream path has an empty segment; remove repeated and trailing slashes")]
     Empty,
     /// Longer than [`NAME_BYTES_MAX`].
-    #[error("a stream path has at most {NAME_BYTES_MAX} bytes after percent-decoding")]
+    #[error("stream path is longer than {NAME_BYTES_MAX} bytes after percent-decoding")]
     TooLong,
     /// NUL, or another control character.
-    #[error("a stream path holds no control characters")]
+    #[error("stream path must not contain control characters")]
     Control,
     /// A segment `.` or `..`, which proxies and clients resolve differently.
-    #[error("a stream path has no segment \".\" or \"..\"")]
+    #[error("stream path must not contain the segments \".\" or \"..\"")]
     Dots,
     /// On the bucketed route: longer than [`NAME_IN_BUCKET_BYTES_MAX`].
     #[error(
-        "a bucket and the name of a stream in it have at most {NAME_IN_BUCKET_BYTES_MAX} bytes together: longer ones are \
-         at /v1/stream/{{path}}"
+        "bucket and stream name are longer than {NAME_IN_BUCKET_BYTES_MAX} bytes in total; use /v1/stream/{{path}} \
+         for longer names"
     )]
     TooLongInBucket,
     /// On the bucketed route: a slash within a name.
-    #[error("the name of a stream in a bucket holds no slash: names with slashes are at /v1/stream/{{path}}")]
+    #[error("stream name must not contain a slash on this route; use /v1/stream/{{path}}")]
     Slash,
     /// The first segment is the protocol's own.
-    #[error("paths below {RESERVED} are reserved for the protocol")]
+    #[error("paths under {RESERVED} are reserved by the protocol")]
     Reserved,
 }
 

@@ -36,7 +36,7 @@ pub enum ReadPosition {
 
 /// The text is no offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("an offset is -1, now, a Stream-Next-Offset that this server answered, or its number in decimal digits")]
+#[error("invalid offset: expected -1, now, or a Stream-Next-Offset returned by this server (decimal digits)")]
 pub struct BadOffset;
 
 impl Offset {

@@ -13,7 +13,7 @@ pub enum BadFormat {
         what: &'static str,
     },
     /// A version of Holdfast wrote it that this one does not know.
-    #[error("{what}: format version {found}, this binary reads up to {known}: run the newer binary")]
+    #[error("{what}: unsupported format version {found} (this binary supports up to {known}); upgrade the binary")]
     Version {
         /// The value that was expected.
         what: &'static str,
@@ -24,7 +24,7 @@ pub enum BadFormat {
     },
     /// This binary could read the command, but its configuration forbids it.
     #[error(
-        "a command has format {found}, and `raft.log_format` says that this node reads up to {log_format}: raise it"
+        "command has log format {found}, but `raft.log_format` limits this node to {log_format}; raise the setting"
     )]
     HeldBack {
         /// The format found.
@@ -59,7 +59,7 @@ pub(crate) fn decode<T: DeserializeOwned>(what: &'static str, version: u8, bytes
     }
     let because = match postcard::take_from_bytes(rest) {
         Ok((value, [])) => return Ok(value),
-        Ok((_, left)) => format!("{} bytes too many", left.len()),
+        Ok((_, left)) => format!("{} trailing bytes", left.len()),
         Err(error) => error.to_string(),
     };
     Err(BadFormat::Damaged { what, because })

@@ -135,8 +135,7 @@ impl Drop for Reservation {
 fn take(free: &AtomicUsize, bytes: usize) -> Result<(), ApiError> {
     let taken = free.fetch_update(Ordering::AcqRel, Ordering::Acquire, |free| free.checked_sub(bytes));
     taken.map(drop).map_err(|_too_few| {
-        ErrorCode::Backpressure
-            .with_message("this node holds as many bytes of unfinished requests as it may: wait, then send this again")
+        ErrorCode::Backpressure.with_message("too many request bodies in flight (http.max_inflight); retry later")
     })
 }
 

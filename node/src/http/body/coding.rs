@@ -125,14 +125,13 @@ impl Decoder {
 }
 
 fn damaged(cause: impl std::fmt::Display) -> ApiError {
-    tracing::debug!(%cause, "a request body is not valid gzip");
-    ErrorCode::BadEncoding
-        .with_message("Content-Encoding says gzip, and the body is not, or is damaged: nothing was stored")
+    tracing::debug!(%cause, "request body is not valid gzip");
+    ErrorCode::BadEncoding.with_message("Content-Encoding is gzip, but the body is not valid gzip; nothing was stored")
 }
 
 pub(super) fn unsupported() -> ApiError {
     ErrorCode::UnsupportedEncoding
-        .with_message("a body may be encoded with gzip, once, or not at all: leave out Content-Encoding, or send gzip")
+        .with_message("unsupported Content-Encoding; send the body uncompressed, or compressed once with gzip")
         .with_header(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"))
 }
 

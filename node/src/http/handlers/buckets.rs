@@ -45,13 +45,11 @@ pub(super) async fn bucket(
     };
     match outcome.map_err(|error| refusal::write_failed(error, head))? {
         BucketOutcome::Deleted => Ok(response::empty(StatusCode::NO_CONTENT)),
-        BucketOutcome::Exists { .. } => {
-            Err(ErrorCode::BucketExists.with_message("a bucket of this name exists: use it as it is"))
-        }
+        BucketOutcome::Exists { .. } => Err(ErrorCode::BucketExists.with_message("bucket already exists")),
         BucketOutcome::NotEmpty { streams } => Err(ErrorCode::BucketNotEmpty
             .with_message(
-                "the bucket holds streams: delete them first (what was deleted and has forks, or has expired, counts \
-                 until it is collected)",
+                "bucket is not empty; delete its streams first (expired streams, and deleted streams with forks, \
+                 count until they are garbage-collected)",
             )
             .with_field("streams", streams)),
         BucketOutcome::NotFound => Err(refusal::bucket_not_found()),

@@ -100,11 +100,14 @@ fn no_origin(error: NoOrigin) -> ApiError {
     match error {
         NoOrigin::Refused(refusal) => refusal::fork(refusal),
         NoOrigin::ContentType { expected } => ErrorCode::ContentTypeMismatch
-            .with_message(format!("the source's content type is {expected}: send that, or none"))
+            .with_message(format!(
+                "content type mismatch: the source stream has {expected}; send that Content-Type, or omit it"
+            ))
             .with_field("expected", expected),
         NoOrigin::NoBoundary => refusal::not_a_boundary(),
         NoOrigin::PastAppend => ErrorCode::ForkSubOffsetBeyondAppend.with_message(
-            "Stream-Fork-Sub-Offset goes past the end of the append at Stream-Fork-Offset: count from a later offset",
+            "Stream-Fork-Sub-Offset is beyond the end of the append at Stream-Fork-Offset; use a later \
+             Stream-Fork-Offset",
         ),
         NoOrigin::Read(ReadError::NotFound) => refusal::fork(ForkRefusal::NoSource),
         NoOrigin::Read(ReadError::Gone) => refusal::fork(ForkRefusal::SourceGone),

@@ -42,9 +42,9 @@ fn rejected(error: NoRoom) -> ApiError {
     match error {
         NoRoom::Full(full) => quota_exceeded(full),
         NoRoom::Busy => ErrorCode::Backpressure
-            .with_message("nothing was stored: too many writes are waiting for the same quota; retry later"),
+            .with_message("too many writes are waiting for the same quota; nothing was stored, retry later"),
         NoRoom::Uncounted(error) => ErrorCode::ReadFailed.with_message(format!(
-            "nothing was stored: this node cannot count the usage of a quota ({error}); use another node"
+            "this node cannot determine quota usage ({error}); nothing was stored, retry on another node"
         )),
         NoRoom::Lookup(error) => refusal::read_failed(error),
     }
@@ -58,7 +58,7 @@ fn quota_exceeded(full: QuotaFull) -> ApiError {
     let limit = full.limit;
     ErrorCode::QuotaExceeded
         .with_message(format!(
-            "nothing was stored: the quota of {limit} {unit} is full; {remedy}, or raise `{key}` in the access rules"
+            "the quota of {limit} {unit} is full; nothing was stored: {remedy}, or raise `{key}` in the access rules"
         ))
         .with_field("quota", key)
         .with_field("limit", limit)

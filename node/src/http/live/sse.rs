@@ -201,7 +201,7 @@ impl EventStream {
                         }
                     }
                     Poll::Ready((_, Err(broken))) => {
-                        tracing::debug!(stream = ?self.waiter.stream(), %broken, "a tailing read ends");
+                        tracing::debug!(stream = ?self.waiter.stream(), %broken, "SSE response ended by a read error");
                     }
                 },
                 State::Between(reading) => match self.next(reading, cx) {

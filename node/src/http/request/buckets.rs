@@ -61,7 +61,7 @@ impl BucketRequest {
 /// 400 for a PUT of a bucket with something that only a stream can take.
 pub(in crate::http) fn not_a_stream(bucket: &str, what: &str) -> ApiError {
     ErrorCode::NotAStream.with_message(format!(
-        "nothing was created: /{bucket} is a bucket, and cannot take {what}. To create a stream, send the request to \
-         /v1/stream/{bucket}"
+        "/{bucket} is a bucket and does not accept {what}; nothing was created. To create a stream, send the request \
+         to /v1/stream/{bucket}"
     ))
 }

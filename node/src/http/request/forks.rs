@@ -25,7 +25,7 @@ pub(super) fn request(headers: &HeaderMap) -> Result<Option<ForkRequest>, ApiErr
         return match (offset, sub) {
             (None, None) => Ok(None),
             _ => Err(ErrorCode::BadFork
-                .with_message("Stream-Fork-Offset and Stream-Fork-Sub-Offset come with Stream-Forked-From")),
+                .with_message("Stream-Fork-Offset and Stream-Fork-Sub-Offset require Stream-Forked-From")),
         };
     };
     Ok(Some(ForkRequest {
@@ -37,9 +37,8 @@ pub(super) fn request(headers: &HeaderMap) -> Result<Option<ForkRequest>, ApiErr
         retention_default: Retention::default(),
         sub: match sub.map(sub_offset).transpose()? {
             Some(1..) if offset.is_none() => {
-                return Err(ErrorCode::BadFork.with_message(
-                    "a Stream-Fork-Sub-Offset above 0 says what it is counted from: send Stream-Fork-Offset, too",
-                ));
+                return Err(ErrorCode::BadFork
+                    .with_message("a Stream-Fork-Sub-Offset greater than 0 requires Stream-Fork-Offset"));
             }
             sub => sub.unwrap_or(0),
         },
@@ -52,7 +51,7 @@ pub(super) fn request(headers: &HeaderMap) -> Result<Option<ForkRequest>, ApiErr
 fn source_name(value: &HeaderValue) -> Result<StreamName, ApiError> {
     let bad = || {
         ErrorCode::BadFork
-            .with_message("Stream-Forked-From is the path of a stream on this server, such as /v1/stream/mystream")
+            .with_message("Stream-Forked-From must be the path of a stream on this server, such as /v1/stream/mystream")
     };
     let uri: Uri = value.to_str().ok().and_then(|text| text.parse().ok()).ok_or_else(bad)?;
     match route(uri.path()) {
@@ -66,12 +65,14 @@ fn fork_offset(value: &HeaderValue) -> Result<Offset, ApiError> {
     let parsed = value.to_str().ok().and_then(|text| Offset::parse(text).ok());
     match parsed {
         Some(ReadPosition::At(offset)) => Ok(offset),
-        _ => Err(ErrorCode::BadOffset.with_message("Stream-Fork-Offset is an offset that this server returned")),
+        _ => Err(ErrorCode::BadOffset.with_message("Stream-Fork-Offset must be an offset returned by this server")),
     }
 }
 
 fn sub_offset(value: &HeaderValue) -> Result<u64, ApiError> {
     plain_integer(value).ok_or_else(|| {
-        ErrorCode::BadFork.with_message("Stream-Fork-Sub-Offset is a whole number, in digits: of bytes, or of messages")
+        ErrorCode::BadFork.with_message(
+            "Stream-Fork-Sub-Offset must be a non-negative decimal integer: a number of bytes, or of JSON messages",
+        )
     })
 }

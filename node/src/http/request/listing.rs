@@ -25,7 +25,7 @@ pub(super) fn listing(method: &Method, uri: &Uri) -> Result<Listing, ApiError> {
     for (name, value) in names.iter().zip(&parameters) {
         let is_valid = |value: &str| value.len() <= NAME_BYTES_MAX && !value.contains('\0');
         if !value.as_deref().is_none_or(is_valid) {
-            let message = format!("{name} has at most {NAME_BYTES_MAX} bytes and no NUL, like the names it stands for");
+            let message = format!("{name} must be at most {NAME_BYTES_MAX} bytes long, and must not contain NUL");
             return Err(ErrorCode::BadQuery.with_message(message));
         }
     }
@@ -34,7 +34,9 @@ pub(super) fn listing(method: &Method, uri: &Uri) -> Result<Listing, ApiError> {
         None => LIMIT_MAX,
         Some(limit) => whole(&limit)
             .filter(|limit| (1..=LIMIT_MAX).contains(limit))
-            .ok_or_else(|| ErrorCode::BadQuery.with_message(format!("limit is a number from 1 to {LIMIT_MAX}")))?,
+            .ok_or_else(|| {
+                ErrorCode::BadQuery.with_message(format!("limit must be an integer from 1 to {LIMIT_MAX}"))
+            })?,
     };
     Ok(Listing {
         prefix: prefix.unwrap_or_default(),

@@ -88,9 +88,9 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap) -> Result<ReadRequest, ApiErr
     };
     let read_from = match query.offset {
         None if query.live.is_some() && last_event.is_none() => {
-            return Err(
-                ErrorCode::MissingOffset.with_message("a live read says where it starts: offset=-1, now, or an offset")
-            );
+            return Err(ErrorCode::MissingOffset.with_message(
+                "a live read requires the offset parameter: -1, now, or an offset returned by this server",
+            ));
         }
         None => ReadPosition::Start,
         Some(offset) => Offset::parse(&offset).map_err(|bad| ErrorCode::BadOffset.with_message(bad.to_string()))?,
@@ -99,7 +99,7 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap) -> Result<ReadRequest, ApiErr
         None => None,
         Some("long-poll") => Some(Mode::LongPoll),
         Some("sse") => Some(Mode::Sse),
-        Some(_) => return Err(ErrorCode::BadLive.with_message("live is long-poll or sse")),
+        Some(_) => return Err(ErrorCode::BadLive.with_message("live must be long-poll or sse")),
     };
     let max_bytes = query.max_bytes.as_deref().map(byte_count).transpose()?;
     // Any other value than a cursor of this server is ignored.
@@ -121,8 +121,8 @@ fn last_event_id(headers: &HeaderMap) -> Result<Option<Offset>, ApiError> {
     id.map(|id| match id.to_str().map(Offset::parse) {
         Ok(Ok(ReadPosition::At(offset))) => Ok(offset),
         _ => Err(ErrorCode::BadHeader.with_message(
-            "Last-Event-ID is the id of an event of this stream, 20 digits: send it unchanged, or leave it out to begin \
-             at offset",
+            "Last-Event-ID must be the id of an event of this stream (20 digits); send it unchanged, or omit it to \
+             start at offset",
         )),
     })
     .transpose()
@@ -133,8 +133,7 @@ fn byte_count(text: &str) -> Result<u64, ApiError> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match is_number.then(|| text.parse().unwrap_or(u64::MAX)) {
         Some(count @ 1..) => Ok(count),
-        _ => Err(ErrorCode::BadQuery
-            .with_message("max_bytes is about how many bytes the answer may have: a whole number above 0")),
+        _ => Err(ErrorCode::BadQuery.with_message("max_bytes must be a positive integer")),
     }
 }
 

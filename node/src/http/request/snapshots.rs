@@ -60,8 +60,9 @@ pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<Snapsho
         },
         SubResource::Retention(_) => return Err(not_allowed("PUT, OPTIONS")),
         SubResource::Bootstrap if gets && query.live.is_some() => {
-            return Err(ErrorCode::BadLive
-                .with_message("a bootstrap ends at the tail: read it, then read live from its Stream-Next-Offset"));
+            return Err(ErrorCode::BadLive.with_message(
+                "bootstrap does not support live; start a live read at the Stream-Next-Offset of its response",
+            ));
         }
         SubResource::Bootstrap if gets => SnapshotRequest::Bootstrap { local },
         SubResource::Bootstrap => return Err(not_allowed("GET, HEAD, OPTIONS")),
@@ -72,7 +73,8 @@ pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<Snapsho
 fn offset_in_path(text: &str) -> Result<Offset, ApiError> {
     match Offset::parse(text) {
         Ok(ReadPosition::At(offset)) => Ok(offset),
-        _ => Err(ErrorCode::BadOffset.with_message("a snapshot is at a Stream-Next-Offset that this server returned")),
+        _ => Err(ErrorCode::BadOffset
+            .with_message("the offset in the path must be a Stream-Next-Offset returned by this server")),
     }
 }
 

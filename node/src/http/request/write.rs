@@ -56,11 +56,11 @@ pub(in crate::http) fn typed(append: Append, headers: &HeaderMap, body_len: usiz
         if append.close {
             return Ok(append);
         }
-        let empty = "an append has a body: send bytes, or Stream-Closed: true to close the stream without any";
+        let empty = "an append must have a body; to close the stream without data, send Stream-Closed: true";
         return Err(ErrorCode::EmptyBody.with_message(empty));
     }
     let Some(content_type) = content_type(headers)? else {
-        let missing = "say what the body is: Content-Type, the same as the stream's";
+        let missing = "missing Content-Type; send the content type of the stream";
         return Err(ErrorCode::MissingContentType.with_message(missing));
     };
     Ok(Append {
@@ -71,7 +71,8 @@ pub(in crate::http) fn typed(append: Append, headers: &HeaderMap, body_len: usiz
 
 /// An append of `[]`.
 pub(in crate::http) fn no_messages() -> ApiError {
-    ErrorCode::EmptyBody.with_message("an append to a JSON stream has at least one message: [] has none")
+    ErrorCode::EmptyBody
+        .with_message("an append to a JSON stream must contain at least one message; the array is empty")
 }
 
 pub(super) fn delete(headers: &HeaderMap) -> Result<Delete, ApiError> {
@@ -97,16 +98,15 @@ fn producer(headers: &HeaderMap) -> Result<Option<ProducerTuple>, ApiError> {
         (Some(id), Some(epoch), Some(seq)) => (id, epoch, seq),
         _ => {
             return Err(bad(
-                "Producer-Id, Producer-Epoch and Producer-Seq come together or not at all",
+                "Producer-Id, Producer-Epoch and Producer-Seq must be sent together",
             ));
         }
     };
     if id.is_empty() {
-        return Err(bad("Producer-Id is empty: name the producer"));
+        return Err(bad("Producer-Id must not be empty"));
     }
     let number = |value: &HeaderValue| {
-        integer(value)
-            .ok_or_else(|| bad("Producer-Epoch and Producer-Seq are whole numbers from 0 to 2^53-1, in digits"))
+        integer(value).ok_or_else(|| bad("Producer-Epoch and Producer-Seq must be decimal integers from 0 to 2^53-1"))
     };
     Ok(Some(ProducerTuple {
         id: id.to_owned(),

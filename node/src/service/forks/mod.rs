@@ -166,7 +166,7 @@ impl Forks {
         match outcome? {
             // The first attempt may have created the fork, and it may have been deleted since.
             Outcome::Refused(_) if was_unknown => {
-                let because = "the fork may have been created, and does not exist now".into();
+                let because = "an earlier attempt may have created the fork, but it does not exist now".into();
                 Err(WriteError::Unknown { because })
             }
             outcome => Ok(outcome),
@@ -200,7 +200,7 @@ impl Forks {
     /// Releases a reference while a client waits: only briefly, because [`reconcile`] does it, too.
     pub(crate) async fn release_now(&self, pending_release: PendingRelease) {
         if let Err(because) = self.release(pending_release, Instant::now() + AFTERMATH).await {
-            tracing::debug!(%because, "a reference to a source is released later");
+            tracing::debug!(%because, "failed to release fork reference; will retry");
         }
     }
 
@@ -212,7 +212,7 @@ impl Forks {
                 pending_release: Some(pending_release),
             }) => self.release_now(*pending_release).await,
             Ok(_) => {}
-            Err(because) => tracing::debug!(%because, "an attempt to fork is given up later"),
+            Err(because) => tracing::debug!(%because, "failed to abort fork; will retry"),
         }
     }
 
@@ -227,7 +227,7 @@ impl Forks {
         drop(rt::spawn("fork: confirm", async move {
             let done = forks.done(&source, confirm, Instant::now() + AFTERMATH).await;
             if let Err(because) = done {
-                tracing::debug!(%because, "a reference is confirmed later");
+                tracing::debug!(%because, "failed to confirm fork reference; will retry");
             }
         }));
     }

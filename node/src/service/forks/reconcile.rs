@@ -62,7 +62,7 @@ pub(crate) async fn reconcile(forks: Arc<Forks>) {
             if groups.leader(group) == Leader::ThisNode
                 && let Err(because) = forks.reconcile_group(group, &mut leftovers).await
             {
-                tracing::debug!(group, %because, "not all that forks left over could be finished");
+                tracing::debug!(group, %because, "fork reconciliation incomplete; will retry");
             }
         }
     }
@@ -109,7 +109,7 @@ impl Forks {
             ForkOutcome::Aborted {
                 pending_release: Some(pending_release),
             } => {
-                tracing::info!(event = "fork_abandoned", fork = %pending_release.intent.fork, "an unfinished attempt to fork is given up");
+                tracing::info!(event = "fork_abandoned", fork = %pending_release.intent.fork, "aborted abandoned fork");
                 self.release(*pending_release, deadline).await
             }
             _ => Ok(()),
@@ -136,7 +136,7 @@ impl Forks {
                 self.done(source, confirm, deadline).await.map(drop)
             }
             TokenState::Gone => {
-                tracing::info!(event = "fork_reference_released", %source, fork = %reference.fork, "a reference of a failed attempt is released");
+                tracing::info!(event = "fork_reference_released", %source, fork = %reference.fork, "releasing the reference of a failed fork");
                 match self
                     .done(source, ForkOp::Release { token, incarnation }, deadline)
                     .await?

@@ -476,7 +476,7 @@ fn truncated_commands_and_other_versions_are_refused() {
     let error = Command::decode(&newer, Bytes::new()).expect_err("of a later version");
     assert_eq!(
         error.to_string(),
-        "command: format version 6, this binary reads up to 5: run the newer binary"
+        "command: unsupported format version 6 (this binary supports up to 5); upgrade the binary"
     );
     let mut longer = meta.to_vec();
     longer.push(0);

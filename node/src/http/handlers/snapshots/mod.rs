@@ -116,8 +116,9 @@ async fn remove(cx: &Context, stream: &StreamName, offset: Offset) -> HttpResult
     let row = cx.row(stream, false).await?;
     let newest = row.snapshot.as_ref().map(|newest| newest.offset);
     let error = if newest == Some(offset) {
-        ErrorCode::SnapshotIsNewest
-            .with_message("the newest snapshot stays: publish a newer one, which replaces it, or delete the stream")
+        ErrorCode::SnapshotIsNewest.with_message(
+            "the newest snapshot cannot be deleted; publish a newer one to replace it, or delete the stream",
+        )
     } else {
         no_snapshot()
     };
@@ -167,5 +168,5 @@ fn boundary(cx: &Context) -> String {
 
 fn no_snapshot() -> ApiError {
     ErrorCode::SnapshotNotFound
-        .with_message("there is no snapshot there: Stream-Snapshot-Offset says where the newest is, if there is one")
+        .with_message("snapshot not found; if the stream has a snapshot, its offset is in Stream-Snapshot-Offset")
 }

@@ -173,7 +173,7 @@ impl Upload<'_> {
         let command = self.command(SnapshotOp::Drop { blob, len }, Bytes::new());
         let writer = &self.cx.node.writer;
         if let Err(error) = writer.write(command, rt::Instant::now() + DROP_TIMEOUT).await {
-            tracing::debug!(blob, %error, "an upload that broke off is left to the leader");
+            tracing::debug!(blob, %error, "failed to abort snapshot upload; the leader will time it out");
         }
     }
 
@@ -213,7 +213,7 @@ fn nothing_published(failed: Failed) -> ApiError {
     match failed {
         Failed::NotExecuted(error) => error,
         Failed::Unknown(because) => ErrorCode::NoLeader.with_message(format!(
-            "nothing was published, no leader could take it ({because}): send it again soon"
+            "no leader available ({because}); nothing was published, retry later"
         )),
     }
 }
