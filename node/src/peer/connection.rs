@@ -2,7 +2,7 @@
 //! silent.
 
 use std::{
-    mem,
+    io, mem,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -14,14 +14,33 @@ use net::rt::{self, Instant, Sleep};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    frame::{self, Batch, FrameHeader},
+    frame::{self, Batch, FrameHeader, FrameType, InvalidFrame},
     handshake::FrameReader,
 };
 
 /// Frames that are read before other tasks get a turn.
 pub(super) const FRAMES_PER_TURN: usize = 64;
 
-/// An established connection, from either side. Errors are texts that say why it has ended.
+/// Why an established connection has ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Disconnect {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    InvalidFrame(#[from] InvalidFrame),
+    #[error("protocol error: unexpected frame of type {0:?}")]
+    UnexpectedFrame(FrameType),
+    #[error("the peer closed the connection")]
+    ClosedByPeer,
+    #[error("keepalive timed out")]
+    Silent,
+    #[error("this node is shutting down")]
+    ShuttingDown,
+    #[error("replaced by a newer connection, or closed by this node")]
+    Replaced,
+}
+
+/// An established connection, from either side.
 pub(super) struct Connection<IO> {
     pub(super) frames: FrameReader<IO>,
     /// Frames to be written.
@@ -50,37 +69,37 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Connection<IO> {
     }
 
     /// Writes the batch. `false`: the socket takes no more now.
-    pub(super) fn write(&mut self, cx: &mut Context<'_>) -> Result<bool, String> {
+    pub(super) fn write(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         if self.batch.bytes() == 0 {
             return Ok(true);
         }
         self.is_unflushed = true;
         match self.batch.poll_write(self.frames.get_mut(), cx) {
-            Poll::Ready(written) => written.map(|()| true).map_err(|error| error.to_string()),
+            Poll::Ready(written) => written.map(|()| true).map_err(Disconnect::Io),
             Poll::Pending => Ok(false),
         }
     }
 
     /// Flushes what was written, as far as the socket is ready.
-    pub(super) fn flush(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         if self.is_unflushed
             && let Poll::Ready(flushed) = Pin::new(self.frames.get_mut()).poll_flush(cx)
         {
-            flushed.map_err(|error| error.to_string())?;
+            flushed?;
             self.is_unflushed = false;
         }
         Ok(())
     }
 
     /// The next frame, if it has arrived.
-    pub(super) fn read(&mut self, cx: &mut Context<'_>) -> Result<Option<(FrameHeader, Bytes)>, String> {
+    pub(super) fn read(&mut self, cx: &mut Context<'_>) -> Result<Option<(FrameHeader, Bytes)>, Disconnect> {
         let frame = match Pin::new(&mut self.frames).poll_next(cx) {
             Poll::Pending => return Ok(None),
-            Poll::Ready(None) => return Err("the peer closed the connection".into()),
-            Poll::Ready(Some(frame)) => frame.map_err(|error| error.to_string())?,
+            Poll::Ready(None) => return Err(Disconnect::ClosedByPeer),
+            Poll::Ready(Some(frame)) => frame?,
         };
         self.heard = true;
-        frame::decode(frame).map(Some).map_err(|invalid| invalid.to_string())
+        Ok(Some(frame::decode(frame)?))
     }
 
     /// Whether it is time to check that the peer is alive.
@@ -101,9 +120,4 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Connection<IO> {
         };
         self.silent_checks
     }
-}
-
-/// Why a connection ends to a peer that is not heard any more.
-pub(super) fn silent() -> String {
-    "the peer does not respond".into()
 }

@@ -1,6 +1,78 @@
-//! Errors of calls to peers.
+//! Errors of connections and calls to peers.
 
-use std::fmt;
+use std::{fmt, io};
+
+/// Marks the rejection of an unknown kind. Rejections carry no code, and every version sends and looks for these words, so they are
+/// part of the wire format.
+const UNKNOWN_KIND: &str = "are not known here";
+
+/// The request had no effect, for this reason: the caller may safely send it elsewhere.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotExecuted(pub String);
+
+impl NotExecuted {
+    /// The rejection of a request whose kind this version does not know.
+    pub(super) fn unknown_kind(kind: u8) -> Self {
+        Self(format!(
+            "requests of kind {kind} {UNKNOWN_KIND}; run the same version on all nodes"
+        ))
+    }
+}
+
+/// Why a connection could not be established.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// The socket or TLS failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The connection was not open in time.
+    #[error("connect timed out")]
+    ConnectTimeout,
+    /// The hello did not arrive in time.
+    #[error("handshake timed out")]
+    HandshakeTimeout,
+    /// The peer disconnected before its hello.
+    #[error("the peer closed the connection during the handshake")]
+    Closed,
+    /// The peer speaks another version of the protocol.
+    #[error("the peer uses version {theirs} of the peer protocol, but this node uses version {ours}")]
+    Version {
+        /// The peer's version.
+        theirs: u8,
+        /// This node's version.
+        ours: u8,
+    },
+    /// The hello cannot be decoded.
+    #[error("malformed handshake: {0}")]
+    Malformed(#[from] postcard::Error),
+    /// One of the two nodes rejected the other, for this reason.
+    #[error("{0}")]
+    Rejected(String),
+    /// Another node listens at the address.
+    #[error("expected node {expected} at {address}, but found node {found}")]
+    WrongNode {
+        /// The address.
+        address: String,
+        /// The member that was expected.
+        expected: u64,
+        /// The member that responded.
+        found: u64,
+    },
+}
+
+impl ConnectError {
+    /// Whether the operating system at the address reported that no process listens there.
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
+// TRANSITIONAL
+impl From<ConnectError> for String {
+    fn from(error: ConnectError) -> Self {
+        error.to_string()
+    }
+}
 
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,25 +88,25 @@ pub struct PeerError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerErrorKind {
     /// No address is known for this node.
-    #[error("no address is known for this node")]
+    #[error("the address of the peer is unknown")]
     NoAddress,
     /// There is no connection; the text says why the last attempt failed.
     #[error("not connected: {0}")]
     NotConnected(String),
     /// The connection ended while the call waited; the text says why.
-    #[error("the connection was lost: {0}")]
+    #[error("connection lost: {0}")]
     Lost(String),
     /// The answer did not come in time.
-    #[error("no answer in time")]
+    #[error("request timed out")]
     Deadline,
     /// Too many calls or bytes wait for this peer already.
-    #[error("too much waits for this peer")]
+    #[error("too many requests are pending for the peer")]
     Overloaded,
     /// The peer answered that the request had no effect, and why.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     NotExecuted(String),
     /// The payload is larger than a frame may be, in bytes.
-    #[error("a payload of {0} bytes is larger than a frame may be")]
+    #[error("payload of {0} bytes exceeds the maximum frame size")]
     TooLarge(usize),
     /// This node is shutting down.
     #[error("this node is shutting down")]
@@ -45,12 +117,24 @@ impl PeerError {
     pub(super) fn unsent(kind: PeerErrorKind) -> PeerError {
         PeerError { sent: false, kind }
     }
+
+    /// Whether the peer received the request and rejected it.
+    #[must_use]
+    pub fn is_rejection(&self) -> bool {
+        matches!(self.kind, PeerErrorKind::NotExecuted(_))
+    }
+
+    /// Whether the peer rejected the request because its version does not know the kind.
+    #[must_use]
+    pub fn is_unknown_kind(&self) -> bool {
+        matches!(&self.kind, PeerErrorKind::NotExecuted(reason) if reason.contains(UNKNOWN_KIND))
+    }
 }
 
 impl fmt::Display for PeerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
-            PeerErrorKind::Deadline if !self.sent => f.write_str("not sent in time"),
+            PeerErrorKind::Deadline if !self.sent => f.write_str("request timed out before it was sent"),
             kind => kind.fmt(f),
         }
     }

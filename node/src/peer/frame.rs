@@ -91,9 +91,9 @@ impl FrameHeader {
 /// Why a frame is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum InvalidFrame {
-    #[error("a frame of {0} bytes is shorter than its header")]
+    #[error("protocol error: frame of {0} bytes is shorter than its header")]
     Short(usize),
-    #[error("a frame of the unknown type {0}")]
+    #[error("protocol error: unknown frame type {0}")]
     Type(u8),
 }
 

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-use super::{MAGIC, PeerOptions, frame};
+use super::{ConnectError, MAGIC, PeerOptions, frame};
 use crate::identity::{Exclusion, Hello, LogFormats};
 
 /// The version of the handshake and of the frames after it.
@@ -119,33 +119,9 @@ pub(super) fn allow_payloads<IO: AsyncRead>(frames: &mut FrameReader<IO>, payloa
         .set_max_frame_length(frame::HEADER_BYTES + payload_bytes_max);
 }
 
-/// Why there is no connection.
-#[derive(Debug)]
-pub(super) struct ConnectError {
-    pub(super) reason: String,
-    /// The operating system at that address answered that no process listens there.
-    pub(super) refused: bool,
-}
-
-impl From<String> for ConnectError {
-    fn from(reason: String) -> Self {
-        let refused = false;
-        Self { reason, refused }
-    }
-}
-
 impl From<HandshakeRefusal> for ConnectError {
     fn from(refusal: HandshakeRefusal) -> Self {
-        refusal.reason.into()
-    }
-}
-
-impl From<io::Error> for ConnectError {
-    fn from(error: io::Error) -> Self {
-        Self {
-            reason: error.to_string(),
-            refused: error.kind() == io::ErrorKind::ConnectionRefused,
-        }
+        Self::Rejected(refusal.reason)
     }
 }
 
@@ -179,38 +155,33 @@ pub(super) async fn connect(
     let deadline = options.handshake;
     let io = match rt::timeout(deadline, open(address, options.encryption.as_deref())).await {
         Ok(io) => io?,
-        Err(rt::Elapsed) => return Err("connecting took too long".to_owned().into()),
+        Err(rt::Elapsed) => return Err(ConnectError::ConnectTimeout),
     };
     let mut frames = frames(io);
     let exchange = async {
-        send_hello(&mut frames, purpose, &policy.hello(), &policy.extension(None))
-            .await
-            .map_err(|error| error.to_string())?;
+        send_hello(&mut frames, purpose, &policy.hello(), &policy.extension(None)).await?;
         let (welcome, extension) = read_welcome(&mut frames).await?;
         policy.observe(&welcome.hello, &extension);
-        Ok::<_, String>((welcome, extension))
+        Ok::<_, ConnectError>((welcome, extension))
     };
     match rt::timeout(deadline, exchange).await {
-        Ok(answered) => answered
-            .map(|(welcome, extension)| (frames, welcome, extension))
-            .map_err(ConnectError::from),
-        Err(rt::Elapsed) => Err("the peer does not introduce itself".to_owned().into()),
+        Ok(answered) => answered.map(|(welcome, extension)| (frames, welcome, extension)),
+        Err(rt::Elapsed) => Err(ConnectError::HandshakeTimeout),
     }
 }
 
 /// Asks the node at an address for its hello and its extension, on a connection of its own.
 ///
 /// # Errors
-/// What failed.
+/// If the connection or the handshake fails.
 pub(crate) async fn identify(
     policy: &dyn HandshakePolicy,
     address: &str,
     options: &PeerOptions,
-) -> Result<(Hello, Bytes), String> {
-    let connected = connect(policy, address, Purpose::Identify, options).await;
-    let (_, welcome, extension) = connected.map_err(|error| error.reason)?;
+) -> Result<(Hello, Bytes), ConnectError> {
+    let (_, welcome, extension) = connect(policy, address, Purpose::Identify, options).await?;
     match welcome.refusal {
-        Some(refusal) => Err(refusal),
+        Some(refusal) => Err(ConnectError::Rejected(refusal)),
         None => Ok((welcome.hello, extension)),
     }
 }
@@ -242,8 +213,8 @@ where
 /// Reads a hello, after its magic, and the extension sent with it.
 ///
 /// # Errors
-/// The reason, if it is no hello, or of another version.
-pub(super) async fn read_hello<IO>(frames: &mut FrameReader<IO>) -> Result<(Purpose, Hello, Bytes), String>
+/// If it is malformed or of another version.
+pub(super) async fn read_hello<IO>(frames: &mut FrameReader<IO>) -> Result<(Purpose, Hello, Bytes), ConnectError>
 where
     IO: AsyncRead + Unpin,
 {
@@ -251,7 +222,7 @@ where
     let purpose = match frame.try_get_u8() {
         Ok(1) => Purpose::Identify,
         Ok(2) => Purpose::Connect,
-        _ => return Err("the peer connected for an unknown purpose".into()),
+        _ => return Err(postcard::Error::DeserializeBadEnum.into()),
     };
     let (hello, formats, extension) = parse::<Hello>(&frame)?;
     Ok((purpose, Hello { formats, ..hello }, extension))
@@ -260,10 +231,10 @@ where
 /// Reads the answer to a hello, and the extension sent with it.
 ///
 /// # Errors
-/// The reason, if it is no answer, or of another version.
+/// If it is malformed or of another version.
 pub(super) async fn read_welcome<IO: AsyncRead + Unpin>(
     frames: &mut FrameReader<IO>,
-) -> Result<(Welcome, Bytes), String> {
+) -> Result<(Welcome, Bytes), ConnectError> {
     let frame = read(frames).await?;
     let (mut welcome, formats, extension) = parse::<Welcome>(&frame)?;
     welcome.hello.formats = formats;
@@ -292,24 +263,17 @@ async fn send<IO: AsyncRead + AsyncWrite + Unpin>(
     frames.get_mut().flush().await
 }
 
-async fn read<IO: AsyncRead + Unpin>(frames: &mut FrameReader<IO>) -> Result<Bytes, String> {
-    let mut frame = match frames.next().await {
-        None => return Err("the peer closed the connection before its introduction".into()),
-        Some(Err(error)) => return Err(error.to_string()),
-        Some(Ok(frame)) => frame.freeze(),
-    };
+async fn read<IO: AsyncRead + Unpin>(frames: &mut FrameReader<IO>) -> Result<Bytes, ConnectError> {
+    let mut frame = frames.next().await.ok_or(ConnectError::Closed)??.freeze();
     match frame.try_get_u8() {
         Ok(VERSION) => Ok(frame),
-        Ok(other) => Err(format!(
-            "the peer uses version {other} of the peer protocol, this node version {VERSION}"
-        )),
-        Err(_) => Err("the peer's introduction is empty".into()),
+        Ok(theirs) => Err(ConnectError::Version { theirs, ours: VERSION }),
+        Err(_) => Err(postcard::Error::DeserializeUnexpectedEnd.into()),
     }
 }
 
-fn parse<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, LogFormats, Bytes), String> {
-    let (value, rest) =
-        postcard::take_from_bytes(frame).map_err(|error| format!("the peer's introduction is invalid: {error}"))?;
+fn parse<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, LogFormats, Bytes), ConnectError> {
+    let (value, rest) = postcard::take_from_bytes(frame)?;
     Ok(match *rest {
         [supported, agreed, ref extension @ ..] => {
             (value, LogFormats { supported, agreed }, frame.slice_ref(extension))

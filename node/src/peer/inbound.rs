@@ -6,7 +6,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
 };
@@ -16,9 +16,9 @@ use futures_util::{Stream, future::BoxFuture, stream::FuturesUnordered, task::At
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    BULK, PeerOptions,
+    BULK, NotExecuted, PeerOptions,
     batching::Batching,
-    connection::{Connection, FRAMES_PER_TURN, silent},
+    connection::{Connection, Disconnect, FRAMES_PER_TURN},
     frame::{FrameHeader, FrameType},
     handshake::FrameReader,
 };
@@ -28,10 +28,6 @@ const UNSENT_BYTES_MAX: usize = 1 << 20;
 
 /// The future answer to a request. It is dropped when the connection ends.
 pub type Reply = BoxFuture<'static, Result<Vec<Bytes>, NotExecuted>>;
-
-/// The request had no effect, for this reason: the caller may safely send it elsewhere.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotExecuted(pub String);
 
 /// Answers the requests of other nodes.
 pub trait Handler: Send + Sync + 'static {
@@ -48,6 +44,8 @@ pub trait Handler: Send + Sync + 'static {
 pub(super) struct InboundHandle {
     ended: AtomicBool,
     waker: AtomicWaker,
+    /// Requests and bytes that counted against the limits at the last check, although they were not being served.
+    pub(super) leaked: AtomicUsize,
 }
 
 impl InboundHandle {
@@ -94,7 +92,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
     }
 
     /// Reads requests. `true`: there may be more.
-    fn receive(&mut self, cx: &mut Context<'_>) -> Result<bool, String> {
+    fn receive(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         for _ in 0..FRAMES_PER_TURN {
             if self.connection.batch.bytes() > UNSENT_BYTES_MAX {
                 return Ok(false);
@@ -109,7 +107,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
                 }
                 FrameType::Request => self.admit(header, payload),
                 FrameType::Answer | FrameType::Refusal | FrameType::Pong => {
-                    return Err("the peer sent an answer on a connection for requests".into());
+                    return Err(Disconnect::UnexpectedFrame(header.frame_type));
                 }
             }
         }
@@ -122,7 +120,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
         let class = class(header.kind, bytes);
         let (calls, held) = &mut self.load[class];
         if *calls >= self.options.serving_calls_max || (*held > 0 && *held + bytes > self.options.serving_bytes_max) {
-            return self.refuse(header, "too many requests of this node are being served");
+            return self.refuse(header, "too many concurrent requests from one peer");
         }
         *calls += 1;
         *held += bytes;
@@ -163,7 +161,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
                     if bytes > self.options.payload_bytes_max {
                         // It was executed, so it cannot be refused: the caller will reach its deadline.
                         let kind = done.header.kind;
-                        tracing::error!(kind, bytes, "an answer to a peer is larger than a frame may be");
+                        tracing::error!(kind, bytes, "dropping a response that exceeds the maximum frame size");
                         continue;
                     }
                     self.push(done.header, FrameType::Answer, parts);
@@ -175,7 +173,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
     }
 
     /// Checks whether the peer is alive: it sends at least a ping between two checks of its own.
-    fn check(&mut self, cx: &mut Context<'_>) -> Result<bool, String> {
+    fn check(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         let connection = &mut self.connection;
         if !connection.is_check_due(cx) {
             return Ok(false);
@@ -183,13 +181,23 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
         let incomplete = connection.frames.read_buffer().len();
         connection.heard |= incomplete > mem::replace(&mut self.incomplete, incomplete);
         if connection.count_silence() > 3 * self.options.silent_pings_max {
-            return Err(silent());
+            return Err(Disconnect::Silent);
         }
+        self.handle.leaked.store(self.leaked(), Ordering::Relaxed);
         Ok(true)
     }
 
+    /// The difference between the load that is counted and the requests that are running.
+    fn leaked(&self) -> usize {
+        let calls: usize = self.load.iter().map(|(calls, _)| calls).sum();
+        let held: usize = self.load.iter().map(|(_, held)| held).sum();
+        let running: usize = self.running.iter().map(|request| request.bytes).sum();
+        // One of `running` is `Running::forever`.
+        calls.abs_diff(self.running.len() - 1) + held.abs_diff(running)
+    }
+
     /// Writes, reads and runs once. `true`: there may be more to do at once.
-    fn turn(&mut self, yields: bool, cx: &mut Context<'_>) -> Result<bool, String> {
+    fn turn(&mut self, yields: bool, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         if !yields && self.connection.write(cx)? {
             self.connection.flush(cx)?;
         }
@@ -203,15 +211,15 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> Future for InboundConnection<'_, IO> {
-    type Output = String;
+    type Output = Disconnect;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<String> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Disconnect> {
         let this = &mut *self;
         this.handle.waker.register(cx.waker());
         let mut yields = false;
         loop {
             if this.handle.ended.load(Ordering::Acquire) {
-                return Poll::Ready("a newer connection replaced it, or this node is shutting down".into());
+                return Poll::Ready(Disconnect::Replaced);
             }
             let has_answers = !this.connection.is_unflushed && this.connection.batch.bytes() > 0;
             yields = yields || this.batching.should_yield(has_answers, cx);

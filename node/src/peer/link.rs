@@ -12,31 +12,24 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
-use net::{
-    rng::RngStream,
-    rt::{self, Instant, Mutex, MutexGuard, TcpStream},
-};
-use rand::RngExt;
+use net::rt::{self, Instant, Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 use super::{
     BULK, HandshakePolicy, PeerError, PeerErrorKind, PeerOptions, PeerState, PeerStatus,
     frame::{Batch, FrameHeader, FrameType},
-    handshake::{self, ConnectError, FrameReader, Purpose},
-    outbound::OutboundConnection,
 };
-use crate::identity::node_number;
 
 /// Calls to one node.
 pub(super) struct Link {
-    to: u64,
-    options: PeerOptions,
-    policy: Arc<dyn HandshakePolicy>,
+    pub(super) to: u64,
+    pub(super) options: PeerOptions,
+    pub(super) policy: Arc<dyn HandshakePolicy>,
     state: Mutex<LinkState>,
     /// Wakes the task that drives the connection.
     pub(super) waker: AtomicWaker,
     /// Ends the pause before the next attempt to connect.
-    reconnect: Notify,
+    pub(super) reconnect: Notify,
 }
 
 struct LinkState {
@@ -278,7 +271,7 @@ impl Link {
     }
 
     /// Changes the phase. The end of a connection fails all calls that wait.
-    fn set_phase(&self, phase: PeerState, reason: Option<String>) {
+    pub(super) fn set_phase(&self, phase: PeerState, reason: Option<String>) {
         let mut state = self.state();
         if state.phase == PeerState::Closed {
             return;
@@ -331,6 +324,26 @@ impl Link {
         }
     }
 
+    /// Records that the peer's host refused a connection.
+    pub(super) fn note_refused(&self) {
+        self.state().refused_at = Some(Instant::now());
+    }
+
+    /// Calls that are counted or kept although no caller waits for them, and bytes that are counted although they are not queued.
+    pub(super) fn leaked(&self) -> (usize, usize) {
+        let state = self.state();
+        let awaited = state.waiting.values().filter(|call| !call.answer.is_closed()).count();
+        let counted: usize = state.queues.iter().map(|queue| queue.waiting).sum();
+        let queued = state.queues.iter().flat_map(|queue| &queue.calls);
+        let needed = queued.filter(|call| state.waiting.contains_key(&call.header.id));
+        let needed: usize = needed.map(|call| call.bytes).sum();
+        let bytes: usize = state.queues.iter().map(|queue| queue.bytes).sum();
+        (
+            counted.abs_diff(awaited) + (state.waiting.len() - awaited),
+            bytes.abs_diff(needed),
+        )
+    }
+
     pub(super) fn refused_at(&self) -> Option<Instant> {
         self.state().refused_at
     }
@@ -354,72 +367,8 @@ impl Link {
         }
     }
 
-    fn is_closed(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         self.state().phase == PeerState::Closed
-    }
-
-    /// Keeps a connection open, until the link is closed.
-    pub(super) async fn run(self: Arc<Self>, mut rng: RngStream) {
-        let mut logged = None;
-        let mut pause = self.options.backoff_min;
-        while !self.is_closed() {
-            self.set_phase(PeerState::Connecting, None);
-            let address = self.address();
-            let reason = match self.connect(&address).await {
-                Ok(frames) => {
-                    let since = Instant::now();
-                    self.set_phase(PeerState::Connected, None);
-                    tracing::info!(peer = node_number(self.to), address, "connected to a peer");
-                    let reason = OutboundConnection::new(&self, frames, &self.options).await;
-                    // A connection that breaks at once counts as a failed attempt.
-                    if since.elapsed() > self.options.backoff_max {
-                        logged = None;
-                        pause = self.options.backoff_min;
-                    }
-                    reason
-                }
-                Err(ConnectError { reason, refused }) => {
-                    if refused {
-                        self.state().refused_at = Some(Instant::now());
-                    }
-                    reason
-                }
-            };
-            if self.is_closed() {
-                return;
-            }
-            // A repeated reason is logged once; the status always shows it.
-            if logged.as_ref() != Some(&reason) {
-                tracing::warn!(peer = node_number(self.to), address, reason, "no connection to a peer");
-                logged = Some(reason.clone());
-            }
-            self.set_phase(PeerState::Unreachable, Some(reason));
-            self.wait_to_reconnect(pause, &mut rng).await;
-            pause = (pause * 2).min(self.options.backoff_max);
-        }
-    }
-
-    /// Waits for about `pause`, with jitter. [`Link::reconnect_now`] shortens it, at most to the shortest pause.
-    async fn wait_to_reconnect(&self, pause: Duration, rng: &mut RngStream) {
-        let shortest = self.options.backoff_min.mul_f64(rng.random_range(0.5..1.0));
-        let rest = pause.mul_f64(rng.random_range(0.5..1.0)).saturating_sub(shortest);
-        rt::sleep(shortest).await;
-        let _either = rt::timeout(rest, self.reconnect.notified()).await;
-    }
-
-    async fn connect(&self, address: &str) -> Result<FrameReader<TcpStream>, ConnectError> {
-        let connecting = handshake::connect(&*self.policy, address, Purpose::Connect, &self.options);
-        let (mut frames, welcome, extension) = connecting.await?;
-        if let Some(refusal) = welcome.refusal {
-            return Err(refusal.into());
-        }
-        let node = welcome.hello.node_id;
-        if node != self.to {
-            return Err(format!("at {address} answers node {node}, not node {}", self.to).into());
-        }
-        self.policy.admit(&welcome.hello, &extension).await?;
-        handshake::allow_payloads(&mut frames, self.options.payload_bytes_max);
-        Ok(frames)
     }
 }
 

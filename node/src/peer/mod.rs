@@ -8,7 +8,9 @@
 //! | file | contents |
 //! |---|---|
 //! | `peers` | all connections of a node |
-//! | `link` | the calls to one peer: their queues, and reconnecting |
+//! | `messages` | the table of all requests: kind, lane, payloads |
+//! | `dialer` | keeps the connection to one peer open |
+//! | `link` | the calls to one peer and their queues |
 //! | `handshake` | the introduction of both nodes |
 //! | `connection` | an established connection: what both sides share |
 //! | `outbound`, `inbound` | the side that sends requests, and the side that answers them |
@@ -16,15 +18,17 @@
 //! | `batching` | yielding to other tasks, so that one write carries more frames |
 //! | `options`, `status`, `error` | bounds and intervals; what operators see; why calls fail |
 //!
-//! This module does not know what the requests mean: a kind is a number, and a payload is bytes.
+//! This module does not interpret requests: a payload is bytes.
 
 mod batching;
 mod connection;
+mod dialer;
 mod error;
 mod frame;
 mod handshake;
 mod inbound;
 mod link;
+mod messages;
 mod options;
 mod outbound;
 mod peers;
@@ -33,18 +37,15 @@ mod status;
 mod tests;
 
 pub(crate) use batching::Batching;
-pub use error::{PeerError, PeerErrorKind};
+pub use error::{ConnectError, NotExecuted, PeerError, PeerErrorKind};
 pub(crate) use frame::detach_short;
 pub(crate) use handshake::identify;
 pub use handshake::{HandshakePolicy, HandshakeRefusal};
-pub use inbound::{Handler, NotExecuted, Reply};
+pub use inbound::{Handler, Reply};
+pub use messages::{BULK, Lane, Message};
 pub use options::PeerOptions;
 pub use peers::Peers;
 pub use status::{PeerState, PeerStatus};
 
 /// The first bytes of a connection between nodes, by which the listener tells it from HTTP.
 pub use net::serve::PEER_MAGIC as MAGIC;
-
-/// Requests of this kind and above are bulk: they are sent after the others and have bounds of their own, so that
-/// neither forwarded writes nor snapshots delay log entries. [Urgent calls](Peers::call_urgent) are sent before both.
-pub const BULK: u8 = 0x80;

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{
     PeerError, PeerErrorKind, PeerOptions,
     batching::Batching,
-    connection::{Connection, FRAMES_PER_TURN, silent},
+    connection::{Connection, Disconnect, FRAMES_PER_TURN},
     frame::{FrameHeader, FrameType},
     handshake::FrameReader,
     link::Link,
@@ -48,11 +48,11 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
     }
 
     /// Sends queued calls, as far as the socket takes them.
-    fn send(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
+    fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         let connection = &mut self.connection;
         loop {
             if !self.link.take_queued(&mut connection.batch, BATCH_BYTES) {
-                return Err("this node is shutting down".into());
+                return Err(Disconnect::ShuttingDown);
             }
             let before = connection.batch.bytes();
             if before == 0 {
@@ -70,7 +70,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
     }
 
     /// Hands out the answers that have arrived. `true`: there may be more.
-    fn receive(&mut self, cx: &mut Context<'_>) -> Result<bool, String> {
+    fn receive(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         for _ in 0..FRAMES_PER_TURN {
             let Some((header, payload)) = self.connection.read(cx)? else {
                 return Ok(false);
@@ -88,7 +88,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
                     self.link.answer(header.id, Err(error));
                 }
                 FrameType::Request | FrameType::Ping => {
-                    return Err("the peer sent a request on a connection for answers".into());
+                    return Err(Disconnect::UnexpectedFrame(header.frame_type));
                 }
             }
         }
@@ -96,13 +96,13 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
     }
 
     /// Checks whether the peer is alive. `true`: there may be a ping to send.
-    fn check(&mut self, cx: &mut Context<'_>) -> Result<bool, String> {
+    fn check(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         if !self.connection.is_check_due(cx) {
             return Ok(false);
         }
         let silent_checks = self.connection.count_silence();
         if silent_checks > self.options.silent_pings_max {
-            return Err(silent());
+            return Err(Disconnect::Silent);
         }
         // If bytes are waiting, the socket is full, and a ping is among them already.
         if silent_checks > 0 && self.connection.batch.bytes() == 0 {
@@ -114,7 +114,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
     }
 
     /// Writes and reads once. `true`: there may be more to do at once.
-    fn turn(&mut self, yields: bool, cx: &mut Context<'_>) -> Result<bool, String> {
+    fn turn(&mut self, yields: bool, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
         if !yields {
             self.send(cx)?;
         }
@@ -124,9 +124,9 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> Future for OutboundConnection<'_, IO> {
-    type Output = String;
+    type Output = Disconnect;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<String> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Disconnect> {
         let this = &mut *self;
         this.link.waker.register(cx.waker());
         let has_work = !this.connection.is_unflushed && this.link.has_queued();

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -15,7 +15,7 @@ use net::{
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    Handler, HandshakePolicy, PeerError, PeerErrorKind, PeerOptions, PeerStatus,
+    ConnectError, Handler, HandshakePolicy, Lane, Message, PeerError, PeerErrorKind, PeerOptions, PeerStatus,
     handshake::{self, Purpose, Welcome},
     inbound::{InboundConnection, InboundHandle},
     link::Link,
@@ -57,7 +57,25 @@ impl Peers {
         self.0.connections()
     }
 
-    /// Sends a request to node `to`, and waits for its answer for at most `deadline`.
+    /// Sends a message to node `to` in its [`Lane`], and waits for the response for at most `deadline`.
+    ///
+    /// # Errors
+    /// As [`Peers::call`].
+    pub async fn request(
+        &self,
+        to: u64,
+        message: Message,
+        group: u32,
+        parts: Vec<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, PeerError> {
+        let is_urgent = message.lane() == Lane::Urgent;
+        self.link(to)?
+            .call(message.kind(), group, parts, deadline, is_urgent)
+            .await
+    }
+
+    /// Sends a request of any kind to node `to`, and waits for the response for at most `deadline`.
     ///
     /// The payload is the concatenation of the parts, none of which is copied. Kinds from [`super::BULK`] on are sent
     /// after others.
@@ -104,8 +122,8 @@ impl Peers {
     /// Asks the node at an address for its hello, on a separate connection.
     ///
     /// # Errors
-    /// What failed.
-    pub async fn fetch_hello(&self, address: &str) -> Result<Hello, String> {
+    /// If the connection or the handshake fails.
+    pub async fn fetch_hello(&self, address: &str) -> Result<Hello, ConnectError> {
         let Inner { policy, options, .. } = &*self.0;
         Ok(handshake::identify(&**policy, address, options).await?.0)
     }
@@ -165,6 +183,28 @@ impl Peers {
             .collect()
     }
 
+    /// Capacity of the connections that no call in flight accounts for, by kind. Calls in flight are not reported, because heartbeats
+    /// never stop.
+    pub fn reservations(&self) -> [(&'static str, u64); 3] {
+        let connections = self.connections();
+        let leaked: Vec<_> = connections.links.values().map(|link| link.leaked()).collect();
+        let inbound = connections
+            .inbound
+            .values()
+            .map(|handle| handle.leaked.load(Ordering::Relaxed) as u64);
+        [
+            (
+                "abandoned peer calls",
+                leaked.iter().map(|(calls, _)| *calls as u64).sum(),
+            ),
+            (
+                "queued bytes of abandoned peer calls",
+                leaked.iter().map(|(_, bytes)| *bytes as u64).sum(),
+            ),
+            ("capacity held by finished peer requests", inbound.sum()),
+        ]
+    }
+
     /// Serves a connection that began with [`super::MAGIC`], which has been read. Returns when the connection ends.
     pub async fn serve<IO>(&self, io: IO, handler: Arc<dyn Handler>)
     where
@@ -175,8 +215,8 @@ impl Peers {
         let hello = rt::timeout(options.handshake, handshake::read_hello(&mut frames)).await;
         let (purpose, theirs, extension) = match hello {
             Ok(Ok(hello)) => hello,
-            Ok(Err(reason)) => return tracing::debug!(reason, "the handshake of a peer failed"),
-            Err(rt::Elapsed) => return tracing::debug!("a peer did not introduce itself"),
+            Ok(Err(reason)) => return tracing::debug!(%reason, "inbound peer handshake failed"),
+            Err(rt::Elapsed) => return tracing::debug!("inbound peer handshake timed out"),
         };
         policy.observe(&theirs, &extension);
         let refusal = match purpose {
@@ -219,7 +259,7 @@ impl Peers {
             link.reconnect_now();
         }
         let reason = InboundConnection::new(frames, from, handler, &handle, options).await;
-        tracing::debug!(peer = from, reason, "the connection of a peer has ended");
+        tracing::debug!(peer = from, %reason, "inbound peer connection closed");
     }
 
     /// Whether [`Peers::shutdown`] was called.

@@ -401,10 +401,7 @@ fn nodes_of_other_clusters_are_refused_by_either_side_and_the_status_says_why() 
         let four = node(4).await;
         one.peers.set_address(3, &four.address);
         let reason = || one.peers.status()[1].reason.clone().unwrap_or_default();
-        until("the wrong node answers", || {
-            reason().contains("answers node 4, not node 3")
-        })
-        .await;
+        until("the wrong node answers", || reason().contains("but found node 4")).await;
         let error = one.peers.call(9, ECHO, 0, text("x"), LONG).await.unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::NoAddress));
     });
@@ -516,7 +513,7 @@ fn a_connection_to_a_silent_peer_is_given_up() {
         let error = one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
-            (true, PeerErrorKind::Lost("the peer does not respond".into()))
+            (true, PeerErrorKind::Lost("keepalive timed out".into()))
         );
     });
 }
@@ -760,8 +757,8 @@ fn another_version_of_the_protocol_is_reported() {
         let mut frames = handshake::frames(&bytes[..]);
         let error = handshake::read_hello(&mut frames).await.unwrap_err();
         assert_eq!(
-            error,
-            "the peer uses version 9 of the peer protocol, this node version 1"
+            error.to_string(),
+            "the peer uses version 9 of the peer protocol, but this node uses version 1"
         );
     });
 }

@@ -20,11 +20,11 @@ impl FatalLatch {
     /// Notes that the node has failed. Only the first reason counts.
     pub(super) fn fail(&self, reason: String) {
         if self.is_disarmed.load(Ordering::Acquire) {
-            return tracing::debug!(reason, "work was given up at shutdown");
+            return tracing::debug!(reason, "ignoring an error during shutdown");
         }
         let mut first = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
         if first.is_none() {
-            tracing::error!(reason, "fatal error, the node ends");
+            tracing::error!(reason, "fatal error; the node is exiting");
             *first = Some(reason);
             self.failed.notify_waiters();
         }

@@ -20,12 +20,12 @@ use storage::journal::{RecordKind, RecoveredRecord};
 
 use crate::objects::Store;
 use crate::replication::{
-    GroupView,
     log::{
         GroupLog,
         codec::{decode_command, next_index},
         reader::{BATCH_BYTES, LogReader},
     },
+    read::view::GroupView,
     snapshot::recall::SPARE_BYTES,
     state_machine::StateMachine,
 };
@@ -110,7 +110,7 @@ pub(super) async fn leave_cold_store(
                 event = "old_bytes_recalled",
                 group,
                 bytes,
-                "cold data is in the journal again"
+                "cold data copied back into the journal"
             );
         }
         purge_applied(&machine).await?;
@@ -118,16 +118,17 @@ pub(super) async fn leave_cold_store(
     if former.is_some()
         && let Err(error) = retire_directory(disk.clone()).await
     {
-        tracing::warn!(%error, "the directory `{LOCAL_COLD}` is no longer used, and could not be renamed");
+        tracing::warn!(%error, "failed to rename the unused directory `{LOCAL_COLD}`");
     }
     Ok(())
 }
 
 fn needs_store(group: u32) -> io::Error {
     let text = format!(
-        "the log of group {group} has entries that refer to objects and are not applied yet: start the node once more with its former \
-         `cold.backend`, and stop it with SIGTERM. In a cluster that grew from a single node, copy that node's directory `{LOCAL_COLD}` \
-         (or `{LOCAL_COLD}.recalled`) to `{LOCAL_COLD}` in this data directory instead"
+        "the log of group {group} has unapplied entries that refer to the object store; start the node once with \
+         its previous `cold.backend`, then stop it with SIGTERM. In a cluster that grew from a single node, copy \
+         that node's directory `{LOCAL_COLD}` (or `{LOCAL_COLD}.recalled`) to `{LOCAL_COLD}` in this data \
+         directory instead"
     );
     io::Error::new(io::ErrorKind::InvalidInput, text)
 }
@@ -145,7 +146,8 @@ async fn check_space(disk: &Arc<dyn Disk>, bytes: u64) -> io::Result<()> {
     }
     let (needed, free) = (needed >> 20, free >> 20);
     let text = format!(
-        "that needs {needed} MiB, and the disk has {free} MiB free: free space, or set `cold.backend` to what it was"
+        "{needed} MiB of disk space are required, but only {free} MiB are free; free up space, or restore the \
+         previous `cold.backend`"
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, text))
 }
@@ -191,7 +193,7 @@ async fn retire_directory(disk: Arc<dyn Disk>) -> io::Result<()> {
                 Ok(()) => {
                     tracing::info!(
                         directory = name,
-                        "the local cold store is no longer used, and has been renamed"
+                        "renamed the unused directory of the local object store"
                     );
                     return disk.sync_dir("").await;
                 }

@@ -9,12 +9,12 @@ use storage::disk::Disk;
 use storage::journal::{self, Corruption, CorruptionKind, Journal, RecordKind, Scanned};
 
 use crate::replication::{
-    EntryId, StartError,
+    error::StartError,
+    group::status::{EntryId, entry_id},
     log::{
         codec::{decode_command, next_index},
         recovery::Recovery,
     },
-    status::entry_id,
 };
 
 /// The end of a group's log.

@@ -11,6 +11,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::types::{LogId, Member, Membership, StoredMembership, Types, Vote, log_id};
 
+/// Why no value has a shape.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidShape {
+    #[error("the vote has no candidate")]
+    NoCandidate,
+    #[error(transparent)]
+    Membership(#[from] openraft::errors::MembershipError<u64>),
+}
+
 /// A type of openraft.
 pub(crate) trait HasShape: Sized {
     /// What is written instead.
@@ -20,7 +29,7 @@ pub(crate) trait HasShape: Sized {
 
     /// # Errors
     /// When no value has this shape.
-    fn from_shape(shape: Self::Shape) -> Result<Self, String>;
+    fn from_shape(shape: Self::Shape) -> Result<Self, InvalidShape>;
 }
 
 pub(crate) fn serialize<T: HasShape, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
@@ -43,7 +52,7 @@ impl<T: HasShape> HasShape for Option<T> {
         self.as_ref().map(T::shape)
     }
 
-    fn from_shape(shape: Self::Shape) -> Result<Self, String> {
+    fn from_shape(shape: Self::Shape) -> Result<Self, InvalidShape> {
         shape.map(T::from_shape).transpose()
     }
 }
@@ -56,7 +65,7 @@ impl HasShape for LogId {
         (self.leader_id.term, self.index)
     }
 
-    fn from_shape((term, index): Self::Shape) -> Result<Self, String> {
+    fn from_shape((term, index): Self::Shape) -> Result<Self, InvalidShape> {
         Ok(log_id(term, index))
     }
 }
@@ -69,8 +78,8 @@ impl HasShape for Vote {
         (self.leader_id.term, Some(self.leader_id.voted_for), self.committed)
     }
 
-    fn from_shape((term, candidate, is_committed): Self::Shape) -> Result<Self, String> {
-        let voted_for = candidate.ok_or("a vote for no node")?;
+    fn from_shape((term, candidate, is_committed): Self::Shape) -> Result<Self, InvalidShape> {
+        let voted_for = candidate.ok_or(InvalidShape::NoCandidate)?;
         Ok(Self {
             leader_id: LeaderId { term, voted_for },
             committed: is_committed,
@@ -87,8 +96,8 @@ impl HasShape for Membership {
         (self.get_joint_config().clone(), members.collect())
     }
 
-    fn from_shape((voters, members): Self::Shape) -> Result<Self, String> {
-        Self::new(voters, members).map_err(|error| error.to_string())
+    fn from_shape((voters, members): Self::Shape) -> Result<Self, InvalidShape> {
+        Ok(Self::new(voters, members)?)
     }
 }
 
@@ -100,7 +109,7 @@ impl HasShape for StoredMembership {
         (self.log_id().shape(), self.membership().shape())
     }
 
-    fn from_shape((at, membership): Self::Shape) -> Result<Self, String> {
+    fn from_shape((at, membership): Self::Shape) -> Result<Self, InvalidShape> {
         Ok(Self::new(Option::from_shape(at)?, Membership::from_shape(membership)?))
     }
 }
@@ -115,7 +124,7 @@ impl HasShape for VoteRequest {
         (self.vote.shape(), self.last_log_id.shape(), self.leadership_transfer)
     }
 
-    fn from_shape((vote, last, is_transfer): Self::Shape) -> Result<Self, String> {
+    fn from_shape((vote, last, is_transfer): Self::Shape) -> Result<Self, InvalidShape> {
         let mut request = Self::new(Vote::from_shape(vote)?, Option::from_shape(last)?);
         request.leadership_transfer = is_transfer;
         Ok(request)
@@ -132,7 +141,7 @@ impl HasShape for VoteResponse {
         (self.vote.shape(), self.vote_granted, self.last_log_id.shape())
     }
 
-    fn from_shape((vote, is_granted, last): Self::Shape) -> Result<Self, String> {
+    fn from_shape((vote, is_granted, last): Self::Shape) -> Result<Self, InvalidShape> {
         Ok(Self::new(
             Vote::from_shape(vote)?,
             Option::from_shape(last)?,
@@ -164,7 +173,7 @@ impl HasShape for AppendResponse {
         }
     }
 
-    fn from_shape(shape: Self::Shape) -> Result<Self, String> {
+    fn from_shape(shape: Self::Shape) -> Result<Self, InvalidShape> {
         Ok(match shape {
             AppendAnswer::Success => Self::Success,
             AppendAnswer::PartialSuccess(upto) => Self::PartialSuccess(Option::from_shape(upto)?),
@@ -185,7 +194,7 @@ impl HasShape for TransferRequest {
         (self.from_leader().shape(), *self.to_node_id(), last.shape())
     }
 
-    fn from_shape((leader, to, last): Self::Shape) -> Result<Self, String> {
+    fn from_shape((leader, to, last): Self::Shape) -> Result<Self, InvalidShape> {
         Ok(Self::new(Vote::from_shape(leader)?, to, Option::from_shape(last)?))
     }
 }
@@ -214,7 +223,7 @@ impl HasShape for openraft::raft::TransferLeaderResponse<Types> {
         }
     }
 
-    fn from_shape(shape: Self::Shape) -> Result<Self, String> {
+    fn from_shape(shape: Self::Shape) -> Result<Self, InvalidShape> {
         Ok(match shape {
             Ok(()) => Ok(()),
             Err(TransferRefusal::VoteChanged(expected, actual)) => Err(TransferError::VoteChanged {

@@ -10,15 +10,12 @@ use bytes::Bytes;
 use net::rt::{self, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use super::digests::{Difference, DigestPoint};
 use super::entry_checksums::{self, EntryChecksum};
-use crate::peer::{PeerError, PeerErrorKind};
+use crate::peer::{Message, PeerError};
 use crate::replication::{
     group::Group,
-    transport::{
-        Transport,
-        wire::{self, COMPARE},
-    },
+    state_machine::digests::{Difference, DigestMatch, DigestPoint},
+    transport::{Transport, wire},
 };
 use crate::stream::BadFormat;
 
@@ -37,22 +34,22 @@ struct CompareRequest {
 
 /// The result of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(super) struct Comparison {
+pub(crate) struct Comparison {
     /// The last entry after which both have the same digest.
-    pub(super) same: Option<u64>,
+    pub(crate) same: Option<u64>,
     /// The first entry after which they don't.
-    pub(super) differs: Option<Difference>,
+    pub(crate) differs: Option<Difference>,
     /// If the node that answered leads: how far.
-    pub(super) leads: Option<LeaderProgress>,
+    pub(crate) leads: Option<LeaderProgress>,
     /// The first entry in whose place it has another one of the same term.
-    pub(super) other_entry: Option<u64>,
+    pub(crate) other_entry: Option<u64>,
 }
 
 /// What a leader has committed. Once that includes an entry of its own term, it includes everything that was ever committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LeaderProgress {
-    pub(super) term: u64,
-    pub(super) committed: u64,
+pub(crate) struct LeaderProgress {
+    pub(crate) term: u64,
+    pub(crate) committed: u64,
 }
 
 /// A replica whose state differs from that of this node, though both have applied the same entries.
@@ -88,7 +85,7 @@ impl Comparisons {
     }
 
     /// Asks a node to compare its replica with the one here. `end`: also the last entries before this one.
-    pub(super) async fn compare(&self, node: u64, group: &Group, end: Option<u64>) -> Result<Comparison, PeerError> {
+    pub(crate) async fn compare(&self, node: u64, group: &Group, end: Option<u64>) -> Result<Comparison, PeerError> {
         let entries = match end {
             Some(end) => entry_checksums::last_before(&group.machine.log, end).await,
             None => Vec::new(),
@@ -101,7 +98,7 @@ impl Comparisons {
         let parts = wire::encode(&request, Vec::new());
         let answer = self
             .transport
-            .call(node, COMPARE, group.number, parts, self.deadline)
+            .request(node, Message::Compare, group.number, parts, self.deadline)
             .await?;
         // A damaged answer says nothing of the state.
         Ok(wire::decode_answer("comparison", &answer).unwrap_or_default())
@@ -119,7 +116,7 @@ impl Comparisons {
     }
 
     /// Remembers a comparison, and reports a replica that is found to differ.
-    pub(super) fn note(&self, group: u32, node: u64, comparison: Comparison) {
+    pub(crate) fn note(&self, group: u32, node: u64, comparison: Comparison) {
         // Nothing in common proves nothing.
         if comparison.same.is_none() && comparison.differs.is_none() {
             return;
@@ -133,7 +130,7 @@ impl Comparisons {
                 group,
                 node,
                 index = difference.index,
-                "this node and another have applied the same entries, and have different states"
+                "replicas have diverged: same applied entries, different state digests"
             );
         }
     }
@@ -142,12 +139,16 @@ impl Comparisons {
     ///
     /// # Errors
     /// If the request is damaged.
-    pub(super) async fn answer(&self, group: &Group, payload: &Bytes) -> Result<Vec<Bytes>, BadFormat> {
+    pub(crate) async fn answer(&self, group: &Group, payload: &Bytes) -> Result<Vec<Bytes>, BadFormat> {
         let (request, _) = wire::decode::<CompareRequest>("comparison", payload)?;
+        let leads = leader_progress(group);
+        let other_entry = entry_checksums::first_other(&group.machine.log, &request.entries).await;
+        let DigestMatch { same, differs } = group.machine.digests().compare(&request.points);
         let comparison = Comparison {
-            leads: leader_progress(group),
-            other_entry: entry_checksums::first_other(&group.machine.log, &request.entries).await,
-            ..group.machine.digests().compare(&request.points)
+            same,
+            differs,
+            leads,
+            other_entry,
         };
         self.note(group.number, request.node, comparison);
         Ok(wire::encode_answer(&comparison))
@@ -186,7 +187,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, comparisons: Arc<Comparisons>, 
                         comparison.same.is_some_and(|same| same + 1 >= applied)
                     }
                     // A node of an earlier version refuses.
-                    Err(error) => matches!(error.kind, PeerErrorKind::NotExecuted(_)),
+                    Err(error) => error.is_rejection(),
                 };
                 if is_done {
                     compared.insert(key, applied);

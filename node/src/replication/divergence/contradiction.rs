@@ -17,39 +17,38 @@ use crate::replication::{
 };
 
 /// What the operator has to do.
-const ADVICE: &str = "So the members have two histories: one of them was started with an older copy of its data directory, or its disk \
-     lost what it had synced. This node ends and is not started again, for it may hold the only copy of appends that were acknowledged. \
-     Keep its data directory, and find out which member was set back: docs/operations.md, `Two histories`, says how to go on";
+const ADVICE: &str = "The members have two histories: one of them was started from an older copy of its data directory, or its \
+    disk lost synced data. This node exits and will not start again, because it may hold the only copy of \
+    acknowledged appends. Keep its data directory and find out which member lost data; see `Two histories` \
+    in docs/operations.md";
 
 /// A leader, or the snapshot that it sends, contradicts what is committed here.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("group {group}, entry {index}: {conflict}. {ADVICE}")]
 pub(crate) struct Contradiction {
-    pub(super) group: u32,
+    pub(crate) group: u32,
     /// The entry, or the last one committed here.
-    pub(super) index: u64,
-    pub(super) conflict: Conflict,
+    pub(crate) index: u64,
+    pub(crate) conflict: Conflict,
 }
 
 /// What differs between this replica and the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Conflict {
+pub(crate) enum Conflict {
     /// The term of a committed entry.
-    #[error("it is committed here with term {ours}, and the leader has another one there, of term {theirs}")]
+    #[error("committed on this node with term {ours}, but the leader's entry has term {theirs}")]
     Term { ours: u64, theirs: u64 },
     /// The digest of the state after an entry.
-    #[error("the state after it has the digest {ours:016x} here, and {theirs:016x} at the leader")]
+    #[error("the state digest is {ours:016x} on this node, but {theirs:016x} on the leader")]
     Digest { ours: u64, theirs: u64 },
     /// The leader of a term.
-    #[error(
-        "it is committed here in term {term}, which node {ours} was elected to lead, and node {theirs} leads in the same term"
-    )]
+    #[error("committed on this node in term {term} under leader {ours}, but node {theirs} leads in the same term")]
     Leader { term: u64, ours: u64, theirs: u64 },
     /// How much is committed.
-    #[error("it was applied here before, and the leader has committed no more than entry {theirs}")]
+    #[error("already applied on this node, but the leader's commit index is {theirs}")]
     Committed { theirs: u64 },
     /// The command of an entry.
-    #[error("it is committed here, and the leader has another one there, of the same term")]
+    #[error("committed on this node, but the leader has a different entry with the same term")]
     Command,
 }
 
@@ -64,7 +63,7 @@ impl StateMachine {
     ///
     /// # Errors
     /// The contradiction.
-    pub(super) fn check_append(&self, payload: &Bytes) -> Result<Option<u64>, Contradiction> {
+    pub(crate) fn check_append(&self, payload: &Bytes) -> Result<Option<u64>, Contradiction> {
         // Before the vote is read: what a later leader has committed must not be compared with an earlier one.
         let applied = self.applied_lower_bound();
         // A damaged request is refused when all of it is decoded.
@@ -100,7 +99,7 @@ impl StateMachine {
     ///
     /// # Errors
     /// The contradiction.
-    pub(super) fn check_snapshot(&self, payload: &Bytes) -> Result<Option<Vote>, Contradiction> {
+    pub(crate) fn check_snapshot(&self, payload: &Bytes) -> Result<Option<Vote>, Contradiction> {
         let begins = wire::decode::<PieceStart>("snapshot", payload).is_ok_and(|((_, _, number), _)| number == 0);
         if !begins {
             return Ok(None);

@@ -2,13 +2,12 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `digests`, `comparison` | compares the states of replicas that have applied the same entries |
+//! | `comparison` | compares the digests of replicas that have applied the same entries |
 //! | `contradiction` | checks what a leader sends against what is committed here |
 //! | `entry_checksums` | finds two different entries with the same id |
-//! | `history` | runs these checks on requests of a leader, and stops the node if one fails |
+//!
+//! `groups::history` runs these checks on the requests of a leader, and stops the node if one fails.
 
 pub(super) mod comparison;
 pub(super) mod contradiction;
-pub(super) mod digests;
 mod entry_checksums;
-pub(super) mod history;

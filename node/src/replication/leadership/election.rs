@@ -14,71 +14,18 @@
 //! A connection that breaks says nothing about the process. A follower that is wrong about it does no harm: it first asks whether
 //! it would get the votes (pre-vote), and voters that hear the leader refuse.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use net::rt::{self, Instant};
+use net::rt::Instant;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 
-use crate::config;
-use crate::replication::{Leader, adapter::types::Types, group::Group};
-
-/// The durations of elections.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Timeouts {
-    /// How long a voter that heard the leader gives no vote to another.
-    lease: Duration,
-    /// How long a follower waits for the leader before its random timeout begins.
-    silence: Duration,
-    /// The pause between followers that know that the leader's process has ended, so that they don't split the votes.
-    stagger: Duration,
-}
-
-impl Timeouts {
-    pub(crate) fn new(raft: &config::Raft) -> Self {
-        Self {
-            lease: raft.election_min,
-            silence: raft.election_max,
-            stagger: raft.heartbeat / 5,
-        }
-    }
-
-    /// A random timeout between `raft.election_min` and `raft.election_max`.
-    fn random(&self) -> Duration {
-        let range = self.silence.saturating_sub(self.lease).as_micros().max(1) as u64;
-        self.lease + Duration::from_micros(rt::random_u64() % range)
-    }
-}
-
-/// When a leader, or a candidate that got this node's vote, was last heard.
-#[derive(Debug)]
-pub(crate) struct LastHeard {
-    start: Instant,
-    /// Microseconds since the start, plus one; 0: never.
-    after_us: AtomicU64,
-}
-
-impl LastHeard {
-    pub(crate) fn new() -> Self {
-        Self {
-            start: Instant::now(),
-            after_us: AtomicU64::new(0),
-        }
-    }
-
-    pub(crate) fn note(&self, at: Instant) {
-        let after = at.saturating_duration_since(self.start).as_micros() as u64;
-        self.after_us.fetch_max(after + 1, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> Option<Instant> {
-        let after = self.after_us.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(self.start + Duration::from_micros(after))
-    }
-}
+use crate::replication::{
+    adapter::types::Types,
+    group::{Group, Leader, timing::Timeouts},
+};
 
 /// What a follower knows about its leader. `rank` is its place among the followers that ask for votes one after the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -231,6 +178,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{config, replication::group::timing::LastHeard};
 
     fn timer() -> ElectionTimer {
         ElectionTimer::new(Timeouts::new(&config::Raft::default()))

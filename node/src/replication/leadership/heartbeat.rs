@@ -12,7 +12,7 @@ use net::rt::{self, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::election::ElectionTimer;
-use crate::replication::{Leader, group::Group};
+use crate::replication::group::{Group, Leader};
 use crate::ticks::Ticks;
 
 /// Heartbeats sent before other tasks may run: tokio limits what a task does in one go, and then every channel seems full.

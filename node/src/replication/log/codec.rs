@@ -72,13 +72,13 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<Bytes> {
 pub(crate) fn decode_entry(bytes: &Bytes) -> Result<Entry, BadFormat> {
     let bad = |because: String| damaged("log entry", because);
     let Some((kind, mut rest)) = strip_version("log entry", ENTRY_VERSION, bytes)?.split_first() else {
-        return Err(bad("cut off".into()));
+        return Err(bad("truncated".into()));
     };
-    let mut next = || take_varint(&mut rest).ok_or_else(|| bad("cut off".into()));
+    let mut next = || take_varint(&mut rest).ok_or_else(|| bad("truncated".into()));
     let (term, index, meta_len, body_len) = (next()?, next()?, next()?, next()?);
     let left = rest.len() as u64;
     if meta_len.checked_add(body_len) != Some(left) {
-        return Err(bad(format!("{left} bytes where {meta_len} + {body_len} should be")));
+        return Err(bad(format!("expected {meta_len} + {body_len} bytes, found {left}")));
     }
     let head_len = bytes.len() - rest.len();
     let meta_end = head_len + meta_len as usize;
@@ -90,9 +90,9 @@ pub(crate) fn decode_entry(bytes: &Bytes) -> Result<Entry, BadFormat> {
         }),
         MEMBERSHIP => {
             let shape = postcard::from_bytes(&bytes[head_len..meta_end]).map_err(|error| bad(error.to_string()))?;
-            Payload::Membership(Membership::from_shape(shape).map_err(bad)?)
+            Payload::Membership(Membership::from_shape(shape).map_err(|error| bad(error.to_string()))?)
         }
-        other => return Err(bad(format!("kind {other} is unknown"))),
+        other => return Err(bad(format!("unknown kind {other}"))),
     };
     Ok(Entry::new(log_id(term, index), payload))
 }

@@ -15,7 +15,7 @@ use storage::journal::{JournalError, RecordLocation};
 use crate::replication::{
     adapter::types::{Entry, LogId, Types, Vote, log_id},
     log::{GroupLog, codec::decode_entry},
-    repair::suspects::Suspect,
+    suspects::Suspect,
 };
 
 /// Bytes of entries in one AppendEntries, or applied at once. A larger entry goes alone.
@@ -116,7 +116,7 @@ fn decode(payloads: &[Bytes], stored: &[(LogId, RecordLocation)]) -> io::Result<
         if entry.log_id != *id {
             let found = entry.log_id;
             return Err(io::Error::other(format!(
-                "the journal has {found} at {location:?} instead of {id}"
+                "expected entry {id} at {location:?} of the journal, found {found}"
             )));
         }
         Ok(entry)

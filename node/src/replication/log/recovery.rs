@@ -87,9 +87,7 @@ impl Recovery {
             return Err(JournalError::Damaged {
                 segment: gap.segment,
                 offset: gap.offset,
-                what: format!(
-                    "records are unreadable that may include entries of group {group} that are not applied yet"
-                ),
+                what: format!("unreadable records may include unapplied entries of group {group}"),
             });
         }
         // The term of an uncertain entry is uncertain, too, so the first certain one is purged with them.

@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use storage::journal::{Position, RecordLocation};
 
 use super::codec::{damaged, next_index};
-use crate::replication::{
-    adapter::types::{Entry, LogId, Vote, log_id},
-    snapshot::resumable::ResumableRuns,
-};
+use super::resumable::ResumableRuns;
+use crate::replication::adapter::types::{Entry, LogId, Vote, log_id};
 use crate::stream::BadFormat;
 
 /// The state of one log.

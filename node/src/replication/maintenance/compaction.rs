@@ -24,12 +24,11 @@ use storage::journal::{Journal, Position, Record, RecordKind, RecordLocation};
 use super::usage::JournalUsage;
 use crate::keys::{Chunk, KeyRange, Location};
 use crate::replication::{
-    ReadError,
     group::Group,
-    snapshot::view::LocatedChunk,
+    read::error::ReadError,
     state_machine::{
         StateMachine,
-        rows::{PAGE, next_key},
+        rows::{LocatedChunk, PAGE, next_key},
     },
 };
 
@@ -103,7 +102,7 @@ impl Compactor {
                 event = "journal_compacted",
                 segments = segments.len(),
                 bytes,
-                "copied the live bytes out of journal segments"
+                "journal segments compacted"
             );
         }
         Ok(bytes)

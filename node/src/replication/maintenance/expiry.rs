@@ -15,8 +15,7 @@ use net::rt::{self, Instant};
 
 use crate::keys::{Key, KeyRange};
 use crate::replication::{
-    Leader,
-    group::Group,
+    group::{Group, Leader},
     state_machine::{StateMachine, rows::next_key},
 };
 use crate::stream::{Command, Op, Outcome, StreamName};
@@ -78,11 +77,11 @@ async fn expire(group: &Group, clock: &dyn Clock, stream: StreamName) -> bool {
     match group.propose(command, clock.now_ms(), deadline).await {
         Ok(Outcome::Alive { .. } | Outcome::Refused(_)) => true,
         Ok(other) => {
-            tracing::error!(?other, "an outcome that belongs to another command");
+            tracing::error!(?other, "unexpected outcome of an expiry command");
             false
         }
         Err(error) => {
-            tracing::debug!(group = group.number, %error, "expiry failed, retrying in the next round");
+            tracing::debug!(group = group.number, %error, "expiry failed; retrying in the next round");
             false
         }
     }
@@ -110,7 +109,7 @@ impl StateMachine {
                 let stream = StreamName::from_parts(bucket, name);
                 Ok((key, stream))
             }
-            _ => Err(io::Error::other("a row of another kind is among the deadlines")),
+            _ => Err(io::Error::other("unexpected key in the deadline range of the index")),
         });
         streams.collect()
     }

@@ -11,7 +11,7 @@
 pub(super) mod compaction;
 pub(super) mod expiry;
 mod purge;
-pub(super) mod stalled;
+
 mod usage;
 
 use std::io;
@@ -92,7 +92,7 @@ impl Maintenance {
             match done {
                 Ok(()) => {}
                 Err(error) if is_disk_full(&error) => {
-                    tracing::warn!(event = "index_not_flushed", %error, "no space on the disk to flush the index, retrying");
+                    tracing::warn!(event = "index_not_flushed", %error, "not enough disk space to flush the index; retrying");
                 }
                 Err(error) => return error,
             }

@@ -98,4 +98,23 @@ impl Group {
             self.failed(error);
         }
     }
+
+    /// The last entry to purge so that stalled followers get a snapshot, if there are any.
+    fn purge_for_stalled_followers(&self) -> Option<u64> {
+        let mut followers = Vec::new();
+        {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            for (node, matched) in metrics.replication.iter().flatten() {
+                let responded = metrics.heartbeat.as_ref().and_then(|all| *all.get(node)?);
+                if *node != self.node_id && responded.is_some_and(|at| at.0.elapsed() < self.stalled.election_timeout) {
+                    followers.push((*node, next_index(*matched)));
+                }
+            }
+        }
+        let freed_next = self.machine.state().freed_next;
+        let upto = self.stalled.observe(&followers, freed_next, Instant::now())?;
+        let is_in_log = upto >= self.machine.log.state().first;
+        self.machine.last_not_retained(upto).filter(|_| is_in_log)
+    }
 }

@@ -15,9 +15,9 @@ pub use next_change::WantedMembers;
 use next_change::{CurrentMembers, NextChange, next_change};
 
 use crate::replication::{
-    Groups, Leader,
     adapter::types::{Member, Membership, Payload},
-    group::Group,
+    error::GroupError,
+    group::{Group, Leader},
 };
 
 /// How long a change may take to be committed. If it takes longer, the next look finds out what became of it.
@@ -32,62 +32,44 @@ pub enum MembersStatus {
     Changing(String),
 }
 
-impl Groups {
+/// Why a membership change was not committed.
+#[derive(Debug, thiserror::Error)]
+enum ChangeError {
+    #[error("the leader has changed")]
+    NotLeader,
+    #[error("membership change rejected: {reason}")]
+    Rejected { reason: String },
+    #[error(transparent)]
+    Group(#[from] GroupError),
+}
+
+impl Group {
     /// Takes one step towards the members that are wanted, if this node leads the group. `None`: it doesn't.
-    pub async fn change_members(&self, group: u32, wanted: &WantedMembers) -> Option<MembersStatus> {
-        let group = self.group(group);
-        let current = group.current_members(self.answer_age_max())?;
+    pub(super) async fn change_members(
+        &self,
+        wanted: &WantedMembers,
+        answer_age_max: Duration,
+    ) -> Option<MembersStatus> {
+        let current = self.current_members(answer_age_max)?;
         let status = MembersStatus::Changing;
         Some(match next_change(&current, wanted) {
             NextChange::Done => MembersStatus::AsWanted,
             NextChange::Wait(why) => status(why),
             NextChange::Transfer(to) => {
-                group.transfer(to).await;
-                status("the leadership is handed over".into())
+                self.transfer(to).await;
+                status("transferring leadership".into())
             }
             NextChange::Members(voters, all) => {
-                let changed = rt::timeout(COMMIT_TIMEOUT, group.set_members(voters, &all, wanted)).await;
+                let changed = rt::timeout(COMMIT_TIMEOUT, self.set_members(voters, &all, wanted)).await;
                 status(match changed {
-                    Ok(Ok(())) => "the next change follows".into(),
-                    Ok(Err(why)) => why,
-                    Err(rt::Elapsed) => "a change of members is not committed yet".into(),
+                    Ok(Ok(())) => "proceeding to the next membership change".into(),
+                    Ok(Err(error)) => error.to_string(),
+                    Err(rt::Elapsed) => "waiting for a membership change to commit".into(),
                 })
             }
         })
     }
 
-    /// Whether a group has the members that are wanted, as far as this node has applied its log.
-    #[must_use]
-    pub fn are_members_as_wanted(&self, group: u32, wanted: &WantedMembers) -> bool {
-        let (voters, all) = self.applied_members(group);
-        wanted.are_met_by(&voters, &all)
-    }
-
-    /// The id of this node as a member of the groups.
-    pub(crate) fn member_id(&self) -> u64 {
-        self.shared.settings.node_id
-    }
-
-    /// The voters of a group by the last membership entry in this node's log: one set, or two in a joint configuration.
-    pub(crate) fn voter_sets(&self, group: u32) -> Vec<BTreeSet<u64>> {
-        let metrics = self.group(group).raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_joint_config().clone()
-    }
-
-    /// The members of a group as this node has applied them: sets of voters, and all.
-    #[must_use]
-    pub fn applied_members(&self, group: u32) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
-        let state = self.group(group).machine.state();
-        let membership = state.position.membership.membership();
-        (
-            membership.get_joint_config().clone(),
-            membership.nodes().map(|(member, _)| *member).collect(),
-        )
-    }
-}
-
-impl Group {
     /// The members as this node, the leader, sees them.
     fn current_members(&self, answer_age_max: Duration) -> Option<CurrentMembers> {
         if self.leader() != Leader::ThisNode {
@@ -129,7 +111,7 @@ impl Group {
         voters: Vec<BTreeSet<u64>>,
         all: &BTreeSet<u64>,
         wanted: &WantedMembers,
-    ) -> Result<(), String> {
+    ) -> Result<(), ChangeError> {
         let (before, known) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -147,8 +129,10 @@ impl Group {
             (*id, known.get(id).cloned().unwrap_or_else(address))
         };
         let members: BTreeMap<u64, Member> = all.iter().map(member).collect();
-        let membership = Membership::new(voters, members).map_err(|error| error.to_string())?;
-        tracing::info!(group = self.number, %membership, "changing the members of a group");
+        let membership = Membership::new(voters, members).map_err(|error| ChangeError::Rejected {
+            reason: error.to_string(),
+        })?;
+        tracing::info!(group = self.number, %membership, "changing group membership");
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: before,
         };
@@ -158,9 +142,11 @@ impl Group {
             .await
         {
             Ok(_) => Ok(()),
-            Err(RaftError::Fatal(error)) => Err(self.failed(error)),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err("leadership has just moved".into()),
-            Err(RaftError::APIError(error)) => Err(error.to_string()),
+            Err(RaftError::Fatal(error)) => Err(self.failed(error).into()),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(ChangeError::NotLeader),
+            Err(RaftError::APIError(error)) => Err(ChangeError::Rejected {
+                reason: error.to_string(),
+            }),
         }
     }
 }

@@ -100,7 +100,7 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
             return NextChange::Wait(format!("node {} is catching up", crate::identity::node_number(*member)));
         }
         if (&target & ready).len() <= target.len() / 2 {
-            return NextChange::Wait("a majority of the nodes that stay does not answer".into());
+            return NextChange::Wait("a majority of the new voters is unreachable or behind".into());
         }
         let joint = NextChange::Members(vec![last, target.clone()], all.clone());
         return hand_over(current, &target).unwrap_or(joint);
@@ -116,7 +116,7 @@ fn hand_over(current: &CurrentMembers, voters: &BTreeSet<u64>) -> Option<NextCha
     let stays = |member: &&u64| voters.contains(member) && current.voters[0].contains(member);
     Some(match current.ready.iter().find(stays) {
         Some(member) => NextChange::Transfer(*member),
-        None => NextChange::Wait("no node that stays can take over the leadership".into()),
+        None => NextChange::Wait("no remaining voter is ready to become the leader".into()),
     })
 }
 

@@ -13,11 +13,11 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use net::rt;
 use storage::journal::{Extent, Journal, JournalError, Position};
 
-use super::view::ReadError;
+use super::error::ReadError;
 use crate::keys::{Chunk, Location};
 use crate::replication::{
-    repair::suspects::{Finder, Suspect},
     state_machine::StateMachine,
+    suspects::{Finder, Suspect},
 };
 
 /// Reads from the cold store at once.
@@ -72,7 +72,10 @@ impl StateMachine {
             && let Location::Cold(location) = chunk.location
         {
             let Some(cold) = &self.cold else {
-                return Err(io::Error::other("old bytes are in the cold store, and this node has none").into());
+                return Err(io::Error::other(
+                    "the data is in the object store, but this node has none configured; set `cold.backend`",
+                )
+                .into());
             };
             let bytes = cold.read(self.group, location, chunk.len, chunk.crc32c).await?;
             return Ok(vec![bytes]);

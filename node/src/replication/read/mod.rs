@@ -1,13 +1,14 @@
-//! Reads: when they may be answered, and where rows and bytes come from.
+//! Reads of a replica's rows and bytes.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `read_index` | confirms the leader before a linearizable read |
 //! | `view` | rows and bytes of a group, as of the last entry applied |
-//! | `chunks` | verified bytes from the journal and the cold store |
-//! | `tail_cache` | the newest bytes of all streams, in memory |
+//! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
+//! | `chunks` | verified bytes from the journal and the object store |
+//! | `error` | why bytes cannot be read |
 
 pub(super) mod chunks;
-pub(super) mod read_index;
-pub(super) mod tail_cache;
+pub(super) mod error;
+pub(super) mod pending;
+pub(super) mod tiers;
 pub(super) mod view;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 
 use crate::keys::{Chunk, Key, KeyRange};
-use crate::objects::ColdReadError;
+
 use crate::replication::{
     log::codec::next_index,
-    read::chunks::OnCorruption,
+    read::{chunks::OnCorruption, error::ReadError},
     state_machine::{StateMachine, rows::next_key},
 };
 use crate::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, StreamRow};
@@ -43,28 +43,6 @@ impl Drop for RetentionGuard {
             }
         }
     }
-}
-
-/// Why bytes cannot be read.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// They were deleted meanwhile.
-    #[error("these bytes are no longer kept")]
-    Gone,
-    /// They do not match their checksum, and could not be repaired. Never served.
-    #[error("bytes are damaged in journal segment {segment:016x} at offset {offset}")]
-    Damaged {
-        /// The segment.
-        segment: u64,
-        /// The first byte of the chunk.
-        offset: u64,
-    },
-    /// They are in the cold store, and cannot be read there.
-    #[error(transparent)]
-    Cold(#[from] ColdReadError),
-    /// The disk or the index failed.
-    #[error("cannot read: {0}")]
-    Io(#[from] io::Error),
 }
 
 impl GroupView {

@@ -11,7 +11,6 @@ use storage::journal::{CorruptionKind, Extent, Journal, JournalError, RecordLoca
 
 use super::Repairer;
 use super::exchange::{Item, Peers, REQUEST_BYTES, REQUEST_ITEMS, Wanted};
-use super::suspects::{Finder, Outcome, Suspect};
 use crate::keys::{Chunk, Key, KeyRange, Location};
 use crate::replication::{
     adapter::types::LogId,
@@ -21,6 +20,7 @@ use crate::replication::{
         StateMachine,
         rows::{PAGE, next_key},
     },
+    suspects::{Finder, Outcome, Suspect},
 };
 
 /// What an attempt has done, and what remains corrupt.
@@ -197,7 +197,7 @@ impl Repairer {
             }
         }
         if machine.state().generation != generation {
-            return Err(io::Error::other("a snapshot replaced the chunks during their scan"));
+            return Err(io::Error::other("a Raft snapshot was installed during the scan"));
         }
         Ok(())
     }

@@ -12,18 +12,15 @@ use serde::{Deserialize, Serialize};
 use storage::journal::{JournalError, Position, with_padding};
 
 use super::Repairer;
-use super::suspects::{Finder, Suspect};
-use crate::peer::PeerErrorKind;
+use crate::peer::{Message, NotExecuted};
 use crate::replication::{
-    GroupView,
     adapter::types::log_id,
+    error::RequestError,
     log::codec::encode_entry,
-    read::chunks::OnCorruption,
+    read::{chunks::OnCorruption, view::GroupView},
     state_machine::StateMachine,
-    transport::{
-        transmission_time,
-        wire::{self, REPAIR},
-    },
+    suspects::{Finder, Suspect},
+    transport::{transmission_time, wire},
 };
 use crate::stream::Offset;
 
@@ -82,7 +79,10 @@ impl Repairer {
         let items: Vec<Item> = wanted.iter().map(|wanted| wanted.item).collect();
         let request = wire::encode(&items, Vec::new());
         let deadline = self.deadline + transmission_time(wanted.iter().map(|wanted| wanted.len as usize).sum());
-        let call = |peer| self.transport.call(peer, REPAIR, group, request.clone(), deadline);
+        let call = |peer| {
+            self.transport
+                .request(peer, Message::Repair, group, request.clone(), deadline)
+        };
         let mut calls: FuturesUnordered<_> = self.transport.peers().into_iter().map(call).collect();
         let mut copies = vec![None; wanted.len()];
         let mut peers = Peers::Unable;
@@ -94,7 +94,7 @@ impl Repairer {
                     peers = Peers::Responded;
                     take_verified(wanted, &response, &mut copies);
                 }
-                Err(error) if peers == Peers::Unable && !matches!(error.kind, PeerErrorKind::NotExecuted(_)) => {
+                Err(error) if peers == Peers::Unable && !error.is_rejection() => {
                     peers = Peers::Unreachable;
                 }
                 Err(_) => {}
@@ -122,20 +122,25 @@ fn take_verified(wanted: &[Wanted], response: &Bytes, copies: &mut [Option<Bytes
 pub struct RepairSource(pub(in crate::replication) Arc<Repairer>);
 
 impl RepairSource {
-    /// Whether a request of this kind is for [`RepairSource::handle`].
+    /// TRANSITIONAL
+    pub async fn handle(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
+        self.respond(group, payload).await.map_err(|error| error.0)
+    }
+
+    /// TRANSITIONAL
     #[must_use]
     pub fn handles(kind: u8) -> bool {
-        kind == REPAIR
+        kind == Message::Repair.kind()
     }
 
     /// Responds with the copies that this node can read. It never waits for a repair of its own: two nodes would wait for each other.
     ///
     /// # Errors
     /// If the request is malformed.
-    pub async fn handle(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
+    pub async fn respond(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
         let machine = self.0.machines.get(group as usize);
-        let machine = machine.ok_or_else(|| format!("there is no group {group} here"))?;
-        let (items, _) = wire::decode::<Vec<Item>>("repair request", &payload).map_err(|error| error.to_string())?;
+        let machine = machine.ok_or(RequestError::NoSuchGroup(group))?;
+        let (items, _) = wire::decode::<Vec<Item>>("repair request", &payload).map_err(RequestError::from)?;
         let mut lengths = Lengths::new();
         let mut tail = Vec::new();
         let mut total = 0;

@@ -2,20 +2,18 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `suspects` | the ranges that may be corrupt, and the counters |
 //! | `attempt` | one attempt: finds what refers to a range, fetches it, verifies it, and rewrites it |
 //! | `exchange` | the request to other replicas, and its response |
 //! | `worker` | makes the attempts of a running node; purges unreadable entries; transfers leadership |
 //! | `startup` | makes those before the groups start, and decides whether they can |
 //! | `scrubber` | verifies the whole journal, in the background and on demand |
 //!
-//! Readers and the scrubber only report suspects. One task repairs them, so that each is fetched once.
+//! Readers and the scrubber only report [suspects](super::suspects). One task repairs them, so that each is fetched once.
 
 mod attempt;
 pub(super) mod exchange;
 pub(super) mod scrubber;
 pub(super) mod startup;
-pub(super) mod suspects;
 pub(super) mod worker;
 
 use std::sync::Arc;
@@ -23,8 +21,7 @@ use std::time::Duration;
 
 use storage::journal::Journal;
 
-use crate::replication::{Transport, state_machine::StateMachine};
-use suspects::Suspects;
+use crate::replication::{state_machine::StateMachine, suspects::Suspects, transport::Transport};
 
 /// What repairs need of a node. None of it depends on openraft, so it works before the groups start.
 pub(super) struct Repairer {

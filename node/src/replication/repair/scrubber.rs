@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use storage::journal::{Journal, JournalError, Position};
 
 use super::Repairer;
-use super::suspects::{Finder, IntegrityStatus};
-use crate::replication::Groups;
+use crate::replication::suspects::Finder;
 use crate::ticks::Ticks;
 
 /// The pause before each background pass. A start has just verified the whole journal.
@@ -42,48 +41,14 @@ pub struct ScrubReport {
 /// A part of the journal could not be verified.
 #[derive(Debug, thiserror::Error)]
 #[error("the scrub is incomplete: {0}. Check the disk")]
-pub struct ScrubError(String);
-
-impl Groups {
-    /// Corruption that this node has found, and the progress of its scrubber.
-    #[must_use]
-    pub fn integrity(&self) -> IntegrityStatus {
-        self.shared.repairer.suspects.status()
-    }
-
-    /// Verifies this node's whole journal now, as fast as the disk reads, and repairs what it finds. Concurrent calls take turns.
-    ///
-    /// # Errors
-    /// If a segment cannot be read. The others are verified nevertheless.
-    pub async fn scrub(&self) -> Result<ScrubReport, ScrubError> {
-        let repairer = &self.shared.repairer;
-        let _turn = repairer.scrubbing.lock().await;
-        let report = repairer.scrub(None).await?;
-        let ScrubReport {
-            bytes,
-            found,
-            repaired,
-            corrupt,
-            ..
-        } = report;
-        tracing::info!(
-            event = "scrub_finished",
-            bytes,
-            found,
-            repaired,
-            corrupt,
-            "the journal was scrubbed"
-        );
-        Ok(report)
-    }
-}
+pub struct ScrubError(JournalError);
 
 /// Scrubs again and again, at `rate` bytes per second.
 pub(in crate::replication) async fn run(repairer: Arc<Repairer>, rate: u64) {
     loop {
         rt::sleep(PASS_PAUSE).await;
         if let Err(error) = repairer.scrub(Some(rate)).await {
-            tracing::warn!(event = "scrub_failed", %error, "the background scrub could not read the whole journal");
+            tracing::warn!(event = "scrub_failed", %error, "background scrub failed to read part of the journal");
         }
     }
 }
@@ -100,7 +65,7 @@ pub(in crate::replication) async fn repeat_checkpoints(journal: Journal, ticks: 
 
 impl Repairer {
     /// One pass over what is durable now, at `rate` bytes per second if there is one.
-    async fn scrub(&self, rate: Option<u64>) -> Result<ScrubReport, ScrubError> {
+    pub(crate) async fn scrub(&self, rate: Option<u64>) -> Result<ScrubReport, ScrubError> {
         let before = self.suspects.status();
         let mut report = ScrubReport::default();
         let mut first_error = None;
@@ -133,7 +98,7 @@ impl Repairer {
             let journal = self.journal.clone();
             let scrubbed = rt::offload(async move { journal.scrub(Position { segment, offset }, step).await }).await;
             let scrubbed = scrubbed.unwrap_or(Err(JournalError::Closed));
-            let scrubbed = scrubbed.map_err(|error| ScrubError(error.to_string()))?;
+            let scrubbed = scrubbed.map_err(ScrubError)?;
             for corruption in scrubbed.corruptions {
                 if let Some(extent) = self.suspects.report_corruption(corruption, Finder::Scrub) {
                     let _attempted = rt::timeout(ATTEMPT_TIMEOUT, self.suspects.attempt_now(extent)).await;

@@ -8,8 +8,10 @@ use storage::journal::{JournalError, Position};
 use super::Repairer;
 use super::attempt::Findings;
 use super::exchange::Peers;
-use super::suspects::{Outcome, Suspect};
-use crate::replication::StartError;
+use crate::replication::{
+    error::StartError,
+    suspects::{Outcome, Suspect},
+};
 
 /// How long a start waits for a copy of applied data, which can also be repaired later.
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,9 +45,9 @@ fn next_step(findings: &Findings, waited: Duration, without_copy: WithoutCopy) -
     match findings.peers {
         Some(Peers::Unable) if is_needed => Step::Fail("a record is corrupt, and no other node can provide a copy"),
         // No request was made: without its header, a copy could not be verified.
-        None if findings.has_unapplied => Step::Fail("the header of an entry that is not applied yet is corrupt"),
+        None if findings.has_unapplied => Step::Fail("the header of an unapplied entry is corrupt"),
         _ if findings.has_unapplied && waited >= UNAPPLIED_TIMEOUT => {
-            Step::Fail("an entry that is not applied yet is corrupt, and no reachable node has a copy")
+            Step::Fail("an unapplied entry is corrupt, and no reachable node has a copy")
         }
         _ if findings.has_unapplied => Step::Retry,
         Some(Peers::Unreachable) if findings.outcome() == Outcome::Corrupt && waited < APPLIED_TIMEOUT => Step::Retry,

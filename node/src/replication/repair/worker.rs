@@ -11,8 +11,11 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::Repairer;
-use super::suspects::{Outcome, Suspect};
-use crate::replication::{group::Group, log::codec::next_index};
+use crate::replication::{
+    group::Group,
+    log::codec::next_index,
+    suspects::{Outcome, Suspect},
+};
 
 /// How long an attempt waits for a purge, and how often it checks.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +52,7 @@ impl Worker {
                 Some((_, due)) if due > Instant::now() => drop(rt::timeout_at(due, suspects.reported.notified()).await),
                 Some((suspect, _)) => {
                     let outcome = self.repair(suspect).await.unwrap_or_else(|error| {
-                        tracing::warn!(%error, "an attempt to repair the journal failed; retrying");
+                        tracing::warn!(%error, "journal repair failed; retrying");
                         Outcome::Unknown
                     });
                     suspects.settle(suspect.extent, outcome);
@@ -120,7 +123,7 @@ impl Worker {
             event = "leader_cannot_read",
             group = group.number,
             to,
-            "this node cannot read data that a follower needs, and transfers leadership"
+            "cannot read data that a follower needs; transferring leadership"
         );
         group.transfer(to).await;
         true

@@ -5,7 +5,7 @@
 
 /// The state of the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum DiskSpace {
+pub(crate) enum DiskSpace {
     /// At least half of the reserve is free.
     Sufficient,
     /// Less is free.
@@ -16,17 +16,17 @@ pub(super) enum DiskSpace {
 
 /// The sizes of a transfer, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct TransferSize {
+pub(crate) struct TransferSize {
     /// Rows and runs that were received.
-    pub(super) received: u64,
+    pub(crate) received: u64,
     /// Runs that were offered, and are neither in the journal from before nor received.
-    pub(super) missing: u64,
+    pub(crate) missing: u64,
     /// Bytes of the group's present state that the snapshot is not known to reuse.
-    pub(super) replaced: u64,
+    pub(crate) replaced: u64,
 }
 
 /// Whether a piece of `len` bytes is accepted.
-pub(super) fn admits(space: DiskSpace, size: TransferSize, len: u64) -> bool {
+pub(crate) fn admits(space: DiskSpace, size: TransferSize, len: u64) -> bool {
     match space {
         DiskSpace::Sufficient => true,
         DiskSpace::Low { free } => {

@@ -1,7 +1,7 @@
 //! Incoming snapshot: the state that another node sends, collected beside the rows that are served, then installed at once.
 //!
 //! Bytes go to the journal, and rows into a new generation, which one batch puts into use. A crash before that leaves rows that the next
-//! start deletes, and bytes that the next transfer finds again (see [`resumable`](super::resumable)).
+//! start deletes, and bytes that the next transfer finds again (see [`resumable`](crate::replication::log::resumable)).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,12 +13,16 @@ use storage::index::Batch;
 use storage::journal::{JournalError, Position, Record, RecordKind, RecordLocation};
 
 use super::admission::TransferSize;
-use super::resumable::FoundRun;
-use super::runs::{ColdRun, Run};
+use super::resume::FoundRun;
 use crate::keys::{Key, KeyRange, ObjectRow, number};
 use crate::replication::{
     log::codec::{damaged, next_index},
-    state_machine::{StateMachine, applier::RaftSnapshotMeta, backlog::Backlog, position::AppliedPosition},
+    state_machine::{
+        StateMachine,
+        backlog::Backlog,
+        position::{AppliedPosition, RaftSnapshotMeta},
+    },
+    transport::runs::{ColdRun, Run},
 };
 use crate::stream::{ImageRow, ObjectId, Offset, decode_rows};
 
@@ -30,7 +34,7 @@ pub(crate) struct IncomingSnapshot {
     /// The number of the next piece.
     pub(crate) next: u64,
     pub(crate) last_received: rt::Instant,
-    pub(super) size: TransferSize,
+    pub(crate) size: TransferSize,
     generation: u64,
     pub(crate) position: AppliedPosition,
     live: BTreeMap<u64, u64>,
@@ -169,11 +173,11 @@ impl IncomingSnapshot {
         for run in runs {
             let len = run.len as usize;
             if bytes.len() < len {
-                return Err(damaged("snapshot", "bytes are missing").into());
+                return Err(damaged("snapshot", "truncated piece").into());
             }
             let piece = bytes.split_to(len);
             if crc32c::crc32c(&piece) != run.crc32c {
-                return Err(damaged("snapshot", "bytes were damaged on the way").into());
+                return Err(damaged("snapshot", "checksum mismatch in a received piece").into());
             }
             records.push(Record {
                 kind: RecordKind::Hot,
@@ -254,7 +258,7 @@ impl Drop for IncomingSnapshot {
         let mut batch = Batch::default();
         batch.delete_range(range.from, range.to);
         if let Err(error) = self.machine.index.write(batch) {
-            tracing::debug!(group = self.machine.group, %error, "the rows of an unfinished snapshot stay until the next start");
+            tracing::debug!(group = self.machine.group, %error, "failed to delete the rows of an incomplete Raft snapshot; the next start deletes them");
         }
     }
 }
@@ -267,7 +271,7 @@ impl StateMachine {
     pub(crate) fn install(&self, mut incoming: IncomingSnapshot, meta: &RaftSnapshotMeta) -> io::Result<()> {
         if incoming.position.applied != meta.last_log_id {
             return Err(io::Error::other(
-                "the snapshot received is another than the one to be installed",
+                "the received Raft snapshot does not match the one to be installed",
             ));
         }
         {

@@ -1,23 +1,23 @@
-//! Snapshots: the state of a group, for followers that fell behind.
+//! Raft snapshots: the state of a group, for followers that fell behind.
 //!
 //! | file | what it does |
 //! |---|---|
 //! | `view` | the state at one moment, read page by page |
-//! | `pieces`, `runs` | cutting it into pieces; how these describe bytes |
-//! | `send`, `receive` | the leader's side of a transfer, and the follower's |
+//! | `pieces` | cuts it into pieces |
+//! | `send` | the leader's side of a transfer |
+//! | `receiver` | the state of the follower's side, which `group::snapshots` drives |
 //! | `admission` | whether the follower's disk has space for a piece |
 //! | `incoming` | a snapshot that is being received, until it is installed |
-//! | `recall` | old bytes back from a cold store that is no longer configured |
-//! | `resumable` | bytes of unfinished transfers, which are not sent again |
+//! | `resume` | finds bytes that the follower has already |
+//! | `recall` | copies cold data back from an object store that is no longer configured |
 //!
-//! What openraft calls a snapshot holds nothing: the state is taken when it is sent. See `state_machine::applier`.
+//! What openraft calls a snapshot holds nothing: the state is taken when it is sent. See `applier`.
 
-mod admission;
+pub(super) mod admission;
 pub(super) mod incoming;
 pub(super) mod pieces;
 pub(super) mod recall;
-pub(super) mod receive;
-pub(super) mod resumable;
-pub(super) mod runs;
+pub(super) mod receiver;
+mod resume;
 mod send;
 pub(super) mod view;

@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::runs::{ColdRun, Run};
-use super::view::{Cursor, LocatedChunk, SnapshotView};
+use super::view::{Cursor, SnapshotView};
 use crate::keys::Chunk;
 use crate::replication::{
-    read::view::ReadError,
-    state_machine::{StateMachine, position::AppliedPosition},
-    transport::wire::PieceContent,
+    read::error::ReadError,
+    state_machine::{StateMachine, position::AppliedPosition, rows::LocatedChunk},
+    transport::{
+        runs::{ColdRun, Run},
+        wire::PieceContent,
+    },
 };
 use crate::stream::{ImageRow, ObjectId, encode_rows};
 

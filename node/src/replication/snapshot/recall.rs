@@ -9,12 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::incoming::IncomingSnapshot;
-use super::resumable::FoundRun;
-use super::runs::Run;
-use super::view::{LocatedChunk, SnapshotView};
+use super::resume::FoundRun;
+use super::view::SnapshotView;
 use crate::keys::Location;
 use crate::objects::Store;
-use crate::replication::state_machine::{StateMachine, applier::meta_of};
+use crate::replication::{
+    state_machine::{StateMachine, position::meta_of, rows::LocatedChunk},
+    transport::runs::Run,
+};
 use crate::stream::encode_rows;
 
 /// Rows that are written at once.
@@ -39,8 +41,8 @@ impl StateMachine {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 format!(
-                    "group {} has {} MiB in a cold store that is no longer configured, and the disk has {} MiB free: make space, or \
-                     configure the store again",
+                    "group {} has {} MiB in an object store that is no longer configured, but only {} MiB of disk space are \
+                     free; free up space, or restore the previous `cold.backend`",
                     self.group,
                     bytes >> 20,
                     free >> 20

@@ -2,6 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -13,14 +14,14 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::raft::SnapshotResponse;
 
 use super::pieces::Pieces;
-use crate::peer::PeerErrorKind;
+use crate::peer::Message;
 use crate::replication::{
     adapter::types::{Types, Vote},
-    read::view::ReadError,
-    state_machine::{StateMachine, applier::GroupSnapshot},
+    read::error::ReadError,
+    state_machine::StateMachine,
     transport::{
-        PeerClient, decode_answer,
-        wire::{self, OFFER, Offer, OfferReply, Piece, PieceContent, PieceReply, SNAPSHOT},
+        client::{PeerClient, decode_answer},
+        wire::{self, Offer, OfferReply, Piece, PieceContent, PieceReply},
     },
 };
 
@@ -33,16 +34,13 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 type Result<T> = std::result::Result<T, StreamingError<Types>>;
 
 impl PeerClient {
-    /// Sends the state of a group. The snapshot only says of which.
+    /// Sends the state of a group.
     pub(crate) async fn send_snapshot(
         &self,
         vote: Vote,
-        snapshot: GroupSnapshot,
+        machine: Arc<StateMachine>,
         cancel: impl Future<Output = ReplicationClosed>,
     ) -> Result<SnapshotResponse<Types>> {
-        let GroupSnapshot::Here(machine) = snapshot else {
-            return Err(network_error("only this node's own state can be sent"));
-        };
         let sending = async {
             // A node that is down is tried again and again, and a view pins segments. So an empty offer finds out first whether it
             // responds.
@@ -114,12 +112,14 @@ impl PeerClient {
         }
         let last = wire::encode(&piece(number, PieceContent::End), Vec::new());
         let response = self.clone().send_piece(last, INSTALL_TIMEOUT).await?;
-        response.ok_or_else(|| network_error("the receiver didn't install the snapshot after its last piece"))
+        response.ok_or_else(|| network_error("the follower did not install the Raft snapshot after its last piece"))
     }
 
     /// Sends a piece. `Some`: the transfer is over.
     async fn send_piece(self, parts: Vec<bytes::Bytes>, deadline: Duration) -> Result<Option<SnapshotResponse<Types>>> {
-        let reply = self.call(SNAPSHOT, RPCTypes::InstallSnapshot, parts, deadline).await;
+        let reply = self
+            .call(Message::SnapshotPiece, RPCTypes::InstallSnapshot, parts, deadline)
+            .await;
         match reply.map_err(streaming)? {
             PieceReply::Next => Ok(None),
             PieceReply::Done(vote) | PieceReply::Higher(vote) => Ok(Some(SnapshotResponse { vote })),
@@ -129,7 +129,7 @@ impl PeerClient {
                     group = self.network.group,
                     target = self.target,
                     why,
-                    "a snapshot has to be sent again"
+                    "restarting a Raft snapshot transfer"
                 );
                 Err(unreachable(&io::Error::other(why)))
             }
@@ -140,10 +140,13 @@ impl PeerClient {
     async fn send_offer(self, offer: Offer) -> Result<OfferReply> {
         let parts = wire::encode(&offer, Vec::new());
         let (transport, group) = (&self.network.transport, self.network.group);
-        match transport.call(self.target, OFFER, group, parts, INSTALL_TIMEOUT).await {
+        match transport
+            .request(self.target, Message::SnapshotOffer, group, parts, INSTALL_TIMEOUT)
+            .await
+        {
             Ok(answer) => decode_answer(&answer).map_err(streaming),
             // A node of an earlier version refuses offers.
-            Err(error) if matches!(error.kind, PeerErrorKind::NotExecuted(_)) => Ok(OfferReply::Nothing),
+            Err(error) if error.is_rejection() => Ok(OfferReply::Nothing),
             Err(error) => Err(unreachable(&error)),
         }
     }
@@ -170,7 +173,9 @@ impl PeerClient {
                 OfferReply::Present(places) => {
                     for place in places.into_iter().map(|place| place as usize) {
                         let len = lens.get(place);
-                        bytes += u64::from(*len.ok_or_else(|| network_error("a run that was not offered is present"))?);
+                        bytes += u64::from(
+                            *len.ok_or_else(|| network_error("the follower acknowledged data that was not offered"))?,
+                        );
                         pieces.leave_out(first + place);
                     }
                 }
@@ -185,7 +190,7 @@ impl PeerClient {
                 group,
                 target,
                 bytes,
-                "the receiver of a snapshot has a part of its bytes already"
+                "skipping Raft snapshot data that the follower already has"
             );
         }
         Ok(())

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use net::rt;
 use storage::index::{Page, View};
 
-use crate::keys::{Chunk, Key, KeyRange, Location, ObjectRow, number};
+use crate::keys::{Key, KeyRange, Location, ObjectRow, number};
 use crate::replication::state_machine::{
     StateMachine,
     position::AppliedPosition,
-    rows::{PAGE, each_row, next_key},
+    rows::{LocatedChunk, PAGE, each_row, next_key},
 };
 use crate::stream::{
-    BlobRow, BucketRow, ForkIntent, ImageRow, ObjectId, Offset, ProducerState, Reference, StreamName, StreamRow,
+    BlobRow, BucketRow, ForkIntent, ImageRow, ObjectId, ProducerState, Reference, StreamName, StreamRow,
 };
 
 /// The state of a group at one moment.
@@ -30,28 +30,6 @@ pub(crate) struct SnapshotView {
     page_rows: usize,
     has_objects: bool,
     pinned: BTreeSet<u64>,
-}
-
-/// A chunk of a stream, or of a blob.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LocatedChunk {
-    pub(crate) incarnation: u64,
-    pub(crate) end: Offset,
-    pub(crate) chunk: Chunk,
-}
-
-impl LocatedChunk {
-    /// Decodes a row of the range of all chunks.
-    pub(crate) fn decode(key: &[u8], value: &[u8]) -> io::Result<Self> {
-        match Key::decode(key)? {
-            Key::Chunk { incarnation, end, .. } => Ok(Self {
-                incarnation,
-                end,
-                chunk: Chunk::decode(value)?,
-            }),
-            other => Err(io::Error::other(format!("{other:?} is among the chunks of the index"))),
-        }
-    }
 }
 
 /// Turns a page of the index into items.
@@ -281,6 +259,6 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<ImageRow> {
             token,
             row: Reference::decode(value)?,
         },
-        other => return Err(io::Error::other(format!("{other:?} is no row of a snapshot"))),
+        other => return Err(io::Error::other(format!("unexpected key {other:?} in a Raft snapshot"))),
     })
 }

@@ -39,7 +39,7 @@ impl StateMachine {
             let expected = next_index(state.position.applied);
             if id.index != expected {
                 return Err(io::Error::other(format!(
-                    "entry {id} was to be applied, and {expected} is next"
+                    "cannot apply entry {id}: expected index {expected}"
                 )));
             }
             let (outcome, tag) = match &entry.payload {
@@ -149,7 +149,9 @@ impl StateMachine {
         }
         let idlest = match (row, &command.op) {
             (Some(row), Op::EvictProducer(_)) if row.producers >= PRODUCERS_MAX => {
-                self.idlest(state, row.incarnation)?
+                state
+                    .idle
+                    .idlest(changes.rows, row.incarnation, state.position.last_now_ms)?
             }
             _ => None,
         };
@@ -249,7 +251,7 @@ impl StateMachine {
         let slot = self.log.state().slot(index);
         let Some(slot) = slot.filter(|slot| u64::from(slot.body_len) == stored.len) else {
             return Err(io::Error::other(format!(
-                "the log does not hold the body of entry {index}"
+                "the body of entry {index} is missing from the log"
             )));
         };
         let at = slot.body_at();

@@ -1,28 +1,13 @@
 //! Commands on buckets, and what they read: the registry (group 0), the counts of streams, and the seal.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use storage::index::Batch;
 
-use super::changes::Changes;
+use super::changes::{BucketChanges, Changes};
 use super::rows::Rows;
-use crate::keys::{Key, number};
-use crate::replication::GroupView;
-use crate::stream::{
-    BucketChange, BucketOp, BucketRow, BucketStateRead, Command, LogPosition, Outcome, StreamName, apply_bucket,
-};
-
-/// What a batch changes about buckets.
-#[derive(Default)]
-pub(super) struct BucketChanges {
-    rows: BTreeMap<String, Option<BucketRow>>,
-    /// How many streams are in a bucket.
-    streams: BTreeMap<String, u64>,
-    /// How many buckets there are.
-    buckets: Option<u64>,
-    sealed: Option<u64>,
-}
+use crate::keys::number;
+use crate::stream::{BucketChange, BucketOp, BucketStateRead, Command, LogPosition, Outcome, StreamName, apply_bucket};
 
 impl BucketChanges {
     /// Puts the counts and the seal into the batch. The rows of buckets are there already.
@@ -107,22 +92,5 @@ impl Changes<'_> {
         }
         self.buckets.rows.insert(bucket.to_owned(), new);
         Ok((transition.outcome, transition.now_ms))
-    }
-}
-
-impl GroupView {
-    /// Up to `limit` buckets that are being deleted, each with its deletion, the oldest first. (In group 0.)
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub fn bucket_deletions(&self, limit: usize) -> io::Result<Vec<(u64, String)>> {
-        let state = self.machine.state();
-        let mut found = Vec::new();
-        for (key, name) in state.backlog.bucket_deletions.scan(&*self.machine.index, &[], limit)? {
-            if let Key::Deleting { begun, .. } = Key::decode(&key)? {
-                found.push((begun, String::from_utf8_lossy(&name).into_owned()));
-            }
-        }
-        Ok(found)
     }
 }

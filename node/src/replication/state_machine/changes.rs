@@ -9,12 +9,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::index::Batch;
 
-use super::buckets::BucketChanges;
-use super::forks::ForkRows;
 use super::rows::{PAGE, Rows};
 use super::tier_accounting::TierAccounting;
 use crate::keys::{Chunk, KeyRange, Location, number};
-use crate::stream::{Offset, ProducerState, StoredBody, StreamName, StreamPosition, StreamRow};
+use crate::stream::{
+    BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
+};
 
 /// What one batch changes.
 pub(crate) struct Changes<'a> {
@@ -144,4 +144,22 @@ impl<'a> Changes<'a> {
             self.batch.put(key, chunk.encode());
         }
     }
+}
+
+/// What a batch changes about buckets.
+#[derive(Default)]
+pub(super) struct BucketChanges {
+    pub(super) rows: BTreeMap<String, Option<BucketRow>>,
+    /// How many streams are in a bucket.
+    pub(super) streams: BTreeMap<String, u64>,
+    /// How many buckets there are.
+    pub(super) buckets: Option<u64>,
+    pub(super) sealed: Option<u64>,
+}
+
+/// Intents and references that a batch has put or deleted.
+#[derive(Default)]
+pub(super) struct ForkRows {
+    pub(super) intents: BTreeMap<u64, Option<ForkIntent>>,
+    pub(super) references: BTreeMap<(u64, Token), Option<Reference>>,
 }

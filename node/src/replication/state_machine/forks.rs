@@ -1,37 +1,13 @@
 //! Fork intents and references: the rows by which forks and their sources, in other groups, know of each other.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use super::changes::Changes;
-use super::rows::{Rows, next_key};
-use crate::keys::Key;
-use crate::replication::GroupView;
-use crate::stream::{Command, ForkChange, ForkIntent, PendingRelease, Reference, Token};
-
-/// Rows that [`GroupView::unfinished_forks`] returns at once, of each kind.
-const PAGE: usize = 64;
-
-/// Intents and references that a batch has put or deleted.
-#[derive(Default)]
-pub(super) struct ForkRows {
-    intents: BTreeMap<u64, Option<ForkIntent>>,
-    references: BTreeMap<(u64, Token), Option<Reference>>,
-}
-
-/// A reference that its fork has not confirmed yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnconfirmedReference {
-    /// The token of the fork.
-    pub token: Token,
-    /// The incarnation of the source.
-    pub incarnation: u64,
-    /// The row.
-    pub reference: Reference,
-}
+use super::rows::Rows;
+use crate::stream::{Command, ForkChange, ForkIntent, Reference, Token};
 
 impl Rows<'_> {
-    fn intent(self, token: u64) -> io::Result<Option<ForkIntent>> {
+    pub(crate) fn intent(self, token: u64) -> io::Result<Option<ForkIntent>> {
         self.get(&self.intent_key(token), ForkIntent::decode)
     }
 
@@ -83,49 +59,5 @@ impl Changes<'_> {
                 }
             }
         }
-    }
-}
-
-impl GroupView {
-    /// The fork intent of a token, if there is one.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub fn intent(&self, token: u64) -> io::Result<Option<ForkIntent>> {
-        self.machine.rows(&self.machine.state()).intent(token)
-    }
-
-    /// The next fork intents and unconfirmed references after these.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub fn unfinished_forks(
-        &self,
-        after: (u64, Option<(u64, Token)>),
-    ) -> io::Result<(Vec<PendingRelease>, Vec<UnconfirmedReference>)> {
-        let state = self.machine.state();
-        let (mut intents, mut references) = (Vec::new(), Vec::new());
-        let rows = self.machine.rows(&state);
-        let from = rows.intent_key(after.0.saturating_add(1));
-        for (key, row) in state.backlog.fork_intents.scan(rows.index, &from, PAGE)? {
-            if let Key::ForkIntent { token, .. } = Key::decode(&key)? {
-                let intent = ForkIntent::decode(&row)?;
-                intents.push(PendingRelease { token, intent });
-            }
-        }
-        let after = after
-            .1
-            .map(|(incarnation, token)| rows.reference_key(false, incarnation, token));
-        let from = after.map(|key| next_key(&key)).unwrap_or_default();
-        for (key, row) in state.backlog.unconfirmed_references.scan(rows.index, &from, PAGE)? {
-            if let Key::Reference { incarnation, token, .. } = Key::decode(&key)? {
-                references.push(UnconfirmedReference {
-                    token,
-                    incarnation,
-                    reference: Reference::decode(&row)?,
-                });
-            }
-        }
-        Ok((intents, references))
     }
 }

@@ -34,8 +34,8 @@ impl StateMachine {
         for incarnation in streams {
             let garbage_key = rows.garbage_key(incarnation);
             let below = self.index.get(&garbage_key)?;
-            let below =
-                below.ok_or_else(|| io::Error::other(format!("the garbage row of {incarnation} is missing")))?;
+            let below = below
+                .ok_or_else(|| io::Error::other(format!("the garbage row of incarnation {incarnation} is missing")))?;
             let swept = state.swept.remove(&incarnation).unwrap_or(Offset(0));
             let KeyRange { from, mut to } = rows.chunks_from(incarnation, swept);
             if !below.is_empty() {
@@ -71,7 +71,7 @@ impl StateMachine {
 }
 
 /// The next incarnations with garbage that no reader retains.
-fn next_streams(state: &GroupState) -> io::Result<Vec<u64>> {
+pub(crate) fn next_streams(state: &GroupState) -> io::Result<Vec<u64>> {
     let mut streams = Vec::new();
     for key in state.backlog.garbage.keys_from(&[]) {
         if let Key::Garbage { incarnation, .. } = Key::decode(key)?

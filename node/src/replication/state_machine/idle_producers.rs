@@ -7,7 +7,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 
 use super::rows::Rows;
-use super::{GroupState, StateMachine};
+
 use crate::eviction::SizedLru;
 use crate::keys::{Key, KeyRange};
 use crate::stream::{EVICTED_PRODUCERS, ProducerState};
@@ -37,14 +37,14 @@ impl Default for IdleProducers {
     }
 }
 
-impl StateMachine {
+impl IdleProducers {
     /// The producer of a stream that was idle longest. All producers must be in the index.
     ///
     /// # Errors
     /// If the index fails.
-    pub(super) fn idlest(&self, state: &mut GroupState, incarnation: u64) -> io::Result<Option<Idle>> {
-        let (rows, stream) = (self.rows(state), (state.generation, incarnation));
-        let mut idle = state.idle.streams.remove(&stream).unwrap_or_default();
+    pub(super) fn idlest(&mut self, rows: Rows<'_>, incarnation: u64, now_ms: u64) -> io::Result<Option<Idle>> {
+        let stream = (rows.generation, incarnation);
+        let mut idle = self.streams.remove(&stream).unwrap_or_default();
         let mut has_scanned = false;
         let idlest = loop {
             match idle.front() {
@@ -57,13 +57,13 @@ impl StateMachine {
                 }
                 None if has_scanned => break None,
                 None => {
-                    idle = scan(rows, incarnation, state.idle.producers_max, state.position.last_now_ms)?;
+                    idle = scan(rows, incarnation, self.producers_max, now_ms)?;
                     has_scanned = true;
                 }
             }
         };
-        state.idle.streams.insert(stream, idle, 1);
-        while state.idle.streams.pop_excess().is_some() {}
+        self.streams.insert(stream, idle, 1);
+        while self.streams.pop_excess().is_some() {}
         Ok(idlest)
     }
 }

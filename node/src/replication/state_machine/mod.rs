@@ -2,27 +2,30 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `applier` | what openraft calls: entries in, results out |
 //! | `apply`, `changes` | applying a batch of entries; what it changes, written at once |
 //! | `buckets`, `forks`, `idle_producers` | the rows that commands on buckets and forks, and evictions of producers, need |
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
+//! | `digests` | recent digests of the state, to compare replicas |
+//! | `retention`, `keep_log` | what keeps log entries from being purged |
 //! | `backlog` | finding pending work without scanning finished work |
 //!
 //! Each group has one lock, held while a batch is written, so that a reader sees rows, bytes and applied index of one moment. The index
 //! is flushed now and then: after a crash it may be older than what was applied, never torn, and the log is applied again from there.
 //! The log is never purged past [`StateMachine::set_flushed`].
 
-pub(super) mod applier;
 pub(super) mod apply;
 pub(super) mod backlog;
 pub(super) mod buckets;
 pub(super) mod changes;
+pub(super) mod digests;
 pub(super) mod forks;
 pub(super) mod garbage;
 pub(super) mod idle_producers;
+mod keep_log;
 pub(super) mod position;
+pub(super) mod retention;
 pub(super) mod rows;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
@@ -41,15 +44,16 @@ use crate::eviction::SizedLru;
 use crate::keys::{Chunk, Key, KeyRange, Location, number};
 use crate::objects::Store;
 use crate::replication::{
-    Observer,
-    divergence::digests::Digests,
-    log::{GroupLog, codec::next_index, retention::LogRetention},
-    read::tail_cache::TailCache,
+    log::{GroupLog, codec::next_index},
+    observer::Observer,
+    tail_cache::TailCache,
 };
 use crate::stream::{BlobRow, ObjectId, Offset, StreamName, StreamRow};
 use backlog::Backlog;
+use digests::{DigestPoint, Digests};
 use idle_producers::IdleProducers;
 use position::AppliedPosition;
+use retention::LogRetention;
 use rows::Rows;
 use tier_accounting::TierAccounting;
 
@@ -95,9 +99,10 @@ pub(crate) struct Limits {
 /// A row, entry or snapshot refers to an object, and the node has no object store.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "group {group} has data in the cold store (object {}-{}), and this node has none: set `cold.backend` to the object store \
-     that the data was tiered to. If this cluster was grown from a single node, copy the directory `cold` (or \
-     `cold.recalled`) of that node to `cold` in this node's data directory instead, and restart",
+    "group {group} has cold data (object {}-{}), but this node has no object store; set `cold.backend` to the \
+     object store that the data was tiered to. If this cluster was grown from a single node, copy the \
+     directory `cold` (or `cold.recalled`) of that node to `cold` in this node's data directory instead, and \
+     restart",
     object.term, object.sequence
 )]
 pub(crate) struct NoColdStore {
@@ -236,6 +241,18 @@ impl StateMachine {
     /// Digests of the state, to compare it with other replicas.
     pub(crate) fn digests(&self) -> MutexGuard<'_, Digests> {
         self.digests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Remembers the digest of the present state.
+    pub(crate) fn note_digest(&self) {
+        let (applied, digest) = {
+            let state = self.state();
+            (state.position.applied, state.position.digest)
+        };
+        if let Some(applied) = applied {
+            let index = applied.index;
+            self.digests().add(DigestPoint { index, digest });
+        }
     }
 
     /// The rows of the generation that is in use.

@@ -2,13 +2,14 @@
 
 use std::io;
 
+use openraft::storage::SnapshotMeta;
 use serde::{Deserialize, Serialize};
 use storage::index::{Batch, Index};
 
 use crate::keys::{Applied, Key};
 use crate::replication::adapter::{
     shapes::{self, HasShape, Shaped},
-    types::{LogId, StoredMembership, log_id},
+    types::{LogId, StoredMembership, Types, log_id},
 };
 use crate::stream::versioned;
 
@@ -80,6 +81,17 @@ impl AppliedPosition {
             let row = versioned::encode(VERSION, &self.membership.shape());
             batch.put(Key::Membership { group }.encode(), row);
         }
+    }
+}
+
+/// The metadata of a snapshot.
+pub(crate) type RaftSnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
+
+/// The metadata of a snapshot at a position.
+pub(crate) fn meta_of(position: &AppliedPosition) -> RaftSnapshotMeta {
+    SnapshotMeta {
+        last_log_id: position.applied,
+        last_membership: position.membership.clone(),
     }
 }
 

@@ -167,7 +167,9 @@ impl<'a> Rows<'a> {
 fn decode_chunk(key: &[u8], value: &[u8]) -> io::Result<(Offset, Chunk)> {
     match Key::decode(key)? {
         Key::Chunk { end, .. } => Ok((end, Chunk::decode(value)?)),
-        other => Err(io::Error::other(format!("{other:?} is among the chunks of the index"))),
+        other => Err(io::Error::other(format!(
+            "unexpected key {other:?} in the chunk range of the index"
+        ))),
     }
 }
 
@@ -208,9 +210,33 @@ pub(crate) fn delete_other_generations(index: &dyn Index, group: u32, generation
         tracing::info!(
             event = "snapshot_discarded",
             group,
-            "deleting the rows of an unfinished snapshot"
+            "deleting the rows of an incomplete Raft snapshot"
         );
         index.write(batch)?;
     }
     Ok(())
+}
+
+/// A chunk of a stream, or of a blob.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LocatedChunk {
+    pub(crate) incarnation: u64,
+    pub(crate) end: Offset,
+    pub(crate) chunk: Chunk,
+}
+
+impl LocatedChunk {
+    /// Decodes a row of the range of all chunks.
+    pub(crate) fn decode(key: &[u8], value: &[u8]) -> io::Result<Self> {
+        match Key::decode(key)? {
+            Key::Chunk { incarnation, end, .. } => Ok(Self {
+                incarnation,
+                end,
+                chunk: Chunk::decode(value)?,
+            }),
+            other => Err(io::Error::other(format!(
+                "unexpected key {other:?} in the chunk range of the index"
+            ))),
+        }
+    }
 }

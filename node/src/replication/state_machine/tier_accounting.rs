@@ -17,7 +17,7 @@ pub(crate) struct TierAccounting {
     /// Whether there is a cold store. Without one, streams with bytes in the journal are not counted.
     has_cold_store: bool,
     /// Streams with bytes in the journal, by incarnation.
-    pub(super) hot: BTreeMap<u64, HotStream>,
+    pub(crate) hot: BTreeMap<u64, HotStream>,
     /// The same, by the time of the first byte.
     by_age: BTreeSet<(u64, u64)>,
     /// Objects that chunks refer to.
@@ -34,8 +34,8 @@ const COMPLETE_ROW: HotRow = HotRow {
 
 /// Bytes of one stream in the journal.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct HotStream {
-    pub(super) row: HotRow,
+pub(crate) struct HotStream {
+    pub(crate) row: HotRow,
     /// One past the last, or less after a restart.
     end: Offset,
 }
@@ -48,17 +48,17 @@ impl HotStream {
 
 /// Where the bytes of a group are, by its chunks.
 #[derive(Default)]
-pub(super) struct ChunkCounts {
+pub(crate) struct ChunkCounts {
     /// Bytes in each segment of the journal.
-    pub(super) segments: BTreeMap<u64, u64>,
+    pub(crate) segments: BTreeMap<u64, u64>,
     /// Bytes in each object of the cold store.
-    pub(super) objects: BTreeMap<ObjectId, u64>,
+    pub(crate) objects: BTreeMap<ObjectId, u64>,
     /// The first byte of each stream in the journal.
-    pub(super) hot: BTreeMap<u64, Offset>,
+    pub(crate) hot: BTreeMap<u64, Offset>,
 }
 
 impl ChunkCounts {
-    pub(super) fn scan(rows: Rows<'_>) -> io::Result<Self> {
+    pub(crate) fn scan(rows: Rows<'_>) -> io::Result<Self> {
         let mut counts = Self::default();
         rows.each(&KeyRange::all_chunks(rows.group, rows.generation), |key, value| {
             if let Key::Chunk { incarnation, end, .. } = key {
@@ -238,7 +238,7 @@ impl TierAccounting {
     }
 
     /// Whether streams with bytes in the journal are counted.
-    pub(super) fn counts_hot(&self) -> bool {
+    pub(crate) fn counts_hot(&self) -> bool {
         self.has_cold_store
     }
 
@@ -248,19 +248,19 @@ impl TierAccounting {
     }
 
     /// Streams with bytes in the journal since `before_ms` or earlier, the oldest first.
-    pub(super) fn older(&self, before_ms: u64) -> impl Iterator<Item = u64> {
+    pub(crate) fn older(&self, before_ms: u64) -> impl Iterator<Item = u64> {
         let older = self.by_age.range(..=(before_ms, u64::MAX));
         older.map(|(_, incarnation)| *incarnation)
     }
 
     /// Streams with more than `bytes` in the journal.
-    pub(super) fn larger(&self, bytes: u64) -> impl Iterator<Item = u64> {
+    pub(crate) fn larger(&self, bytes: u64) -> impl Iterator<Item = u64> {
         let larger = self.hot.iter().filter(move |(_, hot)| hot.bytes() > bytes);
         larger.map(|(incarnation, _)| *incarnation)
     }
 
     /// How many bytes these streams have in the journal.
-    pub(super) fn bytes_of(&self, streams: &[u64]) -> u64 {
+    pub(crate) fn bytes_of(&self, streams: &[u64]) -> u64 {
         let hot = streams.iter().filter_map(|incarnation| self.hot.get(incarnation));
         hot.map(HotStream::bytes).sum()
     }

@@ -1,10 +1,9 @@
-//! Tiering: which bytes are due to move to the cold store, and what a [`Tiered`] command does to the rows that refer to them.
+//! Tiering: what a [`Tiered`] command does to the rows that refer to them.
 //!
 //! A committed [`Tiered`] replaces the rows of the chunks that an object was made of by one row for each run in it. Chunks are the same
 //! on all replicas, except for garbage, which one replica has deleted and another has not: what is missing is not replaced. A segment of
 //! the journal is free when no row refers to it, and the batch that replaced the last one is durable.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use storage::index::Batch;
@@ -12,202 +11,8 @@ use storage::index::Batch;
 use super::GroupState;
 use super::changes::Changes;
 use super::rows::{PAGE, Rows, SINGLE_DELETES_MAX, next_key};
-use super::tier_accounting::ChunkCounts;
-use crate::keys::{Chunk, HotRow, KeyRange, Location, ObjectLocation, ObjectRow};
-use crate::replication::GroupView;
-use crate::stream::{ObjectId, Offset, StreamName, Tiered, TieredRun};
-
-/// How much may stay in the journal.
-#[derive(Debug, Clone, Copy)]
-pub struct TieringLimits {
-    /// Age of a stream's first byte there, in milliseconds.
-    pub age_ms: u64,
-    /// Bytes of a stream there.
-    pub stream_bytes: u64,
-    /// Bytes of a group there.
-    pub group_bytes: u64,
-    /// Bytes of the journal, which all groups share, that a group keeps by its oldest bytes.
-    pub journal_bytes: u64,
-    /// Bytes that fill an object. Fewer wait for more,
-    pub object_bytes: u64,
-    /// up to this time, in milliseconds.
-    pub max_wait_ms: u64,
-}
-
-/// The sizes of the tiers of a group.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
-pub struct TierSizes {
-    /// Bytes of streams in the journal.
-    pub hot_bytes: u64,
-    /// Streams, and blobs, that have bytes in the journal.
-    pub hot_streams: u64,
-    /// Bytes of streams in the cold store.
-    pub cold_bytes: u64,
-    /// Objects that hold them.
-    pub objects: u64,
-    /// Bytes in these objects that nothing refers to any more.
-    pub dead_bytes: u64,
-}
-
-impl GroupView {
-    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first. The roster is never among them: it must be
-    /// readable while the object store is not.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub fn streams_to_tier(&self, now_ms: u64, limits: TieringLimits, count: usize) -> io::Result<Vec<u64>> {
-        let first = self.machine.state().live_segments().next();
-        let kept = first.map_or(0, |segment| self.machine.journal_bytes_from(segment));
-        let mut state = self.machine.state();
-        let roster = self.machine.row(&mut state, &StreamName::roster())?;
-        let roster = roster.map(|row| row.incarnation);
-        let may_move = |incarnation: &u64| Some(*incarnation) != roster;
-        let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
-        if state.hot_bytes() > limits.group_bytes || kept > limits.journal_bytes {
-            return Ok(older(u64::MAX).collect());
-        }
-        let due: Vec<u64> = older(now_ms.saturating_sub(limits.age_ms)).collect();
-        let waited_ms = limits.age_ms.saturating_add(limits.max_wait_ms);
-        let fills_an_object = due.len() == count || state.tiers.bytes_of(&due) >= limits.object_bytes;
-        if !due.is_empty() && (fills_an_object || older(now_ms.saturating_sub(waited_ms)).next().is_some()) {
-            return Ok(due);
-        }
-        let larger = state.tiers.larger(limits.stream_bytes);
-        Ok(larger.filter(may_move).take(count).collect())
-    }
-
-    /// The first chunks of a stream that are in the journal, about `bytes` of them, with their ends.
-    ///
-    /// # Errors
-    /// If the index fails or is damaged.
-    pub fn hot_chunks(&self, incarnation: u64, bytes: u64) -> io::Result<Vec<(Offset, Chunk)>> {
-        let (rows, from) = {
-            let state = self.machine.state();
-            let Some(hot) = state.tiers.hot.get(&incarnation) else {
-                return Ok(Vec::new());
-            };
-            (self.machine.rows(&state), hot.row.from)
-        };
-        let (mut found, mut total) = (Vec::new(), 0);
-        for chunk in rows.chunks(rows.chunks_from(incarnation, from), PAGE) {
-            let (end, chunk) = chunk?;
-            if !matches!(chunk.location, Location::Journal(_)) || total >= bytes {
-                break;
-            }
-            total += u64::from(chunk.len);
-            found.push((end, chunk));
-        }
-        Ok(found)
-    }
-
-    /// Whether the byte at this offset of an incarnation is in the cold store.
-    ///
-    /// # Errors
-    /// If the index fails or is damaged.
-    pub fn is_cold(&self, incarnation: u64, offset: Offset) -> io::Result<bool> {
-        let rows = self.machine.rows(&self.machine.state());
-        let chunk = rows
-            .chunks(rows.chunks_from(incarnation, offset), 1)
-            .next()
-            .transpose()?;
-        Ok(chunk.is_some_and(|(_, chunk)| matches!(chunk.location, Location::Cold(_))))
-    }
-
-    /// The next chunks of an incarnation, or of a blob, that are in this object and hold bytes of `from..to`, with their ends. Empty when
-    /// there are no more. The next call begins at the end of the last one.
-    ///
-    /// # Errors
-    /// If the index fails or is damaged.
-    pub fn chunks_in_object(
-        &self,
-        object: ObjectId,
-        incarnation: u64,
-        from: u64,
-        to: u64,
-    ) -> io::Result<Vec<(Offset, Chunk)>> {
-        let rows = self.machine.rows(&self.machine.state());
-        let mut found = Vec::new();
-        for chunk in rows.chunks(rows.chunks_from(incarnation, Offset(from)), PAGE) {
-            let (end, chunk) = chunk?;
-            if found.len() >= PAGE || end.0 - u64::from(chunk.len) >= to {
-                break;
-            }
-            if matches!(chunk.location, Location::Cold(location) if location.object == object) {
-                found.push((end, chunk));
-            }
-        }
-        Ok(found)
-    }
-
-    /// Corrects the accounting of a stream that has no bytes in the journal where it says so.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub fn refresh_hot_stream(&self, incarnation: u64) -> io::Result<()> {
-        let mut state = self.machine.state();
-        let mut batch = Batch::default();
-        let rows = self.machine.rows(&state);
-        find_next_hot(&mut state, &mut batch, rows, incarnation, Offset(0))?;
-        if batch.is_empty() {
-            return Ok(());
-        }
-        rows.index.write(batch)
-    }
-
-    /// Objects of the cold store that chunks of the group refer to, as of the last entry applied here.
-    #[must_use]
-    pub fn objects(&self) -> BTreeMap<ObjectId, ObjectRow> {
-        self.machine.state().tiers.objects().clone()
-    }
-
-    /// The sizes of the tiers.
-    #[must_use]
-    pub fn tier_sizes(&self) -> TierSizes {
-        let state = self.machine.state();
-        let objects = state.tiers.objects();
-        let cold_bytes = objects.values().map(|row| row.live).sum();
-        TierSizes {
-            hot_bytes: state.hot_bytes(),
-            hot_streams: state.tiers.hot.len() as u64,
-            cold_bytes,
-            objects: objects.len() as u64,
-            dead_bytes: objects.values().map(|row| row.len).sum::<u64>() - cold_bytes,
-        }
-    }
-
-    /// Compares the accounting with the chunks, and describes the first difference. Scans all chunks under the group's lock: for
-    /// invariants of the simulator.
-    ///
-    /// # Errors
-    /// If the index fails or is damaged.
-    pub fn check_tier_accounting(&self) -> io::Result<Option<String>> {
-        let state = self.machine.state();
-        let ChunkCounts { segments, objects, hot } = ChunkCounts::scan(self.machine.rows(&state))?;
-        let counted = state.tiers.objects().iter().map(|(object, row)| (*object, row.live));
-        let counted: BTreeMap<_, _> = counted.collect();
-        if counted != objects {
-            return Ok(Some(format!("chunks refer to {objects:?}, and {counted:?} is counted")));
-        }
-        let counted: BTreeMap<_, _> = state
-            .live_segments()
-            .map(|segment| (segment, state.live[&segment]))
-            .collect();
-        let sum = state.hot_bytes();
-        if counted != segments || sum != segments.values().sum::<u64>() {
-            return Ok(Some(format!(
-                "segments hold {segments:?}, and {counted:?} is counted, {sum} in all"
-            )));
-        }
-        // Garbage need not move.
-        if !state.tiers.counts_hot() || state.has_garbage {
-            return Ok(None);
-        }
-        let missing = hot
-            .keys()
-            .find(|incarnation| !state.tiers.hot.contains_key(incarnation));
-        Ok(missing.map(|incarnation| format!("{incarnation} has bytes in the journal, and is not counted")))
-    }
-}
+use crate::keys::{Chunk, HotRow, KeyRange, Location, ObjectLocation};
+use crate::stream::{Offset, Tiered, TieredRun};
 
 /// Replaces the rows of the chunks that an object was made of by those of the object. Everything that came before it in the log
 /// must be in the index.
@@ -224,7 +29,7 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
         };
         if *last_end != run.end() {
             return Err(io::Error::other(format!(
-                "an object was made of chunks of {} that end at {:?}, and here one ends at {last_end:?}",
+                "a tiered run of incarnation {} ends at {:?}, but the last local chunk ends at {last_end:?}",
                 run.incarnation,
                 run.end()
             )));
@@ -276,7 +81,7 @@ fn replaced_chunks(rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, C
         let (end, chunk) = chunk?;
         if end.0.saturating_sub(chunk.len.into()) < run.start.0 {
             return Err(io::Error::other(format!(
-                "an object was made of chunks of {} from {:?} on, and here one begins before that",
+                "a tiered run of incarnation {} begins at {:?}, inside a local chunk",
                 run.incarnation, run.start
             )));
         }
@@ -286,7 +91,7 @@ fn replaced_chunks(rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, C
 }
 
 /// Sets the first byte of a stream in the journal: that of its next chunk there from `from` on.
-fn find_next_hot(
+pub(crate) fn find_next_hot(
     state: &mut GroupState,
     batch: &mut Batch,
     rows: Rows<'_>,

@@ -40,7 +40,10 @@ fn an_index_that_ends_before_the_log_begins_is_refused() {
                 "{refused:?}"
             );
             let message = refused.to_string();
-            assert!(message.contains("put back the folder `index`"), "{message}");
+            assert!(
+                message.contains("restore the one that matches the journal"),
+                "{message}"
+            );
         }
     });
 }

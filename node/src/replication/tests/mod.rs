@@ -32,10 +32,10 @@ use super::*;
 use crate::cluster::GroupBootstrap;
 use crate::config;
 use crate::objects::Store;
-use crate::peer::{PeerError, PeerErrorKind};
+use crate::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
 use crate::stream::{
     Append, Command, Create, Delete, LOG_FORMAT, Lifetime, Offset, Op, Outcome, ProducerTuple, Retention, SnapshotOp,
-    StreamName, Trim,
+    StreamName, StreamRow, Trim,
 };
 
 /// An index that can lose unflushed batches.
@@ -175,6 +175,7 @@ impl Transport for TestTransport {
             sent,
             kind: PeerErrorKind::NotConnected("cut".into()),
         };
+        let kind = Message::try_from(kind).expect("a known kind");
         Box::pin(async move {
             let cut = {
                 self.network
@@ -190,20 +191,20 @@ impl Transport for TestTransport {
             let Some(node) = self.network.nodes.lock().unwrap().get(&to).cloned() else {
                 return Err(lost(false));
             };
-            if kind == wire::SNAPSHOT && self.network.slow_snapshots.load(Ordering::Relaxed) {
+            if kind == Message::SnapshotPiece && self.network.slow_snapshots.load(Ordering::Relaxed) {
                 rt::sleep(Duration::from_millis(100)).await;
             }
-            if kind == wire::APPEND && self.network.slow.load(Ordering::Relaxed) == to {
+            if kind == Message::AppendEntries && self.network.slow.load(Ordering::Relaxed) == to {
                 rt::sleep(Duration::from_millis(300)).await;
             }
-            if kind == wire::OFFER && self.network.no_offers.load(Ordering::Relaxed) {
+            if kind == Message::SnapshotOffer && self.network.no_offers.load(Ordering::Relaxed) {
                 return Err(PeerError {
                     sent: false,
                     kind: PeerErrorKind::NotExecuted("requests of this kind are not known here".into()),
                 });
             }
             let payload = Bytes::from(parts.concat());
-            if kind == wire::SNAPSHOT && !self.network.has_room(payload.len()) {
+            if kind == Message::SnapshotPiece && !self.network.has_room(payload.len()) {
                 rt::sleep(deadline).await;
                 return Err(PeerError {
                     sent: true,
@@ -216,11 +217,11 @@ impl Transport for TestTransport {
             };
             let arriving = async {
                 rt::sleep(travel).await;
-                node.handle(kind, group, payload).await
+                node.respond(kind, group, payload).await
             };
             match rt::timeout(deadline, arriving).await {
                 Ok(Ok(answer)) => Ok(answer.concat().into()),
-                Ok(Err(why)) => Err(PeerError {
+                Ok(Err(NotExecuted(why))) => Err(PeerError {
                     sent: false,
                     kind: PeerErrorKind::NotExecuted(why),
                 }),
@@ -437,9 +438,9 @@ pub(super) fn is_stored(outcome: &Result<Outcome, ProposeError>) -> bool {
 
 pub(super) async fn bootstrap(groups: &Groups, members: &[u64]) {
     for group in 0..groups.count() {
-        assert_eq!(groups.is_initialised(group).await, Ok(false));
+        assert!(!groups.is_initialised(group).await.unwrap());
         let members = members.iter().map(|id| (*id, format!("node-{id}:1"))).collect();
         groups.initialise(group, members).await.unwrap();
-        assert_eq!(groups.is_initialised(group).await, Ok(true));
+        assert!(groups.is_initialised(group).await.unwrap());
     }
 }

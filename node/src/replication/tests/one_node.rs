@@ -5,8 +5,8 @@ use storage::journal::JournalError;
 
 use super::*;
 use crate::replication::{
+    applier::{Applier, GroupSnapshot},
     snapshot::incoming::IncomingSnapshot,
-    state_machine::applier::{Applier, GroupSnapshot},
 };
 
 pub(super) async fn single_node() -> (Node, Groups) {

@@ -458,11 +458,15 @@ fn a_node_that_restarted_gives_no_vote_for_the_length_of_a_lease() {
             Some(types::log_id(1_000, 1_000)),
         );
         let payload = || Bytes::from(wire::encode(&Shaped(ask.clone()), Vec::new()).concat());
-        for kind in [wire::VOTE, wire::PRE_VOTE] {
-            assert!(three.groups[other].handle(kind, 0, payload()).await.is_err());
+        for kind in [Message::Vote, Message::PreVote] {
+            assert!(three.groups[other].respond(kind, 0, payload()).await.is_err());
         }
         // It votes again some time after the lease, later on a busy machine, but never before.
-        while three.groups[other].handle(wire::PRE_VOTE, 0, payload()).await.is_err() {
+        while three.groups[other]
+            .respond(Message::PreVote, 0, payload())
+            .await
+            .is_err()
+        {
             assert!(began.elapsed() < Duration::from_secs(60), "it votes again");
             rt::sleep(Duration::from_millis(50)).await;
         }

@@ -11,7 +11,7 @@ async fn would_vote(groups: &Groups) -> bool {
     let (vote, last) = (types::Vote::new(1_000, 9), types::log_id(1_000, 1_000));
     let ask = wire::VoteRequest::new(vote, Some(last));
     let payload = Bytes::from(wire::encode(&Shaped(ask), Vec::new()).concat());
-    let answer = groups.handle(wire::PRE_VOTE, 0, payload).await.expect("it answers");
+    let answer = groups.respond(Message::PreVote, 0, payload).await.expect("it answers");
     let answer: Shaped<wire::VoteResponse> = wire::decode_answer("answer", &answer.concat()).expect("it is understood");
     answer.0.vote_granted
 }
@@ -41,7 +41,7 @@ fn a_voter_that_heard_a_leader_votes_for_no_other_until_its_lease_has_expired() 
 }
 
 /// Sends entries as the leader of a term.
-async fn append(groups: &Groups, term: u64, entries: Vec<types::Entry>) -> Result<Vec<Bytes>, String> {
+async fn append(groups: &Groups, term: u64, entries: Vec<types::Entry>) -> Result<Vec<Bytes>, NotExecuted> {
     let request = wire::AppendRequest {
         vote: types::Vote::new_committed(term, 2),
         prev_log_id: None,
@@ -49,7 +49,7 @@ async fn append(groups: &Groups, term: u64, entries: Vec<types::Entry>) -> Resul
         leader_commit: None,
     };
     let payload = wire::encode_append(&request).concat().into();
-    groups.handle(wire::APPEND, 0, payload).await
+    groups.respond(Message::AppendEntries, 0, payload).await
 }
 
 fn entry(body_len: usize) -> types::Entry {
@@ -73,7 +73,7 @@ fn a_follower_with_a_nearly_full_disk_takes_no_bytes() {
         let others = node.disk.create("others").await.unwrap();
         others.set_len(15 * MIB + MIB / 2).await.unwrap();
         journal.refresh_space().await.unwrap();
-        let refused = append(&groups, 1, vec![entry(4)]).await.unwrap_err();
+        let NotExecuted(refused) = append(&groups, 1, vec![entry(4)]).await.unwrap_err();
         assert!(refused.contains("nearly full"), "{refused}");
         assert!(append(&groups, 1, Vec::new()).await.is_ok());
 

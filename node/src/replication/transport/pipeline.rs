@@ -173,7 +173,7 @@ where
             // one was lost. For openraft, a conflict would mean that the log shrank.
             AppendResponse::Conflict if !is_first => {
                 self.has_ended = true;
-                let why = std::io::Error::other("the follower processed a request before the previous one");
+                let why = std::io::Error::other("the follower processed AppendEntries out of order");
                 return Err(RPCError::Network(NetworkError::new(&why)));
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => self.has_ended = true,

@@ -1,4 +1,4 @@
-//! Messages between the groups of different nodes, and their encoding.
+//! Payloads of the Raft messages in [`Message`](crate::peer::Message), and their encoding.
 //!
 //! ```text
 //! request   u8 version | varint head length | head (postcard) | tail
@@ -10,15 +10,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::peer::{BULK, detach_short};
+use crate::peer::detach_short;
 use crate::replication::{
     adapter::{
         shapes,
         types::{LogId, Types, Vote},
     },
     log::codec::{damaged, decode_entry, encode_entry, entry_len, put_varint, strip_version, take_varint},
-    snapshot::runs::{ColdRun, Run},
     state_machine::position::AppliedPosition,
+    transport::runs::{ColdRun, Run},
 };
 use crate::stream::{BadFormat, ObjectId, versioned};
 
@@ -28,26 +28,9 @@ const VERSION: u8 = 1;
 /// Most heads are shorter than this: a vector that starts empty would be allocated three times.
 const SHORT: usize = 64;
 
-/// AppendEntries, with or without entries.
-pub(crate) const APPEND: u8 = 0x01;
-/// RequestVote.
-pub(crate) const VOTE: u8 = 0x02;
-/// RequestVote that changes nothing (pre-vote).
-pub(crate) const PRE_VOTE: u8 = 0x03;
-/// Transfer of leadership.
-pub(crate) const TRANSFER: u8 = 0x04;
-/// Comparison of two replicas. Nodes of earlier versions refuse it, and are not compared.
-pub(crate) const COMPARE: u8 = 0x05;
-/// A piece of a snapshot.
-pub(crate) const SNAPSHOT: u8 = BULK | 0x01;
-/// Question which bytes of a snapshot the receiver has. Nodes of earlier versions refuse it, and are sent all.
-pub(crate) const OFFER: u8 = BULK | 0x02;
-/// Request for intact copies of corrupt bytes, see `repair::exchange`. Nodes of earlier versions reject it.
-pub(crate) const REPAIR: u8 = BULK | 0x03;
-
-/// Whether a request of this kind is for [`Groups::handle`](crate::replication::Groups::handle).
+/// TRANSITIONAL
 pub fn is_raft(kind: u8) -> bool {
-    matches!(kind, APPEND | VOTE | PRE_VOTE | TRANSFER | SNAPSHOT | OFFER | COMPARE)
+    matches!(kind, 1..=5 | 0x81 | 0x82)
 }
 
 /// AppendEntries of openraft.
@@ -163,12 +146,12 @@ pub(crate) fn decode_append(payload: &Bytes) -> Result<AppendRequest, BadFormat>
     let mut entries = Vec::with_capacity(head.lens.len().min(1 << 16));
     for len in head.lens {
         if tail.len() < len as usize {
-            return Err(damaged("AppendEntries", "cut off"));
+            return Err(damaged("AppendEntries", "truncated"));
         }
         entries.push(decode_entry(&detach_short(tail.split_to(len as usize)))?);
     }
     if !tail.is_empty() {
-        return Err(damaged("AppendEntries", format!("{} bytes too many", tail.len())));
+        return Err(damaged("AppendEntries", format!("{} trailing bytes", tail.len())));
     }
     Ok(AppendRequest {
         vote: head.vote,
@@ -198,7 +181,7 @@ pub(crate) fn encode(head: &impl Serialize, tail: Vec<Bytes>) -> Vec<Bytes> {
 pub(crate) fn decode<T: DeserializeOwned>(what: &'static str, payload: &Bytes) -> Result<(T, Bytes), BadFormat> {
     let mut rest = strip_version(what, VERSION, payload)?;
     let len = take_varint(&mut rest).filter(|len| *len <= rest.len() as u64);
-    let len = len.ok_or_else(|| damaged(what, "cut off"))? as usize;
+    let len = len.ok_or_else(|| damaged(what, "truncated"))? as usize;
     let head = postcard::from_bytes(&rest[..len]).map_err(|error| damaged(what, error))?;
     let tail_at = payload.len() - rest.len() + len;
     Ok((head, payload.slice(tail_at..)))

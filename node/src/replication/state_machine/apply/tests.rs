@@ -15,8 +15,8 @@ use crate::replication::{
     Observer,
     adapter::types::{Envelope, log_id},
     log::GroupLog,
-    read::tail_cache::TailCache,
     state_machine::Limits,
+    tail_cache::TailCache,
     tests,
 };
 use crate::stream::{

@@ -74,7 +74,7 @@ pub(crate) enum Finder {
 
 /// The result of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// Everything that is needed is intact now. `repaired`: something was rewritten for that.
     Intact { repaired: bool },
     /// Something that is needed is still corrupt.
@@ -109,7 +109,7 @@ struct State {
 pub(crate) struct Suspects {
     state: Mutex<State>,
     /// There is work for the worker.
-    pub(super) reported: Notify,
+    pub(crate) reported: Notify,
     attempted: Notify,
 }
 
@@ -177,7 +177,7 @@ impl Suspects {
     }
 
     /// Makes a suspect the next to be attempted, and waits for that. Returns whether it is no longer a suspect.
-    pub(super) async fn attempt_now(&self, mut extent: Extent) -> bool {
+    pub(crate) async fn attempt_now(&self, mut extent: Extent) -> bool {
         let mut failures_before = None;
         loop {
             let mut attempted = std::pin::pin!(self.attempted.notified());
@@ -203,7 +203,7 @@ impl Suspects {
     }
 
     /// The suspect whose attempt is due first, and when.
-    pub(super) fn next(&self) -> Option<(Suspect, Instant)> {
+    pub(crate) fn next(&self) -> Option<(Suspect, Instant)> {
         let state = self.state();
         let first = state.tracked.values().min_by_key(|tracked| tracked.due)?;
         Some((first.suspect, first.due))
@@ -214,7 +214,7 @@ impl Suspects {
     }
 
     /// Records the outcome of an attempt.
-    pub(super) fn settle(&self, extent: Extent, outcome: Outcome) {
+    pub(crate) fn settle(&self, extent: Extent, outcome: Outcome) {
         let mut guard = self.state();
         let state = &mut *guard;
         if let Some(mut tracked) = state.tracked.remove(&extent) {
@@ -245,21 +245,21 @@ impl Suspects {
         self.reported.notify_one();
     }
 
-    pub(super) fn take_unreadable(&self) -> BTreeMap<u32, Option<u64>> {
+    pub(crate) fn take_unreadable(&self) -> BTreeMap<u32, Option<u64>> {
         std::mem::take(&mut self.state().unreadable)
     }
 
-    pub(super) fn count_scrubbed(&self, bytes: u64) {
+    pub(crate) fn count_scrubbed(&self, bytes: u64) {
         self.state().counters.scrubbed_bytes += bytes;
     }
 
-    pub(super) fn count_pass(&self) {
+    pub(crate) fn count_pass(&self) {
         let mut state = self.state();
         state.counters.scrub_passes += 1;
         state.last_pass = Some(Instant::now());
     }
 
-    pub(super) fn status(&self) -> IntegrityStatus {
+    pub(crate) fn status(&self) -> IntegrityStatus {
         let state = self.state();
         IntegrityStatus {
             corrupt: state.tracked.values().filter(|tracked| tracked.is_confirmed).count() as u64,
@@ -284,7 +284,7 @@ impl State {
                 event = "corruption_unreferenced",
                 segment = extent.from.segment,
                 offset = extent.from.offset,
-                "nothing refers to these corrupt bytes of the journal, so they need no repair"
+                "corrupt journal data is unreferenced and needs no repair"
             );
         }
     }
@@ -296,7 +296,7 @@ impl State {
                 event = "repair_failed",
                 segment = extent.from.segment,
                 offset = extent.from.offset,
-                "no reachable replica has an intact copy of these corrupt bytes; retrying. Start the nodes that are down"
+                "no reachable replica has an intact copy of the corrupt data; retrying. Start any nodes that are down"
             );
         }
         let now = Instant::now();
@@ -314,7 +314,7 @@ fn note_found(counters: &mut IntegrityStatus, extent: Extent) {
         segment = extent.from.segment,
         offset = extent.from.offset,
         bytes = extent.end - extent.from.offset,
-        "the journal is corrupt here; check the disk"
+        "journal corruption detected; check the disk"
     );
 }
 
@@ -324,6 +324,6 @@ fn note_repaired(counters: &mut IntegrityStatus, extent: Extent) {
         event = "data_repaired",
         segment = extent.from.segment,
         offset = extent.from.offset,
-        "corrupt bytes of the journal were repaired"
+        "journal corruption repaired"
     );
 }

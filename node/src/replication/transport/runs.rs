@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use storage::journal::Position;
 
-use super::view::LocatedChunk;
 use crate::keys::{Chunk, Location, ObjectLocation};
+use crate::replication::state_machine::rows::LocatedChunk;
 
 /// A run of bytes that the sender has in its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,16 +14,11 @@ use std::time::Duration;
 
 use net::rt::{Instant, Mutex, MutexGuard};
 
-use crate::replication::state_machine::StateMachine;
-
 /// How long the log is kept after a snapshot was sent, so that the receiver can continue from there.
 const KEPT_AFTER: Duration = Duration::from_secs(10);
 
 /// How long the log is kept without a pause, however long snapshots take. Then it is purged, and the next snapshot keeps it again.
 const KEPT_AT_MOST: Duration = Duration::from_secs(600);
-
-/// How many entries may wait for their backup. The log has the location of each in memory.
-const BACKUP_BACKLOG_MAX: u64 = 1 << 20;
 
 /// What keeps the log of a group.
 pub(crate) struct LogRetention {
@@ -83,69 +78,31 @@ impl LogRetention {
         self.backup_from.store(entry, Ordering::Relaxed);
     }
 
-    fn transfers(&self) -> MutexGuard<'_, Transfers> {
-        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The first entry that the backup lacks; `u64::MAX`: no backup needs this log.
+    pub(super) fn backup_from(&self) -> u64 {
+        self.backup_from.load(Ordering::Relaxed)
     }
-}
 
-/// Keeps the log while it lives, and for [`KEPT_AFTER`] more.
-pub(crate) struct LogGuard {
-    machine: Arc<StateMachine>,
-}
-
-impl Drop for LogGuard {
-    fn drop(&mut self) {
-        let mut transfers = self.machine.retention.transfers();
-        transfers.count -= 1;
-        transfers.ended = Some(Instant::now());
-    }
-}
-
-impl StateMachine {
-    /// Keeps the log while a snapshot is sent.
-    pub(crate) fn keep_log(self: &Arc<Self>) -> LogGuard {
-        let mut transfers = self.retention.transfers();
+    pub(super) fn begin_transfer(&self) {
+        let mut transfers = self.transfers();
         if !transfers.keep_log() {
             transfers.since = Some(Instant::now());
         }
         transfers.count += 1;
-        LogGuard { machine: self.clone() }
     }
 
-    /// Whether a snapshot keeps the log, see [`StateMachine::keep_log`].
-    pub(crate) fn is_log_kept(&self) -> bool {
-        let is_kept = self.retention.transfers().keep_log();
-        is_kept && self.log_is_small()
+    pub(super) fn end_transfer(&self) {
+        let mut transfers = self.transfers();
+        transfers.count -= 1;
+        transfers.ended = Some(Instant::now());
     }
 
-    /// Whether the backup lacks entries below this one, and the log is kept for it.
-    pub(crate) fn needs_backup_below(&self, entry: u64) -> bool {
-        let from = self.retention.backup_from.load(Ordering::Relaxed);
-        from < entry && entry - from <= BACKUP_BACKLOG_MAX && self.log_is_small()
+    /// Whether a transfer is in progress, or ended less than [`KEPT_AFTER`] ago.
+    pub(super) fn is_kept_for_transfer(&self) -> bool {
+        self.transfers().keep_log()
     }
 
-    /// Whether the journal, from this log's first segment on, is within the limit. All groups share these segments.
-    fn log_is_small(&self) -> bool {
-        let first = self.log.first_segment();
-        first.is_none_or(|first| self.journal_bytes_from(first) <= self.retention.bytes_max)
-    }
-
-    /// Bytes of the journal, of all groups, from this segment on.
-    pub(crate) fn journal_bytes_from(&self, first: u64) -> u64 {
-        let segments = self.journal.segments();
-        let kept = segments.iter().filter(|segment| segment.id >= first);
-        kept.map(|segment| segment.bytes).sum()
-    }
-
-    /// The last entry up to `upto` that may be purged without overtaking a snapshot transfer or the backup.
-    pub(crate) fn last_not_retained(&self, upto: u64) -> Option<u64> {
-        if self.is_log_kept() {
-            return None;
-        }
-        if !self.needs_backup_below(upto + 1) {
-            return Some(upto);
-        }
-        let backed_up = self.retention.backup_from.load(Ordering::Relaxed).checked_sub(1)?;
-        (backed_up >= self.log.state().first).then_some(backed_up)
+    fn transfers(&self) -> MutexGuard<'_, Transfers> {
+        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,9 +7,6 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::comparison::Comparison;
-use crate::replication::state_machine::StateMachine;
-
 /// Every replica remembers the digest after each entry whose index is a multiple of this.
 const CHECKPOINT_INTERVAL: u64 = 256;
 
@@ -24,19 +21,28 @@ const LATEST_SENT: usize = 32;
 
 /// The digest of a group's state after an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct DigestPoint {
-    index: u64,
-    digest: u64,
+pub(crate) struct DigestPoint {
+    pub(super) index: u64,
+    pub(super) digest: u64,
 }
 
 /// An entry after which two nodes have different states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Difference {
-    pub(super) index: u64,
+pub(crate) struct Difference {
+    pub(crate) index: u64,
     /// The digest of the node that requested the comparison.
-    pub(super) requester: u64,
+    pub(crate) requester: u64,
     /// The digest of the node that answered.
-    pub(super) responder: u64,
+    pub(crate) responder: u64,
+}
+
+/// The result of comparing the digests of two replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct DigestMatch {
+    /// The last entry after which both have the same digest.
+    pub(crate) same: Option<u64>,
+    /// The first entry after which they differ.
+    pub(crate) differs: Option<Difference>,
 }
 
 /// Digests after some entries, the oldest first.
@@ -52,7 +58,7 @@ impl Digests {
         index.is_multiple_of(CHECKPOINT_INTERVAL)
     }
 
-    fn add(&mut self, point: DigestPoint) {
+    pub(super) fn add(&mut self, point: DigestPoint) {
         let (points, max) = if Self::is_checkpoint(point.index) {
             (&mut self.checkpoints, CHECKPOINTS)
         } else {
@@ -65,14 +71,14 @@ impl Digests {
     }
 
     /// The digests that another node is sent.
-    pub(super) fn to_send(&self) -> Vec<DigestPoint> {
+    pub(crate) fn to_send(&self) -> Vec<DigestPoint> {
         let latest = self.latest.iter().rev().take(LATEST_SENT);
         self.checkpoints.iter().chain(latest).copied().collect()
     }
 
     /// Compares these digests with those of another node.
-    pub(super) fn compare(&self, theirs: &[DigestPoint]) -> Comparison {
-        let mut comparison = Comparison::default();
+    pub(crate) fn compare(&self, theirs: &[DigestPoint]) -> DigestMatch {
+        let mut comparison = DigestMatch::default();
         for point in theirs {
             let find = |points: &VecDeque<DigestPoint>| {
                 let at = points.binary_search_by_key(&point.index, |point| point.index);
@@ -92,20 +98,6 @@ impl Digests {
             }
         }
         comparison
-    }
-}
-
-impl StateMachine {
-    /// Remembers the digest of the present state.
-    pub(crate) fn note_digest(&self) {
-        let (applied, digest) = {
-            let state = self.state();
-            (state.position.applied, state.position.digest)
-        };
-        if let Some(applied) = applied {
-            let index = applied.index;
-            self.digests().add(DigestPoint { index, digest });
-        }
     }
 }
 
@@ -132,7 +124,7 @@ mod tests {
             responder: 3,
         });
         assert_eq!((compared.same, compared.differs), (Some(256), differs));
-        assert_eq!(fast.compare(&digests([(257, 7)]).to_send()), Comparison::default());
+        assert_eq!(fast.compare(&digests([(257, 7)]).to_send()), DigestMatch::default());
     }
 
     #[test]

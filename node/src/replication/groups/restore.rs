@@ -15,15 +15,18 @@ use net::rt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 
+use super::Groups;
 use crate::replication::{
-    Groups,
     adapter::types::{Entry, Envelope, LogId, Member, Membership, Payload, StoredMembership, Vote, log_id},
-    group::Group,
+    error::{GroupError, ReceiveError},
+    group::{
+        Group,
+        status::{EntryId, entry_id},
+    },
     log::codec::{damaged, decode_entry, next_index},
-    status::{EntryId, entry_id},
     transport::wire::{self, AppendRequest, AppendResponse, Piece, PieceContent, PieceReply},
 };
-use crate::stream::Command;
+use crate::stream::{BadFormat, Command};
 
 /// The id of the leader that replays a backup. No node has it.
 const REPLAY_LEADER: u64 = 0;
@@ -36,6 +39,57 @@ const ENTRY_BYTES: usize = 64;
 
 /// The pause between two checks for free space.
 const SPACE_POLL: Duration = Duration::from_millis(500);
+
+/// Why a backup cannot be replayed into a group.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ReplayError {
+    /// A piece of the state or an entry cannot be decoded, or is out of order.
+    #[error(transparent)]
+    Malformed(#[from] BadFormat),
+    /// The pieces do not form a valid state.
+    #[error("the state in the backup is invalid: {reason}")]
+    InvalidState {
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The group has moved on to a higher term.
+    #[error("cannot restore a group that already has a leader")]
+    HasLeader,
+    /// The group has voted for another node in the term of the restore.
+    #[error("the group rejects entries of term {0}")]
+    TermRejected(u64),
+    /// The log on this node is not a prefix of the one in the backup.
+    #[error("the log of the group does not match the backup")]
+    LogMismatch,
+    /// The new members are not a valid membership.
+    #[error("invalid membership for the restored group: {reason}")]
+    InvalidMembers {
+        /// What is wrong with them.
+        reason: String,
+    },
+    /// The state does not fit on the disk.
+    #[error("the disk is nearly full; free space and restart the node")]
+    DiskFull,
+    /// The group no longer runs.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+}
+
+impl From<ReceiveError> for ReplayError {
+    fn from(error: ReceiveError) -> Self {
+        match error {
+            ReceiveError::DiskFull => Self::DiskFull,
+            ReceiveError::Group(error) => Self::Group(error),
+        }
+    }
+}
+
+// TRANSITIONAL
+impl From<ReplayError> for String {
+    fn from(error: ReplayError) -> Self {
+        error.to_string()
+    }
+}
 
 /// A group that is being restored.
 pub struct Restoration {
@@ -138,10 +192,9 @@ impl Restoration {
     /// Replays the next piece of the state.
     ///
     /// # Errors
-    /// A text: the piece is damaged, or the node has failed.
-    pub async fn add_piece(&mut self, bytes: Bytes) -> Result<(), String> {
-        let decoded = wire::decode::<PieceContent>("state in the backup", &bytes);
-        let (mut content, tail) = decoded.map_err(|error| error.to_string())?;
+    /// If the backup is corrupt or does not match the group, or the node has failed.
+    pub async fn add_piece(&mut self, bytes: Bytes) -> Result<(), ReplayError> {
+        let (mut content, tail) = wire::decode::<PieceContent>("state in the backup", &bytes)?;
         if let PieceContent::Begin(position) = &mut content {
             self.last = position.applied;
             // The members of the lost cluster are not those of this one.
@@ -154,11 +207,11 @@ impl Restoration {
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn install_state(&mut self) -> Result<(), String> {
+    pub async fn install_state(&mut self) -> Result<(), ReplayError> {
         self.replay_piece(PieceContent::End, Bytes::new()).await
     }
 
-    async fn replay_piece(&mut self, content: PieceContent, tail: Bytes) -> Result<(), String> {
+    async fn replay_piece(&mut self, content: PieceContent, tail: Bytes) -> Result<(), ReplayError> {
         if self.has_state {
             return Ok(());
         }
@@ -181,9 +234,11 @@ impl Restoration {
                 self.has_state = true;
                 Ok(())
             }
-            PieceReply::Next => Err("the state in the backup has no end".into()),
-            PieceReply::Higher(_) => Err("the group has a leader already".into()),
-            PieceReply::Restart(why) => Err(why),
+            PieceReply::Next => Err(ReplayError::InvalidState {
+                reason: "its last piece is missing".into(),
+            }),
+            PieceReply::Higher(_) => Err(ReplayError::HasLeader),
+            PieceReply::Restart(reason) => Err(ReplayError::InvalidState { reason }),
         }
     }
 
@@ -191,15 +246,15 @@ impl Restoration {
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn add_entry(&mut self, bytes: &Bytes) -> Result<(), String> {
-        let mut entry = decode_entry(bytes).map_err(|error| error.to_string())?;
+    pub async fn add_entry(&mut self, bytes: &Bytes) -> Result<(), ReplayError> {
+        let mut entry = decode_entry(bytes)?;
         let (id, next) = (entry.log_id, next_index(self.end()));
         if id.index < next {
             return Ok(());
         }
         if id.index > next || Some(id) <= self.end() {
             let because = format!("entry {id} follows {:?}", self.restored());
-            return Err(damaged("log in the backup", because).to_string());
+            return Err(damaged("log in the backup", because).into());
         }
         if let Payload::Membership(_) = entry.payload {
             entry.payload = Payload::Blank;
@@ -213,16 +268,16 @@ impl Restoration {
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn finish_log(&mut self) -> Result<(), String> {
+    pub async fn finish_log(&mut self) -> Result<(), ReplayError> {
         self.add_new(Payload::Blank);
-        self.wait_applied_all().await
+        self.transitional_wait().await
     }
 
     /// Adds blank entries until the log has reached this index.
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn reach(&mut self, index: u64) -> Result<(), String> {
+    pub async fn reach(&mut self, index: u64) -> Result<(), ReplayError> {
         while next_index(self.end()) <= index {
             self.add_new(Payload::Blank);
             self.append_if_full().await?;
@@ -241,9 +296,13 @@ impl Restoration {
     /// # Errors
     /// As [`Restoration::add_piece`].
     pub async fn wait_applied_all(&mut self) -> Result<(), String> {
+        Ok(self.transitional_wait().await?) // TRANSITIONAL
+    }
+
+    async fn transitional_wait(&mut self) -> Result<(), ReplayError> {
         self.append().await?;
         match self.last {
-            Some(last) => self.group.wait_applied(last.index).await,
+            Some(last) => Ok(self.group.wait_applied(last.index).await?),
             None => Ok(()),
         }
     }
@@ -255,7 +314,9 @@ impl Restoration {
     pub async fn members(mut self, members: BTreeMap<u64, String>) -> Result<(), String> {
         let members = Member::all(members);
         let voters = members.keys().copied().collect();
-        let membership = Membership::new(vec![voters], members).map_err(|error| error.to_string())?;
+        let membership = Membership::new(vec![voters], members).map_err(|error| ReplayError::InvalidMembers {
+            reason: error.to_string(),
+        })?;
         self.add_new(Payload::Membership(membership));
         self.wait_applied_all().await
     }
@@ -277,14 +338,14 @@ impl Restoration {
         self.waiting.last().map(|entry| entry.log_id).or(self.last)
     }
 
-    async fn append_if_full(&mut self) -> Result<(), String> {
+    async fn append_if_full(&mut self) -> Result<(), ReplayError> {
         if self.waiting_bytes < BATCH_BYTES {
             return Ok(());
         }
         self.append().await
     }
 
-    async fn append(&mut self) -> Result<(), String> {
+    async fn append(&mut self) -> Result<(), ReplayError> {
         let entries = std::mem::take(&mut self.waiting);
         self.waiting_bytes = 0;
         let Some(last) = entries.last().map(|entry| entry.log_id) else {
@@ -304,15 +365,10 @@ impl Restoration {
                 Ok(())
             }
             AppendResponse::HigherVote(vote) => match vote.partial_cmp(&self.vote) {
-                Some(Ordering::Greater) => Err("the group has a leader already".into()),
-                _ => Err(format!(
-                    "the group refuses entries of term {}",
-                    self.vote.leader_id.term
-                )),
+                Some(Ordering::Greater) => Err(ReplayError::HasLeader),
+                _ => Err(ReplayError::TermRejected(self.vote.leader_id.term)),
             },
-            AppendResponse::Conflict | AppendResponse::PartialSuccess(_) => {
-                Err("the log of the group is not the one in the backup".into())
-            }
+            AppendResponse::Conflict | AppendResponse::PartialSuccess(_) => Err(ReplayError::LogMismatch),
         }
     }
 }

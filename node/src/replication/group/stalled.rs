@@ -8,16 +8,13 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use net::rt::{Instant, Mutex};
-use openraft::async_runtime::watch::WatchReceiver;
-
-use crate::replication::{group::Group, log::codec::next_index};
 
 /// After so many election timeouts without progress, a follower counts as stalled.
 const TIMEOUTS: u32 = 10;
 
 /// The followers of a group that lack entries which freed space.
-pub(in crate::replication) struct StalledFollowers {
-    election_timeout: Duration,
+pub(crate) struct StalledFollowers {
+    pub(crate) election_timeout: Duration,
     lags: Mutex<BTreeMap<u64, Lag>>,
 }
 
@@ -31,7 +28,7 @@ struct Lag {
 }
 
 impl StalledFollowers {
-    pub(in crate::replication) fn new(election_timeout: Duration) -> Self {
+    pub(crate) fn new(election_timeout: Duration) -> Self {
         Self {
             election_timeout,
             lags: Mutex::default(),
@@ -39,7 +36,7 @@ impl StalledFollowers {
     }
 
     /// Records each responsive follower with the first entry that it lacks. Returns the last entry to purge for those that are stalled.
-    fn observe(&self, followers: &[(u64, u64)], freed_next: u64, now: Instant) -> Option<u64> {
+    pub(crate) fn observe(&self, followers: &[(u64, u64)], freed_next: u64, now: Instant) -> Option<u64> {
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
         let lagging = followers.iter().filter(|(_, next)| *next < freed_next);
         let lag = |&(node, next): &(u64, u64)| {
@@ -59,27 +56,6 @@ impl StalledFollowers {
             .values()
             .filter(|lag| now >= lag.since + self.election_timeout * TIMEOUTS);
         stalled.map(|lag| lag.freed_next - 1).max()
-    }
-}
-
-impl Group {
-    /// The last entry to purge so that stalled followers get a snapshot, if there are any.
-    pub(super) fn purge_for_stalled_followers(&self) -> Option<u64> {
-        let mut followers = Vec::new();
-        {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            for (node, matched) in metrics.replication.iter().flatten() {
-                let responded = metrics.heartbeat.as_ref().and_then(|all| *all.get(node)?);
-                if *node != self.node_id && responded.is_some_and(|at| at.0.elapsed() < self.stalled.election_timeout) {
-                    followers.push((*node, next_index(*matched)));
-                }
-            }
-        }
-        let freed_next = self.machine.state().freed_next;
-        let upto = self.stalled.observe(&followers, freed_next, Instant::now())?;
-        let is_in_log = upto >= self.machine.log.state().first;
-        self.machine.last_not_retained(upto).filter(|_| is_in_log)
     }
 }
 

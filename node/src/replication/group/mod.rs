@@ -1,85 +1,112 @@
-//! One group on this node: its openraft instance, and the requests of other nodes.
+//! One group on this node: its openraft instance, and the operations on it.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `propose` | submits a command to the log, and waits for its outcome |
+//! | `read_index` | confirms leadership before a linearizable read |
+//! | `requests`, `snapshots` | responds to the Raft messages of other nodes; receives Raft snapshots |
+//! | `members`, `status` | the voters and their progress; the status for operators |
+//! | `timing`, `waiting_reads`, `stalled` | parts of its state: election timing, the next read-index batch, stalled followers |
+
+mod members;
+pub(super) mod propose;
+mod read_index;
+mod requests;
+mod snapshots;
+pub(super) mod stalled;
+pub(super) mod status;
+pub(super) mod timing;
+mod waiting_reads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use bytes::Bytes;
 use net::rt::{self, Either, Mutex};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{Fatal, InitializeError, RaftError};
+use openraft::errors::{self, Fatal, RaftError};
 use openraft::{Config, Raft, SnapshotPolicy};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use crate::replication::{
-    Leader, Settings,
-    adapter::{
-        shapes::Shaped,
-        types::{Member, Types},
-    },
-    divergence::history::HistoryCheck,
+    adapter::types::{Member, Types},
+    applier::Applier,
+    error::{GroupError, InitializeError},
     fatal::FatalLatch,
-    leadership::election::{LastHeard, Timeouts},
-    log::codec::body_len,
-    maintenance::stalled::StalledFollowers,
-    read::read_index::ReadIndexBatcher,
-    snapshot::receive::SnapshotReceiver,
-    state_machine::{StateMachine, applier::Applier},
-    transport::{
-        Network, Transport,
-        pipeline::Window,
-        wire::{self, APPEND, AppendResponse, OFFER, PRE_VOTE, SNAPSHOT, TRANSFER, TransferRequest, VOTE, VoteRequest},
-    },
+    settings::Settings,
+    snapshot::receiver::SnapshotReceiver,
+    state_machine::StateMachine,
+    transport::{Transport, client::Network, pipeline::Window},
 };
+use stalled::StalledFollowers;
+use timing::{LastHeard, Timeouts};
+use waiting_reads::ReadIndexBatcher;
 
 /// Proposals of one group that may be under way.
-pub(super) const PROPOSALS: usize = 4096;
+pub(crate) const PROPOSALS: usize = 4096;
 
 /// Bytes of entries on their way to one follower beyond which the next ones wait.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// The answer of a follower that takes no bytes.
-pub(super) const DISK_FULL: &str = "the disk of this node is nearly full: it takes no bytes until there is space";
+/// The leader of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leader {
+    /// This node, as far as it knows.
+    ThisNode,
+    /// Another node.
+    Other {
+        /// Which.
+        node: u64,
+    },
+    /// This node knows of none.
+    Unknown,
+}
+
+/// Whether a leader has compared what this node had applied before its start.
+#[derive(Default)]
+pub(crate) struct HistoryCheck {
+    pub(crate) is_done: AtomicBool,
+    /// Held while a leader is asked.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+}
 
 /// One group.
-pub(super) struct Group {
-    pub(super) number: u32,
-    pub(super) node_id: u64,
-    pub(super) raft: Raft<Types, Applier>,
-    pub(super) machine: Arc<StateMachine>,
-    pub(super) fatal: Arc<FatalLatch>,
+pub(crate) struct Group {
+    pub(crate) number: u32,
+    pub(crate) node_id: u64,
+    pub(crate) raft: Raft<Types, Applier>,
+    pub(crate) machine: Arc<StateMachine>,
+    pub(crate) fatal: Arc<FatalLatch>,
     /// One permit for each proposal that may be under way.
-    pub(super) proposals: Arc<Semaphore>,
+    pub(crate) proposals: Arc<Semaphore>,
     /// One permit for each byte of bodies that may be under way, in all groups of the node.
-    pub(super) body_bytes: Arc<Semaphore>,
+    pub(crate) body_bytes: Arc<Semaphore>,
     /// The last time stamped on a proposal, in Unix milliseconds.
-    pub(super) stamped_ms: AtomicU64,
-    pub(super) read_index: Mutex<ReadIndexBatcher>,
+    pub(crate) stamped_ms: AtomicU64,
+    read_index: Mutex<ReadIndexBatcher>,
     /// How long the leader serves reads after a quorum answered it.
-    pub(super) lease: Duration,
+    pub(crate) lease: Duration,
     /// No vote is given before this time: one may have been promised to a leader before the restart.
-    pub(super) votes_from: rt::Instant,
-    pub(super) timeouts: Timeouts,
-    pub(super) last_heard: LastHeard,
+    pub(crate) votes_from: rt::Instant,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) last_heard: LastHeard,
     /// The member that is to lead if it can; `u64::MAX` for none.
-    pub(super) preferred_leader: AtomicU64,
+    pub(crate) preferred_leader: AtomicU64,
     /// Where the log ended when this node, as the leader, last looked at the members; `u64::MAX`: it did not lead.
-    pub(super) log_end_before: AtomicU64,
+    pub(crate) log_end_before: AtomicU64,
     /// Whether this replica has ever had what was committed. A new member hasn't, and answers no local reads.
-    pub(super) has_caught_up: AtomicBool,
-    pub(super) transport: Arc<dyn Transport>,
-    pub(super) snapshots: SnapshotReceiver,
-    pub(super) history: HistoryCheck,
+    pub(crate) has_caught_up: AtomicBool,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) snapshots: SnapshotReceiver,
+    pub(crate) history: HistoryCheck,
     /// Entries that are left in the log when it is purged.
-    pub(super) keep_entries: u64,
+    pub(crate) keep_entries: u64,
     /// Dead bytes of the journal beyond which fewer are left.
-    pub(super) keep_bytes: u64,
+    pub(crate) keep_bytes: u64,
     /// One past the last entry that openraft was told to purge. It waits while a follower is sent such entries.
-    pub(super) purge_requested: AtomicU64,
-    pub(super) stalled: StalledFollowers,
+    pub(crate) purge_requested: AtomicU64,
+    pub(crate) stalled: StalledFollowers,
 }
 
 impl Group {
@@ -87,7 +114,7 @@ impl Group {
     ///
     /// # Errors
     /// If openraft refuses the state, or the log cannot be applied again.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         machine: Arc<StateMachine>,
         settings: &Settings,
         transport: Arc<dyn Transport>,
@@ -164,21 +191,23 @@ impl Group {
     }
 
     /// Whether the group has ever had members.
-    pub(super) async fn is_initialized(&self) -> Result<bool, String> {
+    pub(crate) async fn is_initialized(&self) -> Result<bool, GroupError> {
         self.raft.is_initialized().await.map_err(|error| self.failed(error))
     }
 
     /// Gives the group its first members.
-    pub(super) async fn initialize(&self, members: BTreeMap<u64, String>) -> Result<(), String> {
+    pub(crate) async fn initialize(&self, members: BTreeMap<u64, String>) -> Result<(), InitializeError> {
         match self.raft.initialize(Member::all(members)).await {
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(error.to_string()),
-            Err(RaftError::Fatal(error)) => Err(self.failed(error)),
+            Ok(()) | Err(RaftError::APIError(errors::InitializeError::NotAllowed(_))) => Ok(()),
+            Err(RaftError::APIError(error)) => Err(InitializeError::InvalidMembers {
+                reason: error.to_string(),
+            }),
+            Err(RaftError::Fatal(error)) => Err(self.failed(error).into()),
         }
     }
 
     /// The leader, as far as this node knows.
-    pub(super) fn leader(&self) -> Leader {
+    pub(crate) fn leader(&self) -> Leader {
         match self.raft.metrics().borrow_watched().current_leader {
             Some(leader) if leader == self.node_id => Leader::ThisNode,
             Some(node) => Leader::Other { node },
@@ -187,30 +216,30 @@ impl Group {
     }
 
     /// The term in which this node leads, if it does, as far as it knows.
-    pub(super) fn leading_term(&self) -> Option<u64> {
+    pub(crate) fn leading_term(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         (metrics.current_leader == Some(self.node_id)).then_some(metrics.current_term)
     }
 
     /// Waits until the entry of this index has been applied here.
-    pub(super) async fn wait_applied(&self, index: u64) -> Result<(), String> {
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), GroupError> {
         match rt::race(self.machine.wait_applied(index), self.fatal.failed()).await {
             Either::Left(()) => Ok(()),
-            Either::Right(reason) => Err(reason),
+            Either::Right(reason) => Err(GroupError::Failed { reason }),
         }
     }
 
     /// Notes that openraft has stopped. Unless that was intended, the node must end.
-    pub(super) fn failed(&self, error: Fatal<Types>) -> String {
+    pub(crate) fn failed(&self, error: Fatal<Types>) -> GroupError {
         match error {
-            Fatal::Stopped => error.to_string(),
+            Fatal::Stopped => GroupError::Stopped,
             _ => self.fail(error),
         }
     }
 
     /// As [`Group::failed`].
-    pub(super) fn raft_failed(&self, error: RaftError<Types>) -> String {
+    pub(crate) fn raft_failed(&self, error: RaftError<Types>) -> GroupError {
         match error {
             RaftError::APIError(error) => match error {},
             RaftError::Fatal(error) => self.failed(error),
@@ -218,71 +247,12 @@ impl Group {
     }
 
     /// Ends the node because of an error in this group.
-    pub(super) fn fail(&self, error: impl std::fmt::Display) -> String {
+    pub(crate) fn fail(&self, error: impl std::fmt::Display) -> GroupError {
         self.fatal.fail(format!("group {}: {error}", self.number));
-        error.to_string()
-    }
-
-    /// Answers a request of another node. `Err`: nothing was done, and why.
-    pub(super) async fn handle(&self, kind: u8, payload: Bytes) -> Result<Vec<Bytes>, String> {
-        match kind {
-            APPEND => {
-                let arrived = rt::Instant::now();
-                let request = wire::decode_append(&payload).map_err(|error| error.to_string())?;
-                drop(payload);
-                // Heartbeats are still answered, and votes.
-                if self.machine.journal.is_out_of_space() && request.entries.iter().any(|entry| body_len(entry) > 0) {
-                    return Err(DISK_FULL.into());
-                }
-                let appended = self.raft.append_entries(request).await;
-                if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
-                    self.last_heard.note(arrived);
-                }
-                answer(appended.map(Shaped).map_err(|error| self.raft_failed(error)))
-            }
-            VOTE | PRE_VOTE => {
-                let (Shaped(request), _) = decode::<Shaped<VoteRequest>>("RequestVote", &payload)?;
-                // A leader that transfers its leadership has given up its lease.
-                if !request.leadership_transfer && rt::Instant::now() < self.votes_from {
-                    return Err(
-                        "this node has just restarted, and may have promised its vote to a leader that still relies on it"
-                            .into(),
-                    );
-                }
-                let voted = match kind {
-                    VOTE => self.raft.vote(request).await,
-                    _ => self.raft.pre_vote(request).await,
-                };
-                if kind == VOTE && voted.as_ref().is_ok_and(|response| response.vote_granted) {
-                    self.last_heard.note(rt::Instant::now());
-                }
-                answer(voted.map(Shaped).map_err(|error| self.raft_failed(error)))
-            }
-            TRANSFER => {
-                let (Shaped(request), _) = decode::<Shaped<TransferRequest>>("transfer", &payload)?;
-                let transferred = self.raft.handle_transfer_leader(request).await;
-                answer(transferred.map(Shaped).map_err(|error| self.failed(error)))
-            }
-            SNAPSHOT => {
-                let (piece, tail) = decode("snapshot", &payload)?;
-                drop(payload);
-                answer(Box::pin(self.receive_piece(piece, tail)).await)
-            }
-            OFFER => {
-                let (offer, _) = decode("offer", &payload)?;
-                answer(self.receive_offer(offer).await)
-            }
-            other => Err(format!("requests of kind {other} are not known here")),
+        GroupError::Failed {
+            reason: error.to_string(),
         }
     }
-}
-
-fn decode<T: DeserializeOwned>(what: &'static str, payload: &Bytes) -> Result<(T, Bytes), String> {
-    wire::decode(what, payload).map_err(|error| error.to_string())
-}
-
-fn answer(result: Result<impl Serialize, String>) -> Result<Vec<Bytes>, String> {
-    result.map(|answer| wire::encode_answer(&answer))
 }
 
 fn config(settings: &Settings) -> Config {

@@ -11,17 +11,10 @@
 //! verified before they count: a damaged one is sent again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt;
 use storage::journal::{Position, RecordLocation};
-
-use super::runs::Run;
-use crate::keys::{Chunk, Location};
-use crate::replication::{read::chunks::verify, state_machine::StateMachine};
-use crate::stream::Offset;
 
 /// How long the runs are kept if no snapshot comes: a node that was removed from the cluster gets none.
 pub(crate) const KEPT_FOR: Duration = Duration::from_secs(3600);
@@ -62,48 +55,10 @@ impl ResumableRuns {
         &self.segments
     }
 
-    fn find(&self, run: &Run) -> Option<Position> {
-        let location = self.runs.get(&(run.incarnation, run.end))?;
-        (location.payload_len == run.len).then_some(location.position)
-    }
-}
-
-/// A run that the journal has.
-pub(crate) struct FoundRun {
-    /// Its place in the offer.
-    pub(crate) place: u32,
-    pub(crate) run: Run,
-    pub(crate) position: Position,
-}
-
-impl StateMachine {
-    /// The runs of an offer that the journal has, read and verified. Calls the disk, so it must run where that may block.
-    ///
-    /// # Errors
-    /// If the index fails.
-    pub(crate) async fn find_runs(self: Arc<Self>, runs: Vec<Run>) -> io::Result<Vec<FoundRun>> {
-        let mut found = Vec::new();
-        for (place, run) in (0..).zip(runs) {
-            if let Some(position) = self.find_run(&run)? {
-                found.push(FoundRun { place, run, position });
-            }
-        }
-        let chunks: Vec<Chunk> = found.iter().map(|found| found.run.chunk(found.position)).collect();
-        let mut is_valid = verify(&self.journal, &chunks).await.into_iter();
-        found.retain(|_| is_valid.next().unwrap_or(false));
-        Ok(found)
-    }
-
-    fn find_run(&self, run: &Run) -> io::Result<Option<Position>> {
-        if let Some(position) = self.log.state().resumable.find(run) {
-            return Ok(Some(position));
-        }
-        let rows = self.rows(&self.state());
-        let chunk = rows.get(&rows.chunk_key(run.incarnation, Offset(run.end)), Chunk::decode)?;
-        Ok(chunk.and_then(|chunk| match chunk.location {
-            Location::Journal(position) if chunk.len == run.len && chunk.crc32c == run.crc32c => Some(position),
-            _ => None,
-        }))
+    /// The position of the run of `len` bytes that ends at `end`.
+    pub(crate) fn find(&self, incarnation: u64, end: u64, len: u32) -> Option<Position> {
+        let location = self.runs.get(&(incarnation, end))?;
+        (location.payload_len == len).then_some(location.position)
     }
 }
 
@@ -116,23 +71,13 @@ mod tests {
         RecordLocation { position, payload_len }
     }
 
-    fn run(incarnation: u64, end: u64, len: u32) -> Run {
-        Run {
-            incarnation,
-            end,
-            len,
-            crc32c: 0,
-            ends: true,
-        }
-    }
-
     #[test]
     fn a_run_is_found_by_its_incarnation_end_and_length() {
         let mut runs = ResumableRuns::default();
         runs.add(7, 100, location(3, 10));
-        assert_eq!(runs.find(&run(7, 100, 10)), Some(location(3, 10).position));
-        for other in [run(8, 100, 10), run(7, 101, 10), run(7, 100, 9)] {
-            assert_eq!(runs.find(&other), None);
+        assert_eq!(runs.find(7, 100, 10), Some(location(3, 10).position));
+        for (incarnation, end, len) in [(8, 100, 10), (7, 101, 10), (7, 100, 9)] {
+            assert_eq!(runs.find(incarnation, end, len), None);
         }
     }
 
@@ -143,6 +88,6 @@ mod tests {
         runs.expire(KEPT_FOR);
         assert_eq!(runs.segments(), &BTreeSet::from([3]));
         runs.expire(Duration::ZERO);
-        assert!(runs.segments().is_empty() && runs.find(&run(7, 100, 10)).is_none());
+        assert!(runs.segments().is_empty() && runs.find(7, 100, 10).is_none());
     }
 }

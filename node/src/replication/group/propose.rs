@@ -8,40 +8,37 @@ use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;
 
-use crate::replication::{
-    Groups,
-    adapter::types::{Envelope, ProposalResponder, Types},
-    group::Group,
-};
+use super::Group;
+use crate::replication::adapter::types::{Envelope, ProposalResponder, Types};
 use crate::stream::{Command, Outcome};
 
 /// Why a proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Certainly not stored: this node does not lead the group, or cannot be sure that it does.
-    #[error("this node does not lead the group")]
+    #[error("this node is not the leader of the group")]
     NotLeader,
     /// Certainly not stored: too much is under way.
-    #[error("too many proposals are under way, or too many bytes in them")]
+    #[error("too many proposals or bytes in flight")]
     Overloaded,
     /// Certainly not stored: the journal holds as much of the group as it may, because the cold store does not take it.
-    #[error("the cold store is behind, and the journal holds as much as it may")]
+    #[error("tiering to the object store is behind, and the group has reached its limit in the journal")]
     ColdBehind,
     /// Certainly not stored: the disk is nearly full.
     #[error("the disk is nearly full")]
     DiskFull,
     /// Certainly not stored: the node is ending.
-    #[error("the node is ending")]
+    #[error("this node is shutting down")]
     Stopped,
     /// It may be stored, now or later.
-    #[error("whether it is stored is unknown: {0}")]
+    #[error("the outcome of the write is unknown: {0}")]
     Unknown(String),
 }
 
 impl ProposeError {
     /// The outcome did not come before the deadline.
     pub(crate) fn deadline_passed() -> Self {
-        Self::Unknown("no majority stored it before the deadline".into())
+        Self::Unknown("timed out waiting for a quorum".into())
     }
 }
 
@@ -57,44 +54,26 @@ impl Proposal {
         match self.0.await {
             Ok(Ok(written)) => {
                 let outcome = written.data.0;
-                outcome.ok_or_else(|| ProposeError::Unknown("it was no command".into()))
+                outcome.ok_or_else(|| ProposeError::Unknown("the applied entry has no command".into()))
             }
             Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
             Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
-            Err(_) => Err(ProposeError::Unknown("this node stopped before the answer came".into())),
+            Err(_) => Err(ProposeError::Unknown(
+                "this node stopped before the entry was applied".into(),
+            )),
         }
-    }
-}
-
-impl Groups {
-    /// Proposes a command to a group that this node leads, stamped with its time, and waits for the outcome.
-    ///
-    /// # Errors
-    /// When there is no outcome; see [`ProposeError`].
-    pub async fn propose(&self, group: u32, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
-        let now_ms = self.shared.clock.now_ms();
-        self.group(group).propose(command, now_ms, deadline).await
-    }
-
-    /// Submits a command to the log of a group that this node leads, stamped with its time. Commands submitted after this has returned come
-    /// later in the log.
-    ///
-    /// # Errors
-    /// When the log did not take it; see [`ProposeError`].
-    pub(crate) async fn submit(&self, group: u32, command: Command) -> Result<Proposal, ProposeError> {
-        self.group(group).submit(command, self.shared.clock.now_ms()).await
     }
 }
 
 impl Group {
     /// The time for the next stamp when this node's clock shows `clock_ms`: never before what was stamped or applied.
-    pub(super) fn now_ms(&self, clock_ms: u64) -> u64 {
+    pub(crate) fn now_ms(&self, clock_ms: u64) -> u64 {
         let applied = self.machine.state().position.last_now_ms;
         clock_ms.max(applied).max(self.stamped_ms.load(Ordering::Acquire))
     }
 
     /// Proposes a command, stamped with this time, or the last stamp of the group if that is later.
-    pub(super) async fn propose(
+    pub(crate) async fn propose(
         &self,
         command: Command,
         now_ms: u64,
@@ -106,7 +85,7 @@ impl Group {
             .unwrap_or_else(|rt::Elapsed| Err(ProposeError::deadline_passed()))
     }
 
-    async fn submit(&self, mut command: Command, now_ms: u64) -> Result<Proposal, ProposeError> {
+    pub(crate) async fn submit(&self, mut command: Command, now_ms: u64) -> Result<Proposal, ProposeError> {
         if self.fatal.reason().is_some() {
             return Err(ProposeError::Stopped);
         }
@@ -137,7 +116,7 @@ impl Group {
             Ok(()) => Ok(Proposal(answer)),
             // openraft stopped before it took the command.
             Err(Fatal::Stopped) => Err(ProposeError::Stopped),
-            Err(error) => Err(ProposeError::Unknown(self.failed(error))),
+            Err(error) => Err(ProposeError::Unknown(self.failed(error).to_string())),
         }
     }
 }

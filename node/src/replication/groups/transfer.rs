@@ -7,12 +7,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use net::rt::{self, Instant};
-use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::replication::{Groups, Leader, group::Group};
-
-/// How many entries a follower may lack to become the leader: it must catch up before it is elected.
-const LAG_MAX: u64 = 64;
+use super::Groups;
+use crate::replication::group::{Group, Leader};
 
 /// How often a transfer is checked for success.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -26,51 +23,6 @@ pub struct Unavailable {
     pub recovering: BTreeSet<u64>,
     /// Their disks are nearly full: they lead only if a node that cannot lead at all has no other successor.
     pub full: BTreeSet<u64>,
-}
-
-impl Group {
-    /// The voters, by id.
-    pub(crate) fn voters(&self) -> Vec<u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().voter_ids().collect()
-    }
-
-    /// The voters in the order in which they should lead this group: another order for each group, so that leadership is spread.
-    pub(super) fn voters_in_turn(&self) -> Vec<u64> {
-        let mut voters = self.voters();
-        let first = self.number as usize % voters.len().max(1);
-        voters.rotate_left(first);
-        // An operator's choice comes first.
-        let preferred = self.preferred_leader.load(Ordering::Relaxed);
-        voters.sort_by_key(|voter| *voter != preferred);
-        voters
-    }
-
-    /// The last entry that a follower certainly has, if this node leads.
-    pub(crate) fn matched(&self, node: u64) -> Option<u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&node)?);
-        matched.map(|id| id.index)
-    }
-
-    /// Whether a follower has almost all of the log, and has answered within this time.
-    pub(crate) fn is_up_to_date(&self, node: u64, at_most: Duration) -> bool {
-        let matched = self.matched(node);
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let answered = metrics.heartbeat.as_ref().and_then(|all| *all.get(&node)?);
-        matched.is_some_and(|index| metrics.last_log_index.is_none_or(|last| index + LAG_MAX >= last))
-            && answered.is_some_and(|answered| answered.0.elapsed() <= at_most)
-    }
-
-    /// Asks a member to take over the leadership. Nothing happens if it cannot.
-    pub(crate) async fn transfer(&self, to: u64) {
-        if let Err(error) = self.raft.trigger().transfer_leader(to).await {
-            self.failed(error);
-        }
-    }
 }
 
 impl Groups {

@@ -7,17 +7,15 @@ use std::io;
 
 use bytes::Bytes;
 
+use super::Groups;
 use crate::keys::{Location, ObjectLocation};
 use crate::replication::{
-    Groups, ReadError,
     adapter::types::Entry,
+    group::status::{EntryId, entry_id},
     log::{codec, reader::LogReader},
-    snapshot::{
-        pieces::Pieces,
-        view::{LocatedChunk, SnapshotView},
-    },
-    state_machine::rows::PAGE,
-    status::{EntryId, entry_id},
+    read::error::ReadError,
+    snapshot::{pieces::Pieces, view::SnapshotView},
+    state_machine::rows::{LocatedChunk, PAGE},
     transport::wire,
 };
 use crate::stream::{ImageRow, StreamName, StreamRow};

@@ -1,62 +1,30 @@
 //! History check: compares a leader's history with the one of this node, and stops the node if they differ.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::comparison::{Comparison, DivergedReplica};
-use super::contradiction::{Conflict, Contradiction};
-use crate::peer::PeerErrorKind;
+use super::Groups;
 use crate::replication::{
-    Groups,
+    divergence::{
+        comparison::{Comparison, DivergedReplica},
+        contradiction::{Conflict, Contradiction},
+    },
+    error::GroupError,
     group::Group,
-    transport::wire::{APPEND, COMPARE, SNAPSHOT},
 };
 
-/// Whether a leader has compared what this node had applied before its start.
-#[derive(Default)]
-pub(crate) struct HistoryCheck {
-    is_done: AtomicBool,
-    /// Held while a leader is asked.
-    turn: tokio::sync::Mutex<()>,
-}
-
 impl Groups {
-    /// Answers a request of another node whose kind [`is_raft`](crate::replication::is_raft).
-    ///
-    /// # Errors
-    /// If nothing was done. The text says why.
-    pub async fn handle(&self, kind: u8, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
-        if group >= self.count() {
-            return Err(format!("there is no group {group} here"));
-        }
-        if let Some(reason) = self.shared.fatal.reason() {
-            return Err(reason);
-        }
-        let group = self.group(group);
-        let checked = match kind {
-            APPEND => self.check_append(group, &payload).await,
-            SNAPSHOT => self.check_snapshot(group, &payload).await,
-            COMPARE => {
-                let answer = self.shared.comparisons.answer(group, &payload).await;
-                return answer.map_err(|error| error.to_string());
-            }
-            _ => Ok(()),
-        };
-        checked.map_err(|contradiction| self.stop_for_good(contradiction))?;
-        group.handle(kind, payload).await
-    }
-
     /// Checks that a leader has what this node had applied before its start. A read on this node needs that.
     ///
     /// # Errors
     /// The contradiction, after which the node ends.
-    pub(in crate::replication) async fn check_history(&self, group: &Group, leader: u64) -> Result<(), String> {
+    pub(super) async fn check_history(&self, group: &Group, leader: u64) -> Result<(), GroupError> {
         let checked = self.ask_leader(group, leader).await;
         checked.map_err(|contradiction| self.stop_for_good(contradiction))
     }
 
-    async fn check_append(&self, group: &Group, payload: &Bytes) -> Result<(), Contradiction> {
+    pub(super) async fn check_append(&self, group: &Group, payload: &Bytes) -> Result<(), Contradiction> {
         let leader = group.machine.check_append(payload)?;
         let Some(leader) = leader.filter(|_| !group.history.is_done.load(Ordering::Relaxed)) else {
             return Ok(());
@@ -105,14 +73,14 @@ impl Groups {
             // It was elected only just now, or leads no longer.
             Ok(_) => false,
             // A node of an earlier version refuses.
-            Err(error) => matches!(error.kind, PeerErrorKind::NotExecuted(_)),
+            Err(error) => error.is_rejection(),
         };
         is_done.fetch_or(is_final, Ordering::Relaxed);
         Ok(())
     }
 
     /// Checks the beginning of a snapshot, which is to replace what is applied here.
-    async fn check_snapshot(&self, group: &Group, payload: &Bytes) -> Result<(), Contradiction> {
+    pub(super) async fn check_snapshot(&self, group: &Group, payload: &Bytes) -> Result<(), Contradiction> {
         let Some(vote) = group.machine.check_snapshot(payload)? else {
             return Ok(());
         };
@@ -136,18 +104,18 @@ impl Groups {
     }
 
     /// Ends this node. [`Groups::fatal`] makes sure that it is not started again.
-    fn stop_for_good(&self, contradiction: Contradiction) -> String {
+    pub(super) fn stop_for_good(&self, contradiction: Contradiction) -> GroupError {
         let reason = contradiction.to_string();
         tracing::error!(
             event = "history_contradicted",
             group = contradiction.group,
             index = contradiction.index,
-            "a leader contradicts what is committed here"
+            "the leader's log conflicts with entries committed on this node"
         );
         // Only the first one counts, as in `FatalLatch`.
         let _first = self.shared.contradiction.set(contradiction);
         self.shared.fatal.fail(reason.clone());
-        reason
+        GroupError::Failed { reason }
     }
 
     /// Replicas on other nodes whose state differs from that of this node, though they have applied the same entries. Leaders compare their

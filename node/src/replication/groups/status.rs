@@ -2,88 +2,28 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::select_all;
 use net::rt::{self, Either};
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use serde::Serialize;
 
-use crate::identity::numbers;
+use super::Groups;
+use crate::peer::Message;
 use crate::replication::{
-    Groups,
     adapter::{
         shapes::Shaped,
-        types::{LogId, Types, Vote},
+        types::{Types, Vote},
         watch::Receiver,
     },
-    group::Group,
+    group::{
+        Group,
+        status::{EntryId, GroupStatus, entry_id},
+    },
     log::codec::next_index,
-    transport::wire::{self, PRE_VOTE, VoteRequest, VoteResponse},
+    transport::wire::{self, VoteRequest, VoteResponse},
 };
-
-/// Status of a group on this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct GroupStatus {
-    /// Its number.
-    pub group: u32,
-    /// Leader, Follower, Candidate, Learner or Shutdown.
-    pub role: &'static str,
-    /// The leader, if this node knows of one.
-    #[serde(serialize_with = "numbers::optional")]
-    pub leader: Option<u64>,
-    /// The term this node is in.
-    pub term: u64,
-    /// Whether a quorum granted its vote in that term.
-    pub vote_committed: bool,
-    /// The vote on the synced disk. The term above may be ahead of it while it is synced; nothing has been answered in that term yet.
-    pub saved_vote: Option<SavedVote>,
-    /// The voters.
-    #[serde(serialize_with = "numbers::all")]
-    pub voters: Vec<u64>,
-    /// The last entry of the log.
-    pub last_log: Option<EntryId>,
-    /// The last entry known to be committed.
-    pub committed: Option<EntryId>,
-    /// The last entry applied.
-    pub applied: Option<EntryId>,
-    /// The last entry that survives a crash in the index.
-    pub flushed: Option<EntryId>,
-    /// The last entry that was purged from the log.
-    pub purged: Option<EntryId>,
-    /// Transfers of snapshots from other nodes that began since the start.
-    pub snapshots_begun: u64,
-    /// Snapshots of other nodes installed since the start.
-    pub snapshots: u64,
-    /// Bytes of streams that other nodes sent with snapshots since the start.
-    pub snapshot_bytes: u64,
-    /// A hash chain over everything applied: the same on all nodes that have applied the same entries.
-    pub digest: u64,
-}
-
-/// A vote on a synced disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct SavedVote {
-    /// Its term.
-    pub term: u64,
-    /// The candidate.
-    #[serde(serialize_with = "numbers::one")]
-    pub voted_for: u64,
-    /// Whether a quorum granted it.
-    pub committed: bool,
-}
-
-/// A log id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct EntryId {
-    /// The term of the leader that wrote it.
-    pub term: u64,
-    /// Its index in the log.
-    pub index: u64,
-}
 
 /// Changes of role, term, vote or leader of the groups. From [`Groups::leader_changes`].
 pub struct LeaderChanges(StatusChanges);
@@ -132,13 +72,6 @@ impl WatchedGroup {
             pending::<()>().await;
         }
         self.next = next_index(self.group.machine.state().position.applied);
-    }
-}
-
-pub(super) fn entry_id(id: LogId) -> EntryId {
-    EntryId {
-        term: id.leader_id.term,
-        index: id.index,
     }
 }
 
@@ -198,7 +131,7 @@ impl Groups {
         };
         let parts = wire::encode(&Shaped(request), Vec::new());
         let transport = &self.group(group).transport;
-        let response = transport.call_urgent(member, PRE_VOTE, group, parts, timeout).await;
+        let response = transport.request(member, Message::PreVote, group, parts, timeout).await;
         let Shaped(response) = wire::decode_answer::<Shaped<VoteResponse>>("pre-vote", &response.ok()?).ok()?;
         Some(next_index(response.last_log_id))
     }
@@ -222,54 +155,5 @@ impl Groups {
             let before = std::mem::replace(&mut before, entry);
             (entry.term < before.term).then_some((before, entry))
         })
-    }
-}
-
-impl Group {
-    pub(super) fn status(&self) -> GroupStatus {
-        let (last_log, purged, committed, saved_vote) = {
-            let log = self.machine.log.state();
-            (log.last(), log.purged, log.committed, log.vote)
-        };
-        let (applied, digest, flushed) = {
-            let state = self.machine.state();
-            (state.position.applied, state.position.digest, state.flushed.applied)
-        };
-        // Last: nothing else may be locked while these are borrowed.
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        // `voter_ids` would allocate a set each time.
-        let configs = metrics.membership_config.membership().get_joint_config();
-        let mut voters: Vec<u64> = configs.iter().flatten().copied().collect();
-        voters.sort_unstable();
-        voters.dedup();
-        GroupStatus {
-            group: self.number,
-            role: match metrics.state {
-                ServerState::Learner => "Learner",
-                ServerState::Follower => "Follower",
-                ServerState::Candidate => "Candidate",
-                ServerState::Leader => "Leader",
-                ServerState::Shutdown => "Shutdown",
-            },
-            leader: metrics.current_leader,
-            term: metrics.current_term,
-            vote_committed: metrics.vote.committed,
-            saved_vote: saved_vote.map(|vote| SavedVote {
-                term: vote.leader_id.term,
-                voted_for: vote.leader_id.voted_for,
-                committed: vote.committed,
-            }),
-            voters,
-            last_log: last_log.map(entry_id),
-            committed: committed.map(entry_id),
-            applied: applied.map(entry_id),
-            flushed: flushed.map(entry_id),
-            purged: purged.map(entry_id),
-            snapshots_begun: self.snapshots.begun.load(Ordering::Relaxed),
-            snapshots: self.snapshots.installed.load(Ordering::Relaxed),
-            snapshot_bytes: self.snapshots.bytes.load(Ordering::Relaxed),
-            digest,
-        }
     }
 }

@@ -1,4 +1,25 @@
-//! All groups of a node, as the rest of the node uses them.
+//! All groups of a node: the interface that the rest of the node calls. Each file adds the methods for one purpose.
+//!
+//! | file | methods for |
+//! |---|---|
+//! | `reads` | linearizable reads |
+//! | `requests`, `history` | Raft messages of other nodes; the check of a leader's history that precedes them |
+//! | `transfer`, `members` | leadership transfers; membership changes |
+//! | `backup`, `restore`, `cross_group` | backups and restores; how groups refer to each other |
+//! | `scrub` | scrubs on demand |
+//! | `status`, `leftovers` | status and its changes; leak checks |
+
+pub(super) mod backup;
+mod cross_group;
+mod history;
+mod leftovers;
+mod members;
+mod reads;
+mod requests;
+pub(super) mod restore;
+mod scrub;
+pub(super) mod status;
+pub(super) mod transfer;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,27 +37,19 @@ use tokio::sync::{Notify, OnceCell};
 
 use crate::cluster::{ClusterMembership, GroupBootstrap};
 use crate::replication::{
-    GroupView, Settings, TailCache,
     divergence::{comparison::Comparisons, contradiction::Contradiction},
     fatal::FatalLatch,
-    group::Group,
-    repair::Repairer,
-};
-use crate::ticks::Ticks;
-
-/// The leader of a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Leader {
-    /// This node, as far as it knows.
-    ThisNode,
-    /// Another node.
-    Other {
-        /// Which.
-        node: u64,
+    group::{
+        Group, Leader,
+        propose::{Proposal, ProposeError},
     },
-    /// This node knows of none.
-    Unknown,
-}
+    read::view::GroupView,
+    repair::Repairer,
+    settings::Settings,
+    tail_cache::TailCache,
+};
+use crate::stream::{Command, Outcome};
+use crate::ticks::Ticks;
 
 /// The groups of a node. Clones are the same groups.
 #[derive(Clone)]
@@ -44,24 +57,24 @@ pub struct Groups {
     pub(super) shared: Arc<Shared>,
 }
 
-pub(super) struct Shared {
-    pub(super) settings: Settings,
-    pub(super) groups: Vec<Arc<Group>>,
-    pub(super) clock: Arc<dyn Clock>,
-    pub(super) disk: Arc<dyn Disk>,
-    pub(super) index: Arc<dyn Index>,
-    pub(super) journal: Journal,
-    pub(super) tail: Arc<TailCache>,
-    pub(super) maintenance_due: Arc<Notify>,
-    pub(super) flush_asked: Arc<AtomicBool>,
-    pub(super) fatal: Arc<FatalLatch>,
-    pub(super) comparisons: Arc<Comparisons>,
-    pub(super) repairer: Arc<Repairer>,
+pub(crate) struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) groups: Vec<Arc<Group>>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) index: Arc<dyn Index>,
+    pub(crate) journal: Journal,
+    pub(crate) tail: Arc<TailCache>,
+    pub(crate) maintenance_due: Arc<Notify>,
+    pub(crate) flush_asked: Arc<AtomicBool>,
+    pub(crate) fatal: Arc<FatalLatch>,
+    pub(crate) comparisons: Arc<Comparisons>,
+    pub(crate) repairer: Arc<Repairer>,
     /// If set, this node must never be started again with its data.
-    pub(super) contradiction: OnceCell<Contradiction>,
-    pub(super) ticks: Ticks,
-    pub(super) tasks: Mutex<Vec<rt::JoinHandle<()>>>,
-    pub(super) commit_loop: Mutex<Option<rt::JoinHandle<()>>>,
+    pub(crate) contradiction: OnceCell<Contradiction>,
+    pub(crate) ticks: Ticks,
+    pub(crate) tasks: Mutex<Vec<rt::JoinHandle<()>>>,
+    pub(crate) commit_loop: Mutex<Option<rt::JoinHandle<()>>>,
 }
 
 impl Groups {
@@ -71,11 +84,11 @@ impl Groups {
         self.shared.groups.len() as u32
     }
 
-    pub(super) fn all(&self) -> &[Arc<Group>] {
+    pub(in crate::replication) fn all(&self) -> &[Arc<Group>] {
         &self.shared.groups
     }
 
-    pub(super) fn group(&self, group: u32) -> &Arc<Group> {
+    pub(in crate::replication) fn group(&self, group: u32) -> &Arc<Group> {
         &self.shared.groups[group as usize % self.shared.groups.len()]
     }
 
@@ -108,39 +121,22 @@ impl Groups {
         self.shared.clock.now_ms()
     }
 
-    /// The log index that a node must have applied before it answers a read that began before this call. Only the leader knows it.
+    /// Proposes a command to a group that this node leads, stamped with its time, and waits for the outcome.
     ///
     /// # Errors
-    /// If this node does not lead, or no majority confirmed that in time. The text says which.
-    pub async fn read_index(&self, group: u32, deadline: Instant) -> Result<u64, String> {
-        self.group(group).read_index(deadline).await
+    /// When there is no outcome; see [`ProposeError`].
+    pub async fn propose(&self, group: u32, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
+        let now_ms = self.shared.clock.now_ms();
+        self.group(group).propose(command, now_ms, deadline).await
     }
 
-    /// Whether a local read may be answered from this node's state: not before a new member has caught up for the first time.
-    #[must_use]
-    pub fn serves_local_reads(&self, group: u32) -> bool {
-        self.group(group).has_caught_up.load(Ordering::Relaxed)
-    }
-
-    /// Notes that this node has applied what was committed a moment ago.
-    pub fn note_caught_up(&self, group: u32) {
-        self.group(group).has_caught_up.store(true, Ordering::Relaxed);
-    }
-
-    /// Waits until this node has applied the entry of that index.
+    /// Submits a command to the log of a group that this node leads, stamped with its time. Commands submitted after this has returned come
+    /// later in the log.
     ///
     /// # Errors
-    /// If the node has failed.
-    pub async fn wait_applied(&self, group: u32, index: u64) -> Result<(), String> {
-        // A failed node may have applied an entry that is not the group's.
-        if let Some(reason) = self.shared.fatal.reason() {
-            return Err(reason);
-        }
-        let group = self.group(group);
-        if let Leader::Other { node } = group.leader() {
-            self.check_history(group, node).await?;
-        }
-        group.wait_applied(index).await
+    /// When the log did not take it; see [`ProposeError`].
+    pub(crate) async fn submit(&self, group: u32, command: Command) -> Result<Proposal, ProposeError> {
+        self.group(group).submit(command, self.shared.clock.now_ms()).await
     }
 
     /// The state of a group on this node, for reading.
@@ -185,7 +181,7 @@ impl Groups {
             let noting = ClusterMembership::stop_for_good(self.shared.disk.clone(), contradiction.to_string());
             if let Err(error) = rt::offload(noting).await.map_err(io::Error::other).flatten() {
                 // After the next start, the node detects the contradiction again.
-                tracing::warn!(%error, "the data directory could not be marked as one that must not be started again");
+                tracing::warn!(%error, "failed to mark the data directory as diverged");
             }
         }
         reason
@@ -223,7 +219,7 @@ impl Groups {
         let index = shared.index.clone();
         let flushed = rt::offload(async move { index.flush_async().await }).await;
         if let Err(error) = flushed.map_err(io::Error::other).flatten() {
-            tracing::warn!(%error, "the index was not flushed at shutdown, and will be restored from the journal");
+            tracing::warn!(%error, "failed to flush the index at shutdown; the next start replays the journal");
         }
     }
 }

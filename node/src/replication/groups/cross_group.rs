@@ -2,8 +2,9 @@
 
 use std::io;
 
+use super::Groups;
 use crate::keys::{Key, KeyRange};
-use crate::replication::{GroupView, Groups};
+use crate::replication::read::view::GroupView;
 use crate::stream::{CrossGroupState, ForkIntent, REGISTRY_GROUP, Reference, StreamName, StreamRow, group_of};
 
 impl GroupView {

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use super::Groups;
 use crate::keys::{Chunk, Key, KeyRange, Location, number};
 use crate::replication::group::{Group, PROPOSALS};
-use crate::replication::{GroupView, Groups};
+use crate::replication::read::view::GroupView;
+use crate::replication::state_machine::garbage::next_streams;
 use crate::stream::StreamRow;
 
 /// What the rows of a group are found to hold.
@@ -77,7 +79,7 @@ impl Found {
                 generation,
                 ..
             } if generation == current && incarnation != u64::MAX => {
-                self.owned.insert(incarnation, "a position in the journal");
+                self.owned.insert(incarnation, "a journal position");
             }
             Key::Chunk {
                 incarnation,
@@ -90,9 +92,7 @@ impl Found {
                     .get(&incarnation)
                     .is_some_and(|earliest| end.0 <= *earliest)
                 {
-                    leave(format!(
-                        "bytes of stream {incarnation} before {end:?}, where it doesn't begin any more"
-                    ));
+                    leave(format!("trimmed data of stream {incarnation} before {end:?}"));
                 }
                 self.owned.insert(incarnation, "bytes");
                 let chunk = Chunk::decode(value)?;
@@ -120,7 +120,7 @@ impl Found {
                 incarnation,
                 generation,
                 ..
-            } if generation == current => leave(format!("bytes of stream {incarnation} are to be deleted")),
+            } if generation == current => leave(format!("uncollected garbage of stream {incarnation}")),
             Key::Blob { blob, generation, .. } if generation == current => {
                 self.owners.insert(blob);
             }
@@ -130,7 +130,9 @@ impl Found {
             | Key::SegmentLive { generation, .. }
                 if generation != current =>
             {
-                leave(format!("rows of generation {generation}, though {current} is in use"));
+                leave(format!(
+                    "rows of generation {generation}, but the current generation is {current}"
+                ));
             }
             _ => {}
         }
@@ -143,43 +145,40 @@ impl Found {
         }
         let lost = self.owned.iter().find(|(owner, _)| !self.owners.contains(owner));
         if let Some((owner, what)) = lost {
-            return Some(format!("{what} of stream {owner}, which doesn't exist"));
+            return Some(format!("{what} of nonexistent stream {owner}"));
         }
         self.counted_live.retain(|_, bytes| *bytes > 0);
         if self.live != self.counted_live {
             let (live, counted) = (self.live, self.counted_live);
             return Some(format!(
-                "segments hold these bytes of streams: {live:?}, but {counted:?} are counted"
+                "live bytes per segment are {live:?}, but the counters are {counted:?}"
             ));
         }
         self.counted_streams.retain(|_, count| *count > 0);
         if self.streams != self.counted_streams {
             let (streams, counted) = (self.streams, self.counted_streams);
             return Some(format!(
-                "buckets hold so many streams: {streams:?}, but {counted:?} are counted"
+                "streams per bucket are {streams:?}, but the counters are {counted:?}"
             ));
         }
         if let Some((_, name)) = self.with_deadline.difference(&self.due).next() {
-            return Some(format!("`{name}`, whose deadline is missing"));
+            return Some(format!("stream `{name}` without its deadline row"));
         }
         let due = self.due.difference(&self.names).next();
-        due.map(|(_, name)| format!("a deadline of `{name}`, which doesn't exist"))
+        due.map(|(_, name)| format!("a deadline row of nonexistent stream `{name}`"))
     }
 }
 
 impl Groups {
     /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
-    pub(crate) fn reservations(&self) -> [(&'static str, u64); 4] {
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 7] {
         let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
         [
             (
                 "proposals",
                 sum(|group| PROPOSALS - group.proposals.available_permits()),
             ),
-            (
-                "segments that snapshots need",
-                sum(|group| group.machine.state().pins.len()),
-            ),
+            ("pinned journal segments", sum(|group| group.machine.state().pins.len())),
             (
                 "deleted streams that are being read",
                 sum(|group| group.machine.state().retained.len()),
@@ -188,7 +187,20 @@ impl Groups {
                 "bytes of the tail cache beyond its limit",
                 self.shared.tail.excess() as u64,
             ),
+            (
+                "bytes of proposals",
+                (self.shared.settings.body_permits() - self.group(0).body_bytes.available_permits()) as u64,
+            ),
+            ("reads waiting for a read index", sum(Group::waiting_reads)),
+            ("bytes in the journal queue", self.journal().queued_bytes()),
         ]
+    }
+
+    /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion would collect it.
+    #[must_use]
+    pub fn has_unscheduled_garbage(&self, group: u32) -> bool {
+        let state = self.group(group).machine.state();
+        !state.has_garbage && next_streams(&state).is_ok_and(|streams| !streams.is_empty())
     }
 
     /// The first thing on this node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask
@@ -205,6 +217,6 @@ impl Groups {
         let segments = self.journal().segments().into_iter().filter(|segment| segment.sealed);
         let is_needed = |segment| (0..self.count()).any(|group| self.view(group).machine.needs_segment(segment));
         let unused = segments.map(|segment| segment.id).find(|segment| !is_needed(*segment));
-        Ok(unused.map(|segment| format!("segment {segment} of the journal, which nothing needs")))
+        Ok(unused.map(|segment| format!("unreferenced journal segment {segment}")))
     }
 }

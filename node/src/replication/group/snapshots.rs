@@ -2,23 +2,25 @@
 
 use std::cmp::Ordering;
 use std::io;
-use std::sync::PoisonError;
-use std::sync::atomic::{self, AtomicU64};
+use std::sync::atomic;
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::rt::{self, Mutex, MutexGuard};
+use net::rt;
 use openraft::storage::Snapshot;
 use storage::error::is_disk_full;
 
-use super::admission::{DiskSpace, TransferSize, admits};
-use super::incoming::IncomingSnapshot;
-use super::resumable;
+use super::Group;
 use crate::replication::{
     adapter::types::Vote,
-    group::{DISK_FULL, Group},
-    log::codec::damaged,
-    state_machine::applier::{GroupSnapshot, meta_of},
+    applier::GroupSnapshot,
+    error::{GroupError, ReceiveError},
+    log::{codec::damaged, resumable},
+    snapshot::{
+        admission::{DiskSpace, TransferSize, admits},
+        incoming::IncomingSnapshot,
+    },
+    state_machine::position::meta_of,
     transport::wire::{AppendRequest, AppendResponse, Offer, OfferReply, Piece, PieceContent, PieceReply},
 };
 
@@ -32,48 +34,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The pause is at least so many times as long as the aborted transfer took: its offers read all bytes of the group.
 const RETRY_FACTOR: u32 = 10;
 
-/// The transfer that a group receives, and counters since the start.
-#[derive(Default)]
-pub(crate) struct SnapshotReceiver {
-    incoming: Mutex<Option<IncomingSnapshot>>,
-    /// Held while a piece is processed, so that the next ones wait.
-    turn: tokio::sync::Mutex<()>,
-    pacing: Mutex<Pacing>,
-    /// Transfers that began.
-    pub(crate) begun: AtomicU64,
-    /// Snapshots installed.
-    pub(crate) installed: AtomicU64,
-    /// Bytes of streams that came with snapshots.
-    pub(crate) bytes: AtomicU64,
-}
-
-/// Limits how often a transfer is attempted on a disk that is low on space.
-#[derive(Default)]
-struct Pacing {
-    /// When the last transfer began.
-    began: Option<rt::Instant>,
-    paused_until: Option<rt::Instant>,
-}
-
-impl SnapshotReceiver {
-    fn incoming(&self) -> MutexGuard<'_, Option<IncomingSnapshot>> {
-        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn pacing(&self) -> MutexGuard<'_, Pacing> {
-        self.pacing.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn keep(&self, incoming: IncomingSnapshot) {
-        let replaced = self.incoming().replace(incoming);
-        // Not under the lock: this deletes its rows.
-        drop(replaced);
-    }
-}
-
 impl Group {
     /// Receives an offer: adds the runs that the journal has, and says which they are.
-    pub(crate) async fn receive_offer(&self, Offer { id, runs }: Offer) -> Result<OfferReply, String> {
+    pub(crate) async fn receive_offer(&self, Offer { id, runs }: Offer) -> Result<OfferReply, ReceiveError> {
         let _turn = self.snapshots.turn.lock().await;
         let can_resume = |incoming: &IncomingSnapshot| incoming.can_resume(id);
         if !self.snapshots.incoming().as_ref().is_some_and(can_resume) {
@@ -96,7 +59,7 @@ impl Group {
     }
 
     /// Receives a piece, after those that came before it.
-    pub(crate) async fn receive_piece(&self, piece: Piece, tail: Bytes) -> Result<PieceReply, String> {
+    pub(crate) async fn receive_piece(&self, piece: Piece, tail: Bytes) -> Result<PieceReply, ReceiveError> {
         let _turn = self.snapshots.turn.lock().await;
         let vote = self.machine.log.state().vote;
         if let Some(vote) = vote
@@ -115,7 +78,7 @@ impl Group {
                 if let Some(other) = other {
                     self.snapshots.keep(other);
                 }
-                return Ok(PieceReply::Restart("this piece does not follow the one before".into()));
+                return Ok(PieceReply::Restart("Raft snapshot piece is out of order".into()));
             }
         };
         let len = tail.len() as u64;
@@ -127,7 +90,7 @@ impl Group {
         incoming.next += 1;
         incoming.last_received = rt::Instant::now();
         let added = match piece.content {
-            PieceContent::Begin(_) => Err(damaged("snapshot", "it began twice").into()),
+            PieceContent::Begin(_) => Err(damaged("snapshot", "duplicate first piece").into()),
             PieceContent::Rows => incoming.add_rows(&tail),
             PieceContent::Bytes { runs } => {
                 incoming.size.missing = incoming.size.missing.saturating_sub(len);
@@ -165,19 +128,19 @@ impl Group {
 
     /// The response to a piece that could not be stored. After a full disk the leader starts over, and omits the bytes that have arrived.
     /// Any other error is fatal.
-    fn abort_transfer(&self, error: io::Error) -> String {
+    fn abort_transfer(&self, error: io::Error) -> ReceiveError {
         if !is_disk_full(&error) {
-            return self.fail(error);
+            return self.fail(error).into();
         }
         tracing::warn!(
             event = "snapshot_postponed",
             group = self.number,
-            "no disk space for a Raft snapshot; it is sent again when there is space"
+            "not enough disk space for a Raft snapshot; the leader will retry"
         );
         let mut pacing = self.snapshots.pacing();
         let took = pacing.began.map_or(Duration::ZERO, |began| began.elapsed());
         pacing.paused_until = Some(rt::Instant::now() + RETRY_AFTER.max(took * RETRY_FACTOR));
-        DISK_FULL.into()
+        ReceiveError::DiskFull
     }
 
     /// Whether the disk has space to begin a transfer.
@@ -192,19 +155,21 @@ impl Group {
         admits(space, size, 0) && (space == DiskSpace::Sufficient || !is_paused)
     }
 
-    async fn begin_snapshot(&self, piece: Piece) -> Result<PieceReply, String> {
+    async fn begin_snapshot(&self, piece: Piece) -> Result<PieceReply, ReceiveError> {
         let PieceContent::Begin(position) = piece.content else {
-            return Ok(PieceReply::Restart("the first piece does not begin a snapshot".into()));
+            return Ok(PieceReply::Restart(
+                "the first piece of the Raft snapshot has no header".into(),
+            ));
         };
         if position.applied <= self.machine.state().position.applied {
             return self.refuse_snapshot(piece.vote).await;
         }
         if !self.admits_transfer() {
-            return Err(DISK_FULL.into());
+            return Err(ReceiveError::DiskFull);
         }
         self.snapshots.pacing().began = Some(rt::Instant::now());
         self.snapshots.begun.fetch_add(1, atomic::Ordering::Relaxed);
-        tracing::info!(group = self.number, applied = ?position.applied, "receiving a snapshot");
+        tracing::info!(group = self.number, applied = ?position.applied, "receiving a Raft snapshot");
         let incoming = IncomingSnapshot::begin(&self.machine, piece.id, position);
         self.snapshots.keep(incoming);
         Ok(PieceReply::Next)
@@ -212,7 +177,7 @@ impl Group {
 
     /// Answers a snapshot that is not needed. The sender extends its lease by this answer, so openraft has to accept its vote as for any
     /// AppendEntries.
-    async fn refuse_snapshot(&self, vote: Vote) -> Result<PieceReply, String> {
+    async fn refuse_snapshot(&self, vote: Vote) -> Result<PieceReply, ReceiveError> {
         let heartbeat = AppendRequest {
             vote,
             prev_log_id: None,
@@ -222,12 +187,14 @@ impl Group {
         match self.raft.append_entries(heartbeat).await {
             Ok(AppendResponse::HigherVote(higher)) => Ok(PieceReply::Higher(higher)),
             Ok(_) => Ok(PieceReply::Done(vote)),
-            Err(error) => Err(self.raft_failed(error)),
+            Err(error) => Err(self.raft_failed(error).into()),
         }
     }
 
-    async fn install_snapshot(&self, vote: Vote, incoming: IncomingSnapshot) -> Result<PieceReply, String> {
-        incoming.sync().await.map_err(|error| error.to_string())?;
+    async fn install_snapshot(&self, vote: Vote, incoming: IncomingSnapshot) -> Result<PieceReply, ReceiveError> {
+        incoming.sync().await.map_err(|error| GroupError::Failed {
+            reason: error.to_string(),
+        })?;
         let snapshot = Snapshot {
             meta: meta_of(&incoming.position),
             snapshot: GroupSnapshot::Received(Box::new(incoming)),
@@ -235,7 +202,11 @@ impl Group {
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let installed = installed.map_err(|error| self.failed(error))?;
         self.snapshots.installed.fetch_add(1, atomic::Ordering::Relaxed);
-        tracing::info!(event = "snapshot_installed", group = self.number, "snapshot installed");
+        tracing::info!(
+            event = "snapshot_installed",
+            group = self.number,
+            "Raft snapshot installed"
+        );
         Ok(PieceReply::Done(installed.vote))
     }
 

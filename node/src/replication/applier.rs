@@ -10,16 +10,19 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use net::rt;
 use openraft::OptionalSend;
-use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot, SnapshotMeta};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use storage::error::is_disk_full;
 
 use crate::replication::{
     adapter::types::{LogId, Payload, StoredMembership, Types},
-    divergence::digests::Digests,
     fatal::FatalLatch,
     log::reader::{BATCH_BYTES, BATCH_ENTRIES},
     snapshot::incoming::IncomingSnapshot,
-    state_machine::{StateMachine, position::AppliedPosition},
+    state_machine::{
+        StateMachine,
+        digests::Digests,
+        position::{RaftSnapshotMeta, meta_of},
+    },
 };
 
 /// The pause before a flush is repeated that found no space.
@@ -42,16 +45,6 @@ pub(crate) enum GroupSnapshot {
 
 /// The snapshot type of openraft.
 pub(crate) type RaftSnapshot = openraft::alias::SnapshotOf<Types, GroupSnapshot>;
-/// The metadata of a snapshot.
-pub(crate) type RaftSnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
-
-/// The metadata of a snapshot at a position.
-pub(crate) fn meta_of(position: &AppliedPosition) -> RaftSnapshotMeta {
-    SnapshotMeta {
-        last_log_id: position.applied,
-        last_membership: position.membership.clone(),
-    }
-}
 
 impl Applier {
     fn snapshot(&self) -> RaftSnapshot {
@@ -109,7 +102,7 @@ impl Applier {
         if let Err(error) = &done {
             let group = self.machine.group;
             self.fatal
-                .fail(format!("the state of group {group} cannot be stored: {error}"));
+                .fail(format!("failed to store the state of group {group}: {error}"));
         }
         done
     }

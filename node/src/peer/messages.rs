@@ -1,0 +1,139 @@
+//! The table of peer messages. The kinds are part of the wire format: never change or reuse one.
+//!
+//! Each payload is encoded by the module that handles the message. A node rejects a kind that its version does not know, so the
+//! sender of a new message must tolerate [`PeerError::is_unknown_kind`](super::PeerError::is_unknown_kind).
+
+use super::error::NotExecuted;
+
+/// The bit of a kind that selects [`Lane::Bulk`]. It is on the wire because the receiver limits bulk requests separately.
+pub const BULK: u8 = 0x80;
+
+/// The send queue of a request. Lanes are served in this order, and each has its own limits. Requests in one lane keep their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Short requests that must not wait behind log entries.
+    Urgent,
+    /// Log entries, and requests that may wait behind them.
+    Ordinary,
+    /// Large requests that must not delay log entries.
+    Bulk,
+}
+
+macro_rules! messages {
+    ($($(#[$doc:meta])* $name:ident = $kind:literal, $lane:ident, $request:literal => $response:literal;)*) => {
+        /// A request that one node sends to another.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[repr(u8)]
+        pub enum Message {
+            $(
+                $(#[$doc])*
+                #[doc = concat!("\n\nRequest: ", $request, ". Response: ", $response, ".")]
+                $name = $kind,
+            )*
+        }
+
+        impl Message {
+            /// All messages.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// The lane in which it is sent.
+            #[must_use]
+            pub const fn lane(self) -> Lane {
+                match self {
+                    $(Self::$name => Lane::$lane,)*
+                }
+            }
+        }
+
+        impl TryFrom<u8> for Message {
+            type Error = NotExecuted;
+
+            fn try_from(kind: u8) -> Result<Self, NotExecuted> {
+                match kind {
+                    $($kind => Ok(Self::$name),)*
+                    _ => Err(NotExecuted::unknown_kind(kind)),
+                }
+            }
+        }
+
+        const _: () = {
+            $(assert!(($kind >= BULK) == matches!(Lane::$lane, Lane::Bulk), "the lane must match the BULK bit");)*
+        };
+    };
+}
+
+messages! {
+    /// Raft AppendEntries. Heartbeats use the urgent lane instead.
+    AppendEntries = 0x01, Ordinary, "`AppendRequest`" => "`AppendResponse`";
+    /// Raft RequestVote.
+    Vote = 0x02, Urgent, "`VoteRequest`" => "`VoteResponse`";
+    /// Raft pre-vote, which changes no state.
+    PreVote = 0x03, Urgent, "`VoteRequest`" => "`VoteResponse`";
+    /// Leadership transfer.
+    TransferLeader = 0x04, Ordinary, "`TransferRequest`" => "`TransferResponse`";
+    /// Compares the digests of two replicas.
+    Compare = 0x05, Ordinary, "`CompareRequest`" => "`Comparison`";
+    /// Asks the leader for a read index.
+    ReadIndex = 0x40, Ordinary, "empty" => "the index and the leader's time in Unix milliseconds, both big-endian `u64`";
+    /// Asks for the wall clock.
+    Clock = 0x41, Urgent, "empty" => "Unix milliseconds, big-endian `u64`";
+    /// Exchanges the availability of two nodes.
+    Notice = 0x42, Urgent, "the sender's notice" => "the receiver's notice";
+    /// Reports the sender's usage, for limits that apply to the whole cluster.
+    Usage = 0x43, Urgent, "a version byte and the usage" => "empty";
+    /// Asks for a health report, or probes the connection.
+    Health = 0x48, Urgent, "JSON, or empty for a probe" => "`MemberReport` as JSON, or empty for a probe";
+    /// Asks for the state of a scrub.
+    Scrub = 0x49, Ordinary, "one byte, 1 to start a scrub first" => "`ScrubState` as JSON";
+    /// Asks whether every group has a healthy quorum without the sender.
+    ConfirmQuorum = 0x4a, Ordinary, "empty" => "empty, or a rejection if not";
+    /// A piece of a Raft snapshot.
+    SnapshotPiece = 0x81, Bulk, "`Piece` and its bytes" => "`PieceReply`";
+    /// Asks which bytes of a Raft snapshot the receiver already has.
+    SnapshotOffer = 0x82, Bulk, "`Offer`" => "`OfferReply`";
+    /// Asks for intact copies of corrupt bytes.
+    Repair = 0x83, Bulk, "a list of `Item`" => "the length of each copy, and their bytes";
+    /// Forwards a command to the leader.
+    Forward = 0xc0, Bulk, "big-endian `u32` length of the metadata, metadata, body" => "a status byte, and the outcome if there is one";
+}
+
+impl Message {
+    /// Its number on the wire.
+    #[must_use]
+    pub const fn kind(self) -> u8 {
+        self as u8
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::{PeerError, PeerErrorKind};
+
+    /// Golden: nodes of different releases exchange these kinds.
+    #[test]
+    fn kinds_are_stable() {
+        let kinds = Message::ALL
+            .iter()
+            .map(|message| format!("{message:?}={:02x}", message.kind()));
+        assert_eq!(
+            kinds.collect::<Vec<_>>().join(" "),
+            "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Health=48 \
+             Scrub=49 ConfirmQuorum=4a SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0"
+        );
+    }
+
+    #[test]
+    fn the_sender_recognizes_the_rejection_of_an_unknown_kind() {
+        let rejected = |reason: &str| PeerError::unsent(PeerErrorKind::NotExecuted(reason.into()));
+        for kind in 0..=u8::MAX {
+            match Message::try_from(kind) {
+                Ok(message) => assert_eq!(message.kind(), kind),
+                Err(NotExecuted(reason)) => assert!(rejected(&reason).is_unknown_kind()),
+            }
+        }
+        // As sent by the first release.
+        assert!(rejected("requests of kind 72 are not known here: run the same version everywhere").is_unknown_kind());
+        assert!(!rejected("group 7 does not exist on this node").is_unknown_kind());
+    }
+}

@@ -1,0 +1,94 @@
+//! Read-index batcher: one quorum round confirms the leader for all reads that wait (Raft dissertation, 6.4).
+//!
+//! If a quorum answered the leader within its lease, no round is needed. Reads that arrive during a round wait for the next one: a round
+//! that began before a read proves nothing for it.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use net::rt::{self, Instant, MutexGuard};
+use openraft::LinearizerOption;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{LinearizableReadError, RaftError};
+use tokio::sync::oneshot;
+
+use super::{Group, waiting_reads::ReadIndexBatcher};
+use crate::replication::error::{GroupError, ReadIndexError};
+
+/// Reads that may wait for one round.
+const WAITING_MAX: usize = 65_536;
+
+impl Group {
+    fn batcher(&self) -> MutexGuard<'_, ReadIndexBatcher> {
+        self.read_index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// In which term this node was last confirmed as the leader, and when the reads had asked for that.
+    pub(crate) fn last_confirmed(&self) -> Option<(u64, Instant)> {
+        self.batcher().confirmed
+    }
+
+    /// How many reads wait for the next round.
+    pub(crate) fn waiting_reads(&self) -> usize {
+        self.batcher().waiting.len()
+    }
+
+    /// The index that must be applied before a read that began before this call is answered.
+    pub(crate) async fn read_index(self: &Arc<Self>, deadline: Instant) -> Result<u64, ReadIndexError> {
+        let (sender, receiver) = oneshot::channel();
+        let was_running = {
+            let mut batcher = self.batcher();
+            if batcher.waiting.len() >= WAITING_MAX {
+                return Err(ReadIndexError::Overloaded);
+            }
+            batcher.waiting.push(sender);
+            std::mem::replace(&mut batcher.is_running, true)
+        };
+        if !was_running {
+            let group = self.clone();
+            // A task of its own, so that the round goes on if this read is cancelled.
+            drop(rt::spawn(
+                "raft: read index",
+                async move { group.confirm_batches().await },
+            ));
+        }
+        match rt::timeout_at(deadline, receiver).await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) => Err(GroupError::Stopped.into()),
+            Err(rt::Elapsed) => Err(ReadIndexError::NoQuorum),
+        }
+    }
+
+    async fn confirm_batches(&self) {
+        loop {
+            let waiting = {
+                let mut batcher = self.batcher();
+                if batcher.waiting.is_empty() {
+                    batcher.is_running = false;
+                    return;
+                }
+                std::mem::take(&mut batcher.waiting)
+            };
+            let asked = Instant::now();
+            let answer = self.confirm_leadership().await;
+            if answer.is_ok() {
+                let term = self.raft.metrics().borrow_watched().current_term;
+                self.batcher().confirmed = Some((term, asked));
+            }
+            for reader in waiting {
+                // The read may have been cancelled.
+                drop(reader.send(answer.clone()));
+            }
+        }
+    }
+
+    async fn confirm_leadership(&self) -> Result<u64, ReadIndexError> {
+        let option = LinearizerOption::new(Some(self.lease), true).with_wait_timeout(Duration::from_secs(2));
+        match self.raft.get_read_log_id(option).await {
+            Ok((read, _)) => Ok(read.log_id().index),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(ReadIndexError::NotLeader),
+            Err(RaftError::APIError(_)) => Err(ReadIndexError::NoQuorum),
+            Err(RaftError::Fatal(error)) => Err(self.failed(error).into()),
+        }
+    }
+}

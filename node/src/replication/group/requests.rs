@@ -1,0 +1,70 @@
+//! Responses to the Raft messages of other nodes.
+
+use bytes::Bytes;
+use net::rt;
+use serde::Serialize;
+
+use super::Group;
+use crate::peer::Message;
+use crate::replication::{
+    adapter::shapes::Shaped,
+    error::RequestError,
+    log::codec::body_len,
+    transport::wire::{self, AppendResponse, TransferRequest, VoteRequest, decode},
+};
+
+impl Group {
+    /// Responds to a Raft message. After an error, nothing was done.
+    pub(crate) async fn handle(&self, message: Message, payload: Bytes) -> Result<Vec<Bytes>, RequestError> {
+        match message {
+            Message::AppendEntries => {
+                let arrived = rt::Instant::now();
+                let request = wire::decode_append(&payload)?;
+                drop(payload);
+                // Heartbeats are still answered, and votes.
+                if self.machine.journal.is_out_of_space() && request.entries.iter().any(|entry| body_len(entry) > 0) {
+                    return Err(RequestError::DiskFull);
+                }
+                let appended = self.raft.append_entries(request).await;
+                if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
+                    self.last_heard.note(arrived);
+                }
+                answer(appended.map(Shaped).map_err(|error| self.raft_failed(error)))
+            }
+            Message::Vote | Message::PreVote => {
+                let (Shaped(request), _) = decode::<Shaped<VoteRequest>>("RequestVote", &payload)?;
+                // A leader that transfers its leadership has given up its lease.
+                if !request.leadership_transfer && rt::Instant::now() < self.votes_from {
+                    return Err(RequestError::VoteWithheld);
+                }
+                let voted = match message {
+                    Message::Vote => self.raft.vote(request).await,
+                    _ => self.raft.pre_vote(request).await,
+                };
+                if message == Message::Vote && voted.as_ref().is_ok_and(|response| response.vote_granted) {
+                    self.last_heard.note(rt::Instant::now());
+                }
+                answer(voted.map(Shaped).map_err(|error| self.raft_failed(error)))
+            }
+            Message::TransferLeader => {
+                let (Shaped(request), _) = decode::<Shaped<TransferRequest>>("transfer", &payload)?;
+                let transferred = self.raft.handle_transfer_leader(request).await;
+                answer(transferred.map(Shaped).map_err(|error| self.failed(error)))
+            }
+            Message::SnapshotPiece => {
+                let (piece, tail) = decode("snapshot", &payload)?;
+                drop(payload);
+                answer(Box::pin(self.receive_piece(piece, tail)).await)
+            }
+            Message::SnapshotOffer => {
+                let (offer, _) = decode("offer", &payload)?;
+                answer(self.receive_offer(offer).await)
+            }
+            other => Err(RequestError::NotRaft(other)),
+        }
+    }
+}
+
+fn answer(result: Result<impl Serialize, impl Into<RequestError>>) -> Result<Vec<Bytes>, RequestError> {
+    result.map(|answer| wire::encode_answer(&answer)).map_err(Into::into)
+}

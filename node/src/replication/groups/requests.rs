@@ -1,0 +1,40 @@
+//! Raft messages of other nodes: checked against this node's history, then passed to their group.
+
+use bytes::Bytes;
+
+use super::Groups;
+use crate::peer::{Message, NotExecuted};
+use crate::replication::error::{GroupError, RequestError};
+
+impl Groups {
+    /// Responds to a Raft message of another node.
+    ///
+    /// # Errors
+    /// If the request is rejected. It had no effect then.
+    pub async fn respond(&self, message: Message, group: u32, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+        if group >= self.count() {
+            return Err(RequestError::NoSuchGroup(group).into());
+        }
+        if let Some(reason) = self.shared.fatal.reason() {
+            return Err(RequestError::from(GroupError::Failed { reason }).into());
+        }
+        let group = self.group(group);
+        let checked = match message {
+            Message::AppendEntries => self.check_append(group, &payload).await,
+            Message::SnapshotPiece => self.check_snapshot(group, &payload).await,
+            Message::Compare => {
+                let answer = self.shared.comparisons.answer(group, &payload).await;
+                return Ok(answer.map_err(RequestError::from)?);
+            }
+            _ => Ok(()),
+        };
+        checked.map_err(|contradiction| RequestError::from(self.stop_for_good(contradiction)))?;
+        Ok(group.handle(message, payload).await?)
+    }
+
+    /// TRANSITIONAL
+    pub async fn handle(&self, kind: u8, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
+        let message = Message::try_from(kind).map_err(|error| error.0)?;
+        self.respond(message, group, payload).await.map_err(|error| error.0)
+    }
+}

@@ -1,0 +1,144 @@
+//! The network as openraft calls it.
+
+use std::io;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::{BoxFuture, FutureExt, ready};
+use futures_util::stream::{BoxStream, Stream, StreamExt};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption};
+use openraft::raft::SnapshotResponse;
+use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+
+use crate::peer::Message;
+use crate::replication::{
+    adapter::{
+        shapes::Shaped,
+        types::{Member, Types, Vote},
+    },
+    applier::{GroupSnapshot, RaftSnapshot},
+    log::codec::next_index,
+    transport::{
+        client::{Network, PeerClient},
+        pipeline::{Pipeline, ReplicationResult},
+        transmission_time,
+        wire::{self, AppendRequest, AppendResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse},
+    },
+};
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = PeerClient;
+
+    async fn new_client(&mut self, target: u64, _node: &Member) -> PeerClient {
+        PeerClient {
+            network: self.clone(),
+            target,
+            is_urgent: false,
+        }
+    }
+
+    /// Heartbeats of quiet groups must not wait behind the entries of busy ones, or the quiet groups lose their leaders. They may overtake:
+    /// a heartbeat ends at an entry that the follower is known to have.
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> PeerClient {
+        PeerClient {
+            is_urgent: true,
+            ..self.new_client(target, node).await
+        }
+    }
+}
+
+impl RaftNetworkV2<Types> for PeerClient {
+    type SnapshotData = GroupSnapshot;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendRequest,
+        option: RPCOption,
+    ) -> Result<AppendResponse, RPCError<Types>> {
+        // A late heartbeat is repeated. Entries that take long to store are not.
+        let deadline = if request.entries.is_empty() {
+            option.soft_ttl()
+        } else {
+            self.deadline(&option)
+        };
+        let parts = wire::encode_append(&request);
+        let answer = self
+            .call(Message::AppendEntries, RPCTypes::AppendEntries, parts, deadline)
+            .await;
+        answer.map(|Shaped(answer)| answer)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, ReplicationResult>, RPCError<Types>>>
+    where
+        S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
+    {
+        // A request waits as long as those before it, with or without entries.
+        let deadline = self.deadline(&option);
+        let client = self.clone();
+        let send = move |request: AppendRequest, bytes_before| {
+            // A request without entries needs nothing of the log: a follower that waits for a snapshot still hears the leader.
+            let is_sent = request.entries.is_empty()
+                || next_index(request.prev_log_id) >= client.network.first_sent.load(Ordering::Relaxed);
+            // openraft sends no entries if it cannot read them. Only after an error does it pause, and purge what it was sending.
+            let is_unreadable =
+                request.entries.is_empty() && client.network.log.take_unreadable(next_index(request.prev_log_id));
+            let (client, parts) = (client.clone(), wire::encode_append(&request));
+            let deadline = deadline + transmission_time(bytes_before);
+            async move {
+                if is_unreadable {
+                    let error = io::Error::other("cannot read the follower's next entries from the journal");
+                    return Err(RPCError::Unreachable(Unreachable::new(&error)));
+                }
+                if !is_sent {
+                    let error = io::Error::other("the follower's next entries are purged; it needs a Raft snapshot");
+                    return Err(RPCError::Unreachable(Unreachable::new(&error)));
+                }
+                let answer = client
+                    .call(Message::AppendEntries, RPCTypes::AppendEntries, parts, deadline)
+                    .await;
+                answer.map(|Shaped(answer)| answer)
+            }
+        };
+        let pipeline = Pipeline::new(input, self.network.window, send);
+        ready(Ok(pipeline.boxed())).boxed()
+    }
+
+    async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, RPCError<Types>> {
+        self.ask(Message::Vote, RPCTypes::Vote, request, &option).await
+    }
+
+    async fn pre_vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, RPCError<Types>> {
+        self.ask(Message::PreVote, RPCTypes::Vote, request, &option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: RaftSnapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let GroupSnapshot::Here(machine) = snapshot.snapshot else {
+            let error = io::Error::other("cannot send a Raft snapshot that was received from another node");
+            return Err(StreamingError::Network(NetworkError::new(&error)));
+        };
+        self.send_snapshot(vote, machine, cancel).await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferRequest,
+        option: RPCOption,
+    ) -> Result<TransferResponse, RPCError<Types>> {
+        self.ask(Message::TransferLeader, RPCTypes::TransferLeader, request, &option)
+            .await
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(self.network.pause)))
+    }
+}

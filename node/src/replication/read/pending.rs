@@ -1,0 +1,81 @@
+//! Pending work of a group, for the tasks that finish it: forks and bucket deletions.
+
+use std::io;
+
+use super::view::GroupView;
+use crate::keys::Key;
+use crate::replication::state_machine::rows::next_key;
+use crate::stream::{ForkIntent, PendingRelease, Reference, Token};
+
+/// Rows that [`GroupView::unfinished_forks`] returns at once, of each kind.
+const PAGE: usize = 64;
+
+/// A reference that its fork has not confirmed yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnconfirmedReference {
+    /// The token of the fork.
+    pub token: Token,
+    /// The incarnation of the source.
+    pub incarnation: u64,
+    /// The row.
+    pub reference: Reference,
+}
+
+impl GroupView {
+    /// The fork intent of a token, if there is one.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn intent(&self, token: u64) -> io::Result<Option<ForkIntent>> {
+        self.machine.rows(&self.machine.state()).intent(token)
+    }
+
+    /// The next fork intents and unconfirmed references after these.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn unfinished_forks(
+        &self,
+        after: (u64, Option<(u64, Token)>),
+    ) -> io::Result<(Vec<PendingRelease>, Vec<UnconfirmedReference>)> {
+        let state = self.machine.state();
+        let (mut intents, mut references) = (Vec::new(), Vec::new());
+        let rows = self.machine.rows(&state);
+        let from = rows.intent_key(after.0.saturating_add(1));
+        for (key, row) in state.backlog.fork_intents.scan(rows.index, &from, PAGE)? {
+            if let Key::ForkIntent { token, .. } = Key::decode(&key)? {
+                let intent = ForkIntent::decode(&row)?;
+                intents.push(PendingRelease { token, intent });
+            }
+        }
+        let after = after
+            .1
+            .map(|(incarnation, token)| rows.reference_key(false, incarnation, token));
+        let from = after.map(|key| next_key(&key)).unwrap_or_default();
+        for (key, row) in state.backlog.unconfirmed_references.scan(rows.index, &from, PAGE)? {
+            if let Key::Reference { incarnation, token, .. } = Key::decode(&key)? {
+                references.push(UnconfirmedReference {
+                    token,
+                    incarnation,
+                    reference: Reference::decode(&row)?,
+                });
+            }
+        }
+        Ok((intents, references))
+    }
+
+    /// Up to `limit` buckets that are being deleted, each with its deletion, the oldest first. (In group 0.)
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn bucket_deletions(&self, limit: usize) -> io::Result<Vec<(u64, String)>> {
+        let state = self.machine.state();
+        let mut found = Vec::new();
+        for (key, name) in state.backlog.bucket_deletions.scan(&*self.machine.index, &[], limit)? {
+            if let Key::Deleting { begun, .. } = Key::decode(&key)? {
+                found.push((begun, String::from_utf8_lossy(&name).into_owned()));
+            }
+        }
+        Ok(found)
+    }
+}

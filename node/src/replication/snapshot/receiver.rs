@@ -1,0 +1,47 @@
+//! State of the receiving side of a group: its one transfer at a time, and counters.
+
+use std::sync::PoisonError;
+use std::sync::atomic::AtomicU64;
+
+use net::rt::{self, Mutex, MutexGuard};
+
+use super::incoming::IncomingSnapshot;
+
+/// The transfer that a group receives, and counters since the start.
+#[derive(Default)]
+pub(crate) struct SnapshotReceiver {
+    incoming: Mutex<Option<IncomingSnapshot>>,
+    /// Held while a piece is processed, so that the next ones wait.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    pacing: Mutex<Pacing>,
+    /// Transfers that began.
+    pub(crate) begun: AtomicU64,
+    /// Snapshots installed.
+    pub(crate) installed: AtomicU64,
+    /// Bytes of streams that came with snapshots.
+    pub(crate) bytes: AtomicU64,
+}
+
+/// Limits how often a transfer is attempted on a disk that is low on space.
+#[derive(Default)]
+pub(crate) struct Pacing {
+    /// When the last transfer began.
+    pub(crate) began: Option<rt::Instant>,
+    pub(crate) paused_until: Option<rt::Instant>,
+}
+
+impl SnapshotReceiver {
+    pub(crate) fn incoming(&self) -> MutexGuard<'_, Option<IncomingSnapshot>> {
+        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn pacing(&self) -> MutexGuard<'_, Pacing> {
+        self.pacing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn keep(&self, incoming: IncomingSnapshot) {
+        let replaced = self.incoming().replace(incoming);
+        // Not under the lock: this deletes its rows.
+        drop(replaced);
+    }
+}

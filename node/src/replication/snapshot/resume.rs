@@ -1,0 +1,49 @@
+//! Resuming a transfer: finds the offered runs that the receiver has already, in its state or from an unfinished transfer.
+
+use std::io;
+use std::sync::Arc;
+
+use storage::journal::Position;
+
+use crate::keys::{Chunk, Location};
+use crate::replication::{read::chunks::verify, state_machine::StateMachine, transport::runs::Run};
+use crate::stream::Offset;
+
+/// A run that the journal has.
+pub(crate) struct FoundRun {
+    /// Its place in the offer.
+    pub(crate) place: u32,
+    pub(crate) run: Run,
+    pub(crate) position: Position,
+}
+
+impl StateMachine {
+    /// The runs of an offer that the journal has, read and verified. Calls the disk, so it must run where that may block.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub(crate) async fn find_runs(self: Arc<Self>, runs: Vec<Run>) -> io::Result<Vec<FoundRun>> {
+        let mut found = Vec::new();
+        for (place, run) in (0..).zip(runs) {
+            if let Some(position) = self.find_run(&run)? {
+                found.push(FoundRun { place, run, position });
+            }
+        }
+        let chunks: Vec<Chunk> = found.iter().map(|found| found.run.chunk(found.position)).collect();
+        let mut is_valid = verify(&self.journal, &chunks).await.into_iter();
+        found.retain(|_| is_valid.next().unwrap_or(false));
+        Ok(found)
+    }
+
+    fn find_run(&self, run: &Run) -> io::Result<Option<Position>> {
+        if let Some(position) = self.log.state().resumable.find(run.incarnation, run.end, run.len) {
+            return Ok(Some(position));
+        }
+        let rows = self.rows(&self.state());
+        let chunk = rows.get(&rows.chunk_key(run.incarnation, Offset(run.end)), Chunk::decode)?;
+        Ok(chunk.and_then(|chunk| match chunk.location {
+            Location::Journal(position) if chunk.len == run.len && chunk.crc32c == run.crc32c => Some(position),
+            _ => None,
+        }))
+    }
+}

@@ -1,0 +1,105 @@
+//! Client of one group for one peer: calls with deadlines, and their errors as openraft expects them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::RPCTypes;
+use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
+use openraft::network::RPCOption;
+use serde::de::DeserializeOwned;
+
+use super::{Transport, pipeline::Window, transmission_time, wire};
+use crate::peer::{Message, PeerError, PeerErrorKind};
+use crate::replication::{
+    adapter::{
+        shapes::{HasShape, Shaped},
+        types::Types,
+    },
+    log::GroupLog,
+};
+
+/// What all clients of one group share.
+#[derive(Clone)]
+pub(crate) struct Network {
+    pub(crate) node_id: u64,
+    pub(crate) group: u32,
+    pub(crate) transport: Arc<dyn Transport>,
+    /// The deadline of calls that are not repeated soon.
+    pub(crate) deadline: Duration,
+    /// The pause before a node that could not be reached is tried again.
+    pub(crate) pause: Duration,
+    /// What may be on its way to one follower.
+    pub(crate) window: Window,
+    /// Bytes in one piece of a snapshot.
+    pub(crate) piece_bytes: usize,
+    /// The first entry that followers are sent, see [`LogRetention`](crate::replication::state_machine::retention::LogRetention).
+    pub(crate) first_sent: Arc<AtomicU64>,
+    /// The log that entries are sent from.
+    pub(crate) log: GroupLog,
+}
+
+/// Calls of one group to one node.
+#[derive(Clone)]
+pub(crate) struct PeerClient {
+    pub(crate) network: Network,
+    pub(crate) target: u64,
+    /// Whether its calls go before others.
+    pub(crate) is_urgent: bool,
+}
+
+impl PeerClient {
+    pub(crate) async fn call<A: DeserializeOwned>(
+        &self,
+        message: Message,
+        action: RPCTypes,
+        parts: Vec<Bytes>,
+        deadline: Duration,
+    ) -> Result<A, RPCError<Types>> {
+        // A request that is too long for its deadline would be too late each time, and its group would make no progress.
+        let timeout = deadline + transmission_time(parts.iter().map(Bytes::len).sum());
+        let Network { transport, group, .. } = &self.network;
+        let called = if self.is_urgent {
+            transport.call_urgent(self.target, message.kind(), *group, parts, timeout)
+        } else {
+            transport.request(self.target, message, *group, parts, timeout)
+        };
+        match called.await {
+            Ok(answer) => decode_answer(&answer),
+            Err(PeerError {
+                sent: true,
+                kind: PeerErrorKind::Deadline,
+            }) => Err(RPCError::Timeout(Timeout {
+                action,
+                id: self.network.node_id,
+                target: self.target,
+                timeout,
+            })),
+            // It was not even sent: a retry can wait.
+            Err(error) => Err(RPCError::Unreachable(Unreachable::new(&error))),
+        }
+    }
+
+    /// Sends a request of openraft that has no entries.
+    pub(crate) async fn ask<Q: HasShape, A: HasShape>(
+        &self,
+        message: Message,
+        action: RPCTypes,
+        request: Q,
+        option: &RPCOption,
+    ) -> Result<A, RPCError<Types>> {
+        let parts = wire::encode(&Shaped(request), Vec::new());
+        let answer = self.call(message, action, parts, self.deadline(option)).await;
+        answer.map(|Shaped(answer)| answer)
+    }
+
+    /// The deadline of a call that openraft gives this option.
+    pub(crate) fn deadline(&self, option: &RPCOption) -> Duration {
+        option.soft_ttl().max(self.network.deadline)
+    }
+}
+
+pub(crate) fn decode_answer<A: DeserializeOwned>(answer: &[u8]) -> Result<A, RPCError<Types>> {
+    wire::decode_answer("answer", answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))
+}
