@@ -60,7 +60,10 @@ struct Summary {
 #[derive(Deserialize)]
 struct Failure {
     seed: u64,
-    #[serde(alias = "law")]
+    /// The original name of the property, which patch headers may use, too.
+    #[serde(rename = "law")]
+    alias: String,
+    #[serde(default)]
     property: String,
     /// If not, the check was inconclusive.
     #[serde(rename = "broken")]
@@ -187,11 +190,14 @@ fn find(shell: &Shell, simulator: &Path, engine: &str, bug: &Bug, arguments: &Ar
         // The exit code is 1 if a property is violated.
         ensure!(matches!(status.code(), Some(0 | 1)), "the sweep failed ({status})");
         let summary: Summary = serde_json::from_str(lines.lines().last().context("the sweep printed nothing")?)?;
-        let Some(failure) = summary.first_broken else {
+        let Some(mut failure) = summary.first_broken else {
             bail!("{} seeds pass", arguments.seeds);
         };
+        if failure.property.is_empty() || bug.may_violate(&failure.alias) {
+            failure.property.clone_from(&failure.alias);
+        }
         let Failure { seed, property, .. } = &failure;
-        if property == "runs-to-the-end" && !bug.may_violate(property) && *seed < PANICS_SKIPPED_BELOW {
+        if failure.alias == "runs-to-the-end" && !bug.may_violate(property) && *seed < PANICS_SKIPPED_BELOW {
             from = seed + 1;
             continue;
         }
