@@ -1,36 +1,31 @@
-// node members.mjs BINARY FOLDER PORT...: the nodes of a cluster change while official producers write and official readers follow by
+// node members.mjs BINARY: the nodes of a cluster change while official producers write and official readers follow by
 // server-sent events. One node becomes three, a disk is lost and replaced, an index is corrupt, a fourth node joins, the first leaves, and
 // all restart. Fails unless every message is stored once and in order on every node, and every reader was given all of them.
-import { execFile, spawn } from "node:child_process"
-import { existsSync, mkdirSync, openSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
+import { execFile } from "node:child_process"
+import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { promisify } from "node:util"
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
+import { Server } from "./client.mjs"
 
-const [binary, folder, ...ports] = process.argv.slice(2)
+const [binary] = process.argv.slice(2)
 const producers = 4
 const began = Date.now()
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
 const say = (text) => console.log(`members: ${((Date.now() - began) / 1000).toFixed(1)} s: ${text}`)
-const origin = (node) => `http://127.0.0.1:${ports[node - 1]}`
+const servers = await Server.cluster("members", 4)
+const server = (node) => servers[node - 1]
+const origin = (node) => server(node).url
 
-const nodes = new Map()
-const place = (node) => `${folder}/members-${node}`
-function start(node, alone = false) {
-  const routes = [1, 2, 3, 4].filter((other) => other !== node).map((other) => `"127.0.0.1:${ports[other - 1]}"`)
-  const cluster = `[cluster]\nname = "members"\nbootstrap_node_id = 1\nroutes = [${routes.join(", ")}]\n`
-  writeFileSync(`${place(node)}.toml`, `version = 1
-[server]
-node_id = ${node}
-listen = "127.0.0.1:${ports[node - 1]}"
-advertise = "127.0.0.1:${ports[node - 1]}"
-data_dir = "${place(node)}.data"
-${alone ? "" : cluster}`)
-  const log = openSync(`${place(node)}.server.log`, "a")
-  const child = spawn(binary, ["serve", "--config", `${place(node)}.toml`], { stdio: ["ignore", log, log], env: { ...process.env, HOLDFAST_LOG: "info" } })
-  nodes.set(node, child)
-  child.on("exit", () => nodes.get(node) === child && nodes.delete(node))
+// The running nodes.
+const nodes = new Set()
+async function start(node, options) {
+  await server(node).start(options)
+  nodes.add(node)
 }
-process.on("exit", () => nodes.forEach((child) => child.kill("SIGKILL")))
+async function end(node, how) {
+  await server(node)[how]()
+  nodes.delete(node)
+}
 
 async function until(what, condition) {
   for (const since = Date.now(); Date.now() - since < 60_000; await sleep(100)) {
@@ -38,7 +33,6 @@ async function until(what, condition) {
   }
   throw new Error(`after a minute: ${what}`)
 }
-const ready = (node) => until(`node ${node} is not ready`, async () => (await fetch(`${origin(node)}/readyz/cluster`)).ok)
 // Waits until nothing is under way, these nodes vote, and there are so many in all.
 async function voters(expected, count = expected.length) {
   await until(`the voters are not ${expected} of ${count} nodes`, async () => {
@@ -49,7 +43,11 @@ async function voters(expected, count = expected.length) {
 }
 async function cluster(node, ...words) {
   const run = (...words) => promisify(execFile)(binary, ["cluster", ...words, "--url", origin(node), "--json"])
-  const { operation } = JSON.parse((await run(...words)).stdout)
+  const submit = async () => JSON.parse((await run(...words)).stdout).operation
+  let operation
+  // A replacement is rejected until the other nodes have seen the empty data directory.
+  if (words[0] === "replace") await until("the replacement is rejected", async () => (operation = await submit()))
+  else operation = await submit()
   await run("operations", "--wait", `${operation}`)
 }
 
@@ -74,17 +72,11 @@ async function anywhere(url, options) {
   }
 }
 
-for (const node of [1, 2, 3, 4]) {
-  rmSync(`${place(node)}.data`, { recursive: true, force: true })
-  rmSync(`${place(node)}.server.log`, { force: true })
-}
-mkdirSync(folder, { recursive: true })
-start(1, true)
-await ready(1)
-nodes.get(1).kill("SIGTERM")
-await until("node 1 has not exited", async () => !nodes.has(1))
-start(1)
-await ready(1)
+await start(1, { without: "cluster." })
+await server(1).ready()
+await end(1, "stop")
+await start(1)
+await server(1).ready()
 
 const errors = []
 let stopped = false
@@ -112,35 +104,32 @@ const writing = written.map(async (target, number) => {
   return count
 })
 
-start(2)
-start(3)
+await start(2)
+await start(3)
 await voters([1, 2, 3])
 say("one node has become three")
 
-nodes.get(2).kill("SIGKILL")
-await sleep(500)
-rmSync(`${place(2)}.data`, { recursive: true })
-start(2)
-await sleep(1000)
+await end(2, "kill")
+rmSync(server(2).data, { recursive: true })
+await start(2)
 await cluster(3, "replace", "2")
 say("a lost disk is replaced")
 
-nodes.get(3).kill("SIGTERM")
-await until("node 3 has not ended", async () => !nodes.has(3))
+await end(3, "stop")
 // A flipped bit would be repaired in place. A corrupt index is beyond repair.
-const index = `${place(3)}.data/index`
+const index = `${server(3).data}/index`
 for (const name of readdirSync(index).filter((name) => name.startsWith("MANIFEST"))) {
   writeFileSync(`${index}/${name}`, readFileSync(`${index}/${name}`).map((byte, at) => (at === 20 ? byte ^ 4 : byte)))
 }
-start(3)
-await until("node 3 has not found the damage", async () => existsSync(`${place(3)}.data/damaged/identity`))
+await start(3)
+await until("node 3 has not found the damage", async () => existsSync(`${server(3).data}/damaged/identity`))
 await voters([1, 2, 3])
 say("a node with a corrupt index is rebuilt")
 
-start(4)
+await start(4)
 await voters([1, 2, 3], 4)
 await cluster(3, "remove", "1")
-await until("node 1 has not ended", async () => !nodes.has(1))
+await end(1, "exited")
 await voters([2, 3, 4])
 say("a fourth node has taken the place of the first")
 

@@ -1,17 +1,20 @@
-// node producer.mjs URL PID: the official idempotent producer writes to a node for some seconds. After the first second, the process PID of
-// another node is killed with SIGKILL. Fails unless all messages are stored once and in order.
+// node producer.mjs URL NAME: the official idempotent producer writes to a node. Meanwhile, the node NAME of the harness is killed with
+// SIGKILL. Fails unless all messages are stored once and in order.
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
+import { Server } from "./client.mjs"
 
-const [origin, pid] = process.argv.slice(2)
-const seconds = 7
+const [origin, victim] = process.argv.slice(2)
+const messages = 1200
+const messagesBeforeKill = 200
 const url = `${origin}/v1/stream/produced`
 const errors = []
 const created = await DurableStream.create({ url, contentType: "application/json" })
 const producer = new IdempotentProducer(created, "one", { autoClaim: true, lingerMs: 5, onError: (error) => errors.push(error) })
 
-setTimeout(() => process.kill(Number(pid), "SIGKILL"), 1000)
 let written = 0
-for (const began = Date.now(); Date.now() - began < seconds * 1000; ) {
+while (written < messages) {
+  // Appends are in flight.
+  if (written === messagesBeforeKill) await new Server(victim).kill()
   producer.append(JSON.stringify({ number: written++ }))
   await new Promise((resolve) => setTimeout(resolve, 5))
 }

@@ -1,8 +1,12 @@
-// node producers.mjs URL...: official idempotent producers write to these servers concurrently. Each has several requests in flight, which
+// node producers.mjs URL...: official idempotent producers write to these servers and to a single node. Each has several requests in flight, which
 // overtake each other. Fails unless all messages are stored once and in order.
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
+import { Server } from "./client.mjs"
 
-const origins = process.argv.slice(2)
+const single = await Server.create("single")
+await single.start({ without: "cluster." })
+await single.ready()
+const origins = [single.url, ...process.argv.slice(2)]
 const oneMessageEach = { lingerMs: 0, maxBatchBytes: 1 }
 const cases = [
   { name: "one message a request", options: oneMessageEach, producers: 40, messages: 25 },

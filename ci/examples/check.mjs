@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { chromium } from "playwright-core";
 
+import { Server } from "./client.mjs";
 import { perUserStreams } from "./per-user-streams.mjs";
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
 
@@ -26,10 +26,15 @@ class Node {
   /** The tokens of each example. */
   tokens = {};
 
-  constructor(mode, port) {
+  static async create(mode) {
+    return new Node(mode, await Server.create(mode, mode === "tokens" ? { "access.rules": join(work, mode, "access.toml") } : {}));
+  }
+
+  constructor(mode, server) {
     this.mode = mode;
-    this.address = `127.0.0.1:${port}`;
-    this.url = `http://${this.address}`;
+    this.server = server;
+    this.address = server.address;
+    this.url = server.url;
     this.folder = join(work, mode);
     // `holdfast`, `python` and `pip` are those of this test.
     const path = [join(work, "bin"), join(work, "venv", "bin"), inherited.PATH].join(":");
@@ -39,19 +44,15 @@ class Node {
   async start() {
     rmSync(this.folder, { recursive: true, force: true });
     mkdirSync(this.folder, { recursive: true });
-    const env = { ...this.env, HOLDFAST_SERVER_LISTEN: this.address };
-    delete env.HOLDFAST_URL;
     if (this.mode === "tokens") {
       this.token = (await this.run("holdfast token create test --rights read,append,create,delete --file access.toml").succeeds()).trim();
       this.env.HOLDFAST_TOKEN = this.token;
       // `curl` sends the token, too.
       writeFileSync(join(this.folder, ".curlrc"), `header = "Authorization: Bearer ${this.token}"\n`);
-      env.HOLDFAST_ACCESS_RULES = "access.toml";
     }
     this.headers = this.token ? { authorization: `Bearer ${this.token}` } : {};
-    const program = new Program("holdfast serve", this.folder, env);
-    const serves = async () => (await fetch(`${this.url}/readyz/serving`).catch(() => undefined))?.ok;
-    await until(serves).catch(() => { throw new Error(`the node does not start:\n${program.output.slice(-1500)}`); });
+    await this.server.start();
+    await this.server.ready("/readyz/serving");
     if (this.token) assert.equal((await fetch(`${this.url}/v1/stream/a/b`)).status, 401, "without a token");
   }
 
@@ -117,13 +118,18 @@ async function shows(page, selector, what, seconds = 20) {
 
 async function aiAnswer(node) {
   const { env, commands: [start] } = await node.example("ai-answer");
-  const server = node.run(start, example("ai-answer"), { ...env, PORT: await freePort() });
+  // The answer stalls in the middle until this file exists.
+  const resume = join(node.folder, "resume-answer");
+  const stall = { NODE_OPTIONS: `--import=${pathToFileURL(join(work, "stall.mjs"))}`, RESUME_FILE: resume };
+  const server = node.run(start, example("ai-answer"), { ...env, ...stall, PORT: await freePort() });
   const [, url] = await server.says(/Open (http\S+)/, 90);
   const mine = await open(url);
   await mine.click("button");
   const begun = await shows(mine, "#answer", /.{50}/);
   const yours = await open(mine.url());
   await mine.reload();
+  for (const page of [mine, yours]) await shows(page, "#answer", /.{50}/);
+  writeFileSync(resume, "");
   const answers = [];
   for (const page of [mine, yours]) {
     await shows(page, "#state", /^Complete/);
@@ -249,11 +255,10 @@ async function clients(node) {
       const program = node.run(command, cwd);
       for (const text of prints) await program.says(text);
       if (live) {
-        // It has read everything, and follows.
-        await sleep(500);
+        // It follows from the offset of its first read, so it cannot miss the message.
         assert(!live.test(program.output));
         await node.run(news, cwd).succeeds();
-        await program.says(live, 5);
+        await program.says(live);
       }
       await program.kill();
     });
@@ -326,7 +331,7 @@ try {
   };
   for (const mode of selected.filter((mode) => mode !== "per-user-streams")) {
     assert(["open", "tokens"].includes(mode), `"${mode}" is not "open", "tokens" or "per-user-streams"`);
-    const node = new Node(mode, await freePort());
+    const node = await Node.create(mode);
     await node.start();
     const run = async (tests) => {
       for (const [name, test] of Object.entries(tests)) await check(`${mode}: ${name}`, () => test(node));
@@ -339,6 +344,7 @@ try {
       clients(node),
     ]);
     await killAll();
+    await node.server.kill();
   }
   await perUser();
 } catch (error) {

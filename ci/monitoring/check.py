@@ -58,7 +58,7 @@ def wait_for(what, condition, seconds=60):
         except OSError as error:
             last = error
         time.sleep(0.2)
-    for log in sorted(WORK.glob("*.log")):
+    for log in sorted(WORK.glob("**/*.log")):
         print(f"--- the end of {log.name}\n" + "\n".join(log.read_text(errors="replace").splitlines()[-8:]), file=sys.stderr)
     fail(f"waited {seconds} s in vain for {what}; the last answer: {last}")
 
@@ -121,10 +121,9 @@ def free_port():
         return listener.getsockname()[1]
 
 
-def start(name, command, **variables):
-    environment = {key: value for key, value in os.environ.items() if not key.startswith("HOLDFAST")}
+def start(name, command):
     log = open(WORK / f"{name}.log", "w")
-    return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment | variables)
+    return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def create_token(name, rights):
@@ -132,37 +131,46 @@ def create_token(name, rights):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
+def harness(**request):
+    """Sends a request to the harness, which starts and kills the nodes: see ci/src/servers/control.rs."""
+    with socket.socket(socket.AF_UNIX) as control:
+        control.connect(os.environ["TEST_SERVER_CONTROL"])
+        control.sendall(json.dumps(request).encode())
+        control.shutdown(socket.SHUT_WR)
+        response = json.load(control.makefile())
+    if "error" in response:
+        fail(response["error"])
+    return response["ok"]
+
+
+def start_cluster(bucket, token):
+    settings = {
+        "cluster.secret": "$CHECK_CLUSTER_SECRET",
+        "tls.certificate": str(CERTIFICATE),
+        "tls.key": str(WORK / "key.pem"),
+        "access.rules": str(ACCESS),
+        "http.max_body": f"{MAX_BODY}B",
+        "cold.backend": "s3",
+        "cold.record_every": "1s",
+        "s3.bucket": "bucket",
+        "s3.endpoint": bucket,
+        "s3.addressing": "path",
+        "s3.region": "us-east-1",
+        "s3.access_key_id": "key",
+        "s3.secret_access_key": "$CHECK_S3_SECRET",
+    }
+    return [Node(server, token) for server in harness(create={"name": "monitoring", "nodes": 3, "settings": settings})]
+
+
 class Node:
-    def __init__(self, number, ports, bucket, token):
-        self.address = f"127.0.0.1:{ports[number]}"
+    def __init__(self, server, token):
+        self.name = server["name"]
+        self.address = server["address"]
         self.token = token
-        self.disk = WORK / f"disk{number}"
+        self.disk = Path(server["data"])
         self.disk.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", self.disk], check=True)
-        settings = {
-            "SERVER_NODE_ID": number,
-            "SERVER_LISTEN": self.address,
-            "SERVER_ADVERTISE": self.address,
-            "SERVER_DATA_DIR": self.disk / "data",
-            "CLUSTER_NAME": "monitoring",
-            "CLUSTER_BOOTSTRAP_NODE_ID": 1,
-            "CLUSTER_ROUTES": ",".join(f"127.0.0.1:{port}" for other, port in ports.items() if other != number),
-            "CLUSTER_SECRET": "secret of the cluster, which is long",
-            "TLS_CERTIFICATE": CERTIFICATE,
-            "TLS_KEY": WORK / "key.pem",
-            "ACCESS_RULES": ACCESS,
-            "HTTP_MAX_BODY": f"{MAX_BODY}B",
-            "COLD_BACKEND": "s3",
-            "COLD_RECORD_EVERY": "1s",
-            "S3_BUCKET": "bucket",
-            "S3_ENDPOINT": bucket,
-            "S3_ADDRESSING": "path",
-            "S3_REGION": "us-east-1",
-            "S3_ACCESS_KEY_ID": "key",
-            "S3_SECRET_ACCESS_KEY": "secret",
-        }
-        variables = {f"HOLDFAST_{name}": str(value) for name, value in settings.items()}
-        self.process = start(f"node{number}", [PROGRAM, "serve"], **variables)
+        harness(server={"name": self.name, "action": {"start": {}}})
 
     def ask(self, path, method="GET", body=None):
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "text/plain"}
@@ -178,8 +186,7 @@ class Node:
         return set(re.findall(r'(?m)^holdfast_raft_leads\{group="(\d+)"\} 1$', self.ask("/metrics")))
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
+        harness(server={"name": self.name, "action": "kill"})
 
 
 class Prometheus:
@@ -299,8 +306,7 @@ def main():
     python = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "s3/venv/bin/python"
     subprocess.run([python, "ci/s3/certificates.py", WORK], check=True)
     token = create_token("check", "read,append,create,metrics")
-    ports = {number: free_port() for number in (1, 2, 3)}
-    nodes = [Node(number, ports, bucket, token) for number in ports]
+    nodes = start_cluster(bucket, token)
     wait_for("the cluster", lambda: nodes[0].ask("/readyz/cluster"))
     prometheus = Prometheus(nodes)
     rules = wait_for("the rules", prometheus.rules)

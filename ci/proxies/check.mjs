@@ -3,10 +3,12 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { caddy, folder, nginx, node, start, stop } from "./servers.mjs";
+import { until } from "../examples/programs.mjs";
+import { caddy, folder, nginx, start, stop } from "./servers.mjs";
 
 const TEXT = { "content-type": "text/plain" };
 const SOON_MS = 1000;
+const upstream = new URL(process.env.TEST_SERVER_URL).host;
 
 async function call(method, url, options = {}) {
   const answer = await fetch(url, { method, signal: AbortSignal.timeout(30_000), ...options });
@@ -48,7 +50,8 @@ async function events(base) {
     sent.set(String(number), performance.now());
     await sleep(50);
   }
-  await sleep(SOON_MS);
+  // The assertion below names the events that are missing.
+  await until(() => seen.size >= sent.size).catch(() => {});
   ended.abort();
   await reading;
   assert.deepEqual([...seen.keys()], [...sent.keys()], "events that came, events that were sent");
@@ -56,11 +59,16 @@ async function events(base) {
   assert(slowest < SOON_MS, `an event came after ${Math.round(slowest)} ms`);
 }
 
+async function liveReaders() {
+  return Number((await call("GET", `http://${upstream}/metrics`)).text.match(/^holdfast_live_readers (\d+)$/m)[1]);
+}
+
 async function longPoll(base) {
   const url = `${base}/v1/stream/demo/poll`;
   await create(url, "before");
+  await until(async () => await liveReaders() === 0);
   const waiting = call("GET", `${url}?offset=now&live=long-poll`);
-  await sleep(300);
+  await until(async () => await liveReaders() === 1);
   await append(url, "news");
   const began = performance.now();
   const answer = await waiting;
@@ -169,7 +177,6 @@ async function check(name, test, ...given) {
 }
 
 try {
-  const upstream = await node();
   // The bucket in the examples of docs/proxies.md.
   assert.equal((await call("PUT", `http://${upstream}/demo`)).status, 201);
   const checks = { events, longPoll, prefix, large, catchUp, operators };

@@ -1,4 +1,4 @@
-// Starts a node and proxies in front of it, with the configurations of docs/proxies.md: addresses and folders are replaced in its text.
+// Starts proxies in front of a node, with the configurations of docs/proxies.md: addresses and folders are replaced in its text.
 import { spawn } from "node:child_process";
 import { mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -68,16 +68,6 @@ function adapted(text, words) {
     text = text.replaceAll(word, other);
   }
   return text;
-}
-
-/** A single node. Its event streams end soon, so that clients must reconnect. */
-export async function node() {
-  const data = folder("node"), port = await freePort();
-  start("holdfast", process.env.HOLDFAST, ["serve", "--listen", `127.0.0.1:${port}`, "--data-dir", join(data, "data")], {
-    HOLDFAST_LOG: "warn", HOLDFAST_HTTP_SSE_LIFETIME: "4s",
-  });
-  await answers(`http://127.0.0.1:${port}/readyz/cluster`, 200);
-  return `127.0.0.1:${port}`;
 }
 
 /** nginx with the configuration of the page, optionally with the cache, and a second server with nginx's defaults. */

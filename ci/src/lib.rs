@@ -5,6 +5,7 @@
 //! | [`steps`] | the table of steps, and their commands |
 //! | [`runner`] | selection and scheduling of steps |
 //! | [`shell`] | execution of commands |
+//! | [`servers`] | real servers for scripts |
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
 //! | [`engines`], [`explore`] | the simulator's other engines; a comparison of its searches |
@@ -19,6 +20,7 @@ pub mod explore;
 pub mod planted;
 pub mod runner;
 pub mod scratch;
+pub mod servers;
 pub mod shell;
 pub mod steps;
 pub mod switches;

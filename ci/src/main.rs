@@ -6,7 +6,7 @@ use anyhow::Result;
 use ci::runner::{self, Selection};
 use ci::shell::Shell;
 use ci::steps::{self, QUICK, STEPS};
-use ci::{engines, explore, planted};
+use ci::{engines, explore, planted, servers};
 use clap::Parser;
 
 /// Development tasks of Holdfast.
@@ -40,6 +40,8 @@ enum Task {
     },
     /// Compare the simulator's guided search with random sampling.
     Explore(explore::Arguments),
+    /// Run a command with real servers, whose URLs are in its environment.
+    Servers(servers::Arguments),
 }
 
 fn run(task: Task) -> Result<()> {
@@ -65,6 +67,7 @@ fn run(task: Task) -> Result<()> {
         Task::Planted(arguments) => planted::run(&shell, &arguments),
         Task::Engines { arguments } => engines::run(&shell, &arguments),
         Task::Explore(arguments) => explore::run(&shell, &arguments),
+        Task::Servers(arguments) => servers::run(&arguments),
     }
 }
 

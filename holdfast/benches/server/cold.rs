@@ -2,12 +2,13 @@
 //! same cores, so requests to it are slower than to a real store.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use harness::Server;
 use http::Request;
 use http_body_util::Full;
 use net::serve::Client;
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::load::Load;
 use crate::moto::Moto;
-use crate::processes::{Server, cpu_us, cpu_us_of, start};
+use crate::processes::{Usage, cpu_us, cpu_us_of, start};
 use crate::{KIB, answer, report, sink, write_large};
 
 /// Data moves soon after it was appended.
@@ -40,8 +41,8 @@ impl Bucket {
     }
 
     /// Starts a node with these settings.
-    async fn start(&self, name: &str, settings: &str) -> Server {
-        start(self.folder(), name, 1, settings).await.remove(0)
+    fn start(&self, name: &str, settings: &str) -> Server {
+        start(self.folder(), name, 1, settings).remove(0)
     }
 
     /// The settings for the bucket.
@@ -111,8 +112,8 @@ struct Candidate {
 }
 
 impl Candidate {
-    async fn start(folder: &Path, name: &str, nodes: usize, sections: &str) -> Self {
-        let servers = start(folder, name, nodes, sections).await;
+    fn start(folder: &Path, name: &str, nodes: usize, sections: &str) -> Self {
+        let servers = start(folder, name, nodes, sections);
         Self {
             servers,
             moves: !sections.is_empty(),
@@ -130,7 +131,7 @@ impl Candidate {
         let first = Load { span: ROUND, ..*load }.append(&authorities).await;
         let outside = cpu_us_of("self");
         let run = load.append(&authorities).await;
-        self.outside_us += (cpu_us_of("self") - outside) as f64 / run.acknowledged.max(1) as f64 / f64::from(TURNS);
+        self.outside_us += (cpu_us_of("self") - outside) as f64 / run.acknowledged().max(1) as f64 / f64::from(TURNS);
         if self.moves {
             for server in &self.servers {
                 while stats(server).await["total"]["hot_bytes"].as_u64() != Some(0) {
@@ -140,7 +141,7 @@ impl Candidate {
         }
         net::rt::sleep(ROUND).await;
         self.cpu_us += cpu_us(&self.servers) - before;
-        self.appends += first.acknowledged + run.acknowledged;
+        self.appends += first.acknowledged() + run.acknowledged();
         self.per_second += run.per_second() / f64::from(TURNS);
     }
 
@@ -170,7 +171,7 @@ pub(crate) async fn flush(bench: &str, nodes: usize, load: &Load) {
         ("bucket", sections(&endpoint, "flush", CONTINUOUS)),
     ] {
         if nodes == 1 || name != "folder" {
-            candidates.push((name, Candidate::start(folder.path(), name, nodes, &sections).await));
+            candidates.push((name, Candidate::start(folder.path(), name, nodes, &sections)));
         }
     }
     let keeps = Some(RETAINED);
@@ -215,11 +216,11 @@ async fn traffic(server: &Server) -> Value {
 /// Reads a stream of `mib` MiB from the bucket, with empty caches.
 pub(crate) async fn catch_up(mib: usize) {
     let bucket = Bucket::new();
-    let mut server = bucket.start("history", &bucket.sections("history", SOON)).await;
+    let mut server = bucket.start("history", &bucket.sections("history", SOON));
     write_large(&server.authority, "history", mib, 64 * KIB).await;
     moved(&server).await;
-    server.restart();
-    server.ready("/readyz/cluster").await;
+    server.kill();
+    server.start_ready().unwrap();
     let (began, cpu) = (Instant::now(), server.cpu_us());
     answer::read_all(&server.authority, "history", mib * KIB * KIB).await;
     let seconds = began.elapsed().as_secs_f64();
@@ -239,7 +240,7 @@ pub(crate) async fn catch_up(mib: usize) {
 pub(crate) async fn puts(streams: usize, mib: usize) {
     let bucket = Bucket::new();
     let rarely = "hot_age = \"10s\"\n";
-    let server = bucket.start("puts", &bucket.sections("puts", rarely)).await;
+    let server = bucket.start("puts", &bucket.sections("puts", rarely));
     let load = Load {
         streams,
         span: Duration::from_secs(240),
@@ -251,7 +252,7 @@ pub(crate) async fn puts(streams: usize, mib: usize) {
     moved(&server).await;
     let traffic = traffic(&server).await;
     let puts = traffic["puts"].as_u64().unwrap_or(0);
-    let gib = run.acknowledged as f64 / KIB as f64 / KIB as f64;
+    let gib = run.acknowledged() as f64 / KIB as f64 / KIB as f64;
     report(
         "puts",
         &format!(
@@ -266,7 +267,7 @@ pub(crate) async fn puts(streams: usize, mib: usize) {
 pub(crate) async fn restore(streams: usize, body: usize) {
     let bucket = Bucket::new();
     let sections = bucket.sections("restore", SOON);
-    let mut server = bucket.start("lost", &sections).await;
+    let mut server = bucket.start("lost", &sections);
     let load = Load {
         body,
         ..Load::default()
@@ -274,9 +275,9 @@ pub(crate) async fn restore(streams: usize, body: usize) {
     load.create(&server.authority, streams).await;
     moved(&server).await;
     server.kill();
-    fs::remove_dir_all(bucket.folder().join("lost")).expect("its data");
+    fs::remove_dir_all(server.data_dir()).expect("its data");
 
-    let config: PathBuf = bucket.folder().join("lost.toml");
+    let config = server.write_config().unwrap();
     let began = Instant::now();
     let prepared = Command::new(env!("CARGO_BIN_EXE_holdfast"))
         .args(["restore", "--config"])
@@ -290,8 +291,7 @@ pub(crate) async fn restore(streams: usize, body: usize) {
         String::from_utf8_lossy(&prepared.stderr)
     );
     let preparing = began.elapsed().as_secs_f64();
-    server.restart();
-    server.ready("/readyz/cluster").await;
+    server.start_ready().unwrap();
     let restored = began.elapsed().as_secs_f64();
     let there = stats(&server).await;
     let gib = (streams * body) as f64 / f64::from(1 << 30);

@@ -1,18 +1,19 @@
 //! Fan-out: many readers of server-sent events on one stream, and messages at a steady rate.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use harness::Server;
 use http::Request;
-use http_body_util::Full;
-use net::serve::{Client, ClientOptions};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::load::quantile;
-use crate::processes::Server;
+use crate::generator::{Measurements, paced};
+use crate::load::{connection, send};
+use crate::processes::Usage;
 
 /// The number of readers, and their messages.
 pub(crate) struct FanOut {
@@ -42,26 +43,20 @@ pub(crate) struct Delivered {
     #[serde(rename = "kib_per_subscriber_max")]
     pub(crate) kib_highest: f64,
     /// Median and 99th percentile of the time from sending an append to receiving the event.
-    pub(crate) p50_us: u32,
-    pub(crate) p99_us: u32,
+    pub(crate) p50_us: u64,
+    pub(crate) p99_us: u64,
 }
 
 impl FanOut {
     pub(crate) async fn run(&self, server: &Server) -> Delivered {
         let url = format!("http://{}/v1/stream/fan-out", server.authority);
-        let client = Client::new(ClientOptions {
-            idle_max: 1,
-            ..ClientOptions::default()
-        });
+        let client = connection();
         let send = |request: http::request::Builder, body: String| {
-            let request = request.header("content-type", "text/plain");
-            client.call(
-                request.body(Full::new(Bytes::from(body))).expect("a request"),
-                Duration::from_secs(10),
-            )
+            send(&client, request.header("content-type", "text/plain"), Bytes::from(body))
         };
-        let put = send(Request::put(&url), String::new()).await.expect("an answer");
-        assert!(put.status().is_success(), "PUT: {}", put.status());
+        send(Request::put(&url), String::new())
+            .await
+            .expect("the stream is created");
         let (before_kib, _) = server.memory_kib();
         let (clock, ready) = (Instant::now(), Arc::new(AtomicU64::new(0)));
         let messages = (self.span.as_secs_f64() * f64::from(self.per_second)) as u64;
@@ -79,30 +74,27 @@ impl FanOut {
         let each = |kib: u64| kib.saturating_sub(before_kib) as f64 / self.subscribers as f64;
         let kib_waiting = each(server.memory_kib().0);
         server.reset_peak();
-        let (cpu, began) = (server.cpu_us(), Instant::now());
-        for number in 0..messages {
-            let due = Duration::from_secs(1) * number as u32 / self.per_second;
-            net::rt::sleep(due.saturating_sub(began.elapsed())).await;
+        let cpu = server.cpu_us();
+        let mut appends = (0..messages).map(|_| {
             let message = format!("@{:<width$}\n", clock.elapsed().as_micros(), width = self.body - 2);
-            let answer = send(Request::post(&url), message).await.expect("an answer");
-            assert!(answer.status().is_success(), "POST: {}", answer.status());
-        }
-        // All subscribers are still connected, because each waits for all messages.
+            send(Request::post(&url), message)
+        });
+        paced(self.per_second, || appends.next())
+            .await
+            .expect("every append succeeds");
+        // All subscribers are still connected, because their results hold the connections.
         let kib_delivered = each(server.memory_kib().0);
-        let mut latencies_us = Vec::new();
+        let mut measured = Measurements::<Infallible>::new();
         for reader in readers {
-            let limit = Duration::from_secs(10);
-            latencies_us.extend(
-                net::rt::timeout(limit, reader)
-                    .await
-                    .expect("all events")
-                    .expect("a reader"),
-            );
+            let finished = net::rt::timeout(Duration::from_secs(10), reader).await;
+            let (latencies_us, _connection) = finished.expect("all events").expect("a reader");
+            for latency in latencies_us {
+                measured.record(Duration::from_micros(latency.into()), self.body as u64);
+            }
         }
         let cpu_us = server.cpu_us() - cpu;
         let kib_highest = each(server.memory_kib().1);
-        latencies_us.sort_unstable();
-        let events = latencies_us.len() as u64;
+        let events = measured.count();
         Delivered {
             subscribers: self.subscribers,
             events,
@@ -111,15 +103,20 @@ impl FanOut {
             kib_waiting,
             kib_delivered,
             kib_highest,
-            p50_us: quantile(&latencies_us, 0.5),
-            p99_us: quantile(&latencies_us, 0.99),
+            p50_us: measured.latency_us(50.0),
+            p99_us: measured.latency_us(99.0),
         }
     }
 }
 
 /// Reads events until all messages have arrived, and returns their latencies. It must be fast, for its own time counts as the
 /// server's.
-async fn subscriber(authority: String, ready: Arc<AtomicU64>, clock: Instant, messages: u64) -> Vec<u32> {
+async fn subscriber(
+    authority: String,
+    ready: Arc<AtomicU64>,
+    clock: Instant,
+    messages: u64,
+) -> (Vec<u32>, net::rt::TcpStream) {
     let mut stream = net::rt::TcpStream::connect(&authority).await.expect("a connection");
     let request = format!("GET /v1/stream/fan-out?offset=now&live=sse HTTP/1.1\r\nHost: {authority}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("a request");
@@ -157,5 +154,5 @@ async fn subscriber(authority: String, ready: Arc<AtomicU64>, clock: Instant, me
             .map_or(kept.len(), |at| from + at);
         kept.drain(..rest);
     }
-    latencies
+    (latencies, stream)
 }

@@ -1,14 +1,18 @@
-//! Closed-loop appends: many connections, each with one request in flight.
+//! The append workload of the benchmarks, for the load generator of `holdfast bench`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::Request;
+use http::{Request, StatusCode, request::Builder};
 use http_body_util::Full;
 use net::serve::{Client, ClientOptions};
 use serde_json::{Value, json};
+
+use crate::generator::{Measurements, closed_loop, run_clients};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A load. Creating the streams is not measured.
 #[derive(Clone, Copy)]
@@ -37,174 +41,147 @@ impl Default for Load {
     }
 }
 
-/// The result.
-pub(crate) struct Run {
-    /// Acknowledged appends.
-    pub(crate) acknowledged: u64,
-    /// All other answers.
-    pub(crate) failed: u64,
-    span: Duration,
-    /// Sorted latencies in µs.
-    latencies_us: Vec<u64>,
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("no response: {0}")]
+    NoResponse(#[from] net::serve::CallError),
+    #[error("status {0}")]
+    Status(StatusCode),
 }
 
-/// A quantile of sorted values; 0 without any.
-pub(crate) fn quantile<T: Copy + Default>(sorted: &[T], of: f64) -> T {
-    let at = (sorted.len().saturating_sub(1) as f64 * of) as usize;
-    sorted.get(at).copied().unwrap_or_default()
-}
+/// The result.
+pub(crate) struct Run(Measurements<RequestError>);
 
 /// The name of a stream.
 pub(crate) fn stream_name(at: usize) -> String {
     format!("bench-{at}")
 }
 
+/// A client with one connection.
+pub(crate) fn connection() -> Client {
+    Client::new(ClientOptions {
+        idle_max: 1,
+        ..ClientOptions::default()
+    })
+}
+
+/// Sends a request that must succeed, and returns the size of its body.
+pub(crate) async fn send(client: &Client, request: Builder, body: Bytes) -> Result<u64, RequestError> {
+    let bytes = body.len() as u64;
+    let request = request.body(Full::new(body)).expect("a valid request");
+    match client.call(request, REQUEST_TIMEOUT).await?.status() {
+        status if status.is_success() => Ok(bytes),
+        status => Err(RequestError::Status(status)),
+    }
+}
+
 impl Load {
     /// Appends for the duration of the load.
     pub(crate) async fn append(&self, authorities: &[String]) -> Run {
-        self.run(authorities, &Arc::new(u64::MAX.into())).await
+        self.append_count(authorities, usize::MAX).await
     }
 
     /// Appends until something else has ended, however long that takes.
     pub(crate) async fn append_during(&self, authorities: &[String], other: impl Future<Output = ()>) -> Run {
-        let (load, budget) = (
-            Self {
-                span: Duration::MAX,
-                ..*self
-            },
-            Arc::new(AtomicU64::new(u64::MAX)),
-        );
+        let span = Duration::MAX;
+        let load = Self { span, ..*self };
+        let limit = Arc::new(AtomicU64::new(u64::MAX));
         let end = async {
             other.await;
-            budget.store(0, Ordering::Relaxed);
+            limit.store(0, Ordering::Relaxed);
         };
-        futures_util::future::join(load.run(authorities, &budget), end).await.0
+        futures_util::future::join(load.append_up_to(authorities, &limit), end)
+            .await
+            .0
     }
 
-    /// Appends until this many are acknowledged, for the duration at most.
+    /// Sends this many appends, for the duration at most.
     pub(crate) async fn append_count(&self, authorities: &[String], count: usize) -> Run {
-        self.run(authorities, &Arc::new(AtomicU64::new(count as u64))).await
+        self.append_up_to(authorities, &Arc::new(AtomicU64::new(count as u64)))
+            .await
     }
 
     /// Creates streams with one append each.
     pub(crate) async fn create(&self, authority: &str, streams: usize) {
-        let next = Arc::new(AtomicUsize::new(0));
-        let body = Bytes::from(vec![b'x'; self.body]);
-        let mut tasks = Vec::new();
-        for _ in 0..self.connections {
-            let (authority, body, next) = (authority.to_owned(), body.clone(), next.clone());
-            tasks.push(net::rt::spawn("creator", async move {
-                let client = Client::new(ClientOptions {
-                    idle_max: 1,
-                    ..ClientOptions::default()
-                });
-                loop {
-                    let at = next.fetch_add(1, Ordering::Relaxed);
-                    if at >= streams {
-                        return;
-                    }
-                    let put = Request::put(format!("http://{authority}/v1/stream/idle-{at}"))
-                        .header("content-type", "application/octet-stream")
-                        .body(Full::new(body.clone()));
-                    let answer = client.call(put.expect("a request"), Duration::from_secs(10)).await;
-                    assert_eq!(answer.expect("an answer").status(), 201);
-                }
-            }));
-        }
-        for task in tasks {
-            task.await.expect("a creator");
+        let put = |authority: &str, at| Request::put(format!("http://{authority}/v1/stream/idle-{at}"));
+        self.each(&[authority.to_owned()], streams, put).await;
+    }
+
+    /// Sends `count` numbered requests with the body of this load, however long that takes. All must succeed.
+    pub(crate) async fn each(&self, authorities: &[String], count: usize, request: impl NumberedRequest) {
+        let span = Duration::MAX;
+        let limit = Arc::new(AtomicU64::new(count as u64));
+        let Run(measured) = Self { span, ..*self }.run(authorities, &limit, request).await;
+        if let Some(error) = measured.first_failure {
+            panic!("{} of {count} requests failed; first error: {error}", measured.failures);
         }
     }
 
-    /// Each append takes one from the budget.
-    async fn run(&self, authorities: &[String], budget: &Arc<AtomicU64>) -> Run {
-        let client = Client::new(ClientOptions {
-            idle_max: self.connections,
-            ..ClientOptions::default()
-        });
-        for at in 0..self.streams {
-            let uri = format!(
-                "http://{}/v1/stream/{}",
-                authorities[at % authorities.len()],
-                stream_name(at)
-            );
-            let mut put = Request::put(uri).header("content-type", "application/octet-stream");
-            if let Some(keeps) = self.keeps {
-                put = put.header("stream-retention-bytes", keeps);
-            }
-            let answer = client
-                .call(
-                    put.body(Full::new(Bytes::new())).expect("a request"),
-                    Duration::from_secs(10),
-                )
-                .await
-                .expect("an answer");
-            assert!(answer.status().is_success(), "PUT: {}", answer.status());
-        }
+    async fn append_up_to(&self, authorities: &[String], limit: &Arc<AtomicU64>) -> Run {
+        let Self { streams, keeps, .. } = *self;
+        let url =
+            move |authority: &str, at: usize| format!("http://{authority}/v1/stream/{}", stream_name(at % streams));
+        let put = move |authority: &str, at| match keeps {
+            Some(bytes) => Request::put(url(authority, at)).header("stream-retention-bytes", bytes),
+            None => Request::put(url(authority, at)),
+        };
+        Self { body: 0, ..*self }.each(authorities, streams, put).await;
+        let post = move |authority: &str, at| Request::post(url(authority, at));
+        self.run(authorities, limit, post).await
+    }
+
+    /// Sends requests until the duration is over, or their number reaches `limit`.
+    async fn run(&self, authorities: &[String], limit: &Arc<AtomicU64>, request: impl NumberedRequest) -> Run {
         let body = Bytes::from(vec![b'x'; self.body]);
-        let (began, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
-        let mut tasks = Vec::new();
-        for connection in 0..self.connections {
-            // A client for each, so that each has its own connection.
-            let client = Client::new(ClientOptions {
-                idle_max: 1,
-                ..ClientOptions::default()
-            });
-            let authority = authorities[connection % authorities.len()].clone();
-            let (body, next, budget, load) = (body.clone(), next.clone(), budget.clone(), *self);
-            tasks.push(net::rt::spawn("appender", async move {
-                let (mut latencies, mut failed) = (Vec::new(), 0_u64);
-                while began.elapsed() < load.span
-                    && budget
-                        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-                        .is_ok()
-                {
-                    let stream = stream_name(next.fetch_add(1, Ordering::Relaxed) % load.streams);
-                    let post = Request::post(format!("http://{authority}/v1/stream/{stream}"))
-                        .header("content-type", "application/octet-stream")
-                        .body(Full::new(body.clone()));
-                    let sent = Instant::now();
-                    match client.call(post.expect("a request"), Duration::from_secs(10)).await {
-                        Ok(answer) if answer.status().is_success() => latencies.push(sent.elapsed().as_micros() as u64),
-                        _ => failed += 1,
-                    }
-                }
-                (latencies, failed)
-            }));
-        }
-        let (mut latencies_us, mut failed) = (Vec::new(), 0);
-        for task in tasks {
-            let (of_one, failed_of_one) = task.await.expect("an appender");
-            latencies_us.extend(of_one);
-            failed += failed_of_one;
-        }
-        latencies_us.sort_unstable();
-        Run {
-            acknowledged: latencies_us.len() as u64,
-            failed,
-            span: began.elapsed(),
-            latencies_us,
-        }
+        let sent = Arc::new(AtomicU64::new(0));
+        let span = self.span;
+        let started = Instant::now();
+        let client = |number: usize| {
+            let authority = authorities[number % authorities.len()].clone();
+            let (body, sent, limit, request) = (body.clone(), sent.clone(), limit.clone(), request.clone());
+            async move {
+                let client = connection();
+                let next = || {
+                    let at = sent.fetch_add(1, Ordering::Relaxed);
+                    (at < limit.load(Ordering::Relaxed) && started.elapsed() < span).then(|| {
+                        let request = request(&authority, at as usize);
+                        send(
+                            &client,
+                            request.header("content-type", "application/octet-stream"),
+                            body.clone(),
+                        )
+                    })
+                };
+                closed_loop(next).await
+            }
+        };
+        Run(run_clients(self.connections, client).await.expect("no client panics"))
     }
 }
 
+/// Builds a request from the server's address and the request's number.
+pub(crate) trait NumberedRequest: Fn(&str, usize) -> Builder + Clone + Send + Sync + 'static {}
+
+impl<F: Fn(&str, usize) -> Builder + Clone + Send + Sync + 'static> NumberedRequest for F {}
+
 impl Run {
-    /// Acknowledged appends per second.
-    pub(crate) fn per_second(&self) -> f64 {
-        self.acknowledged as f64 / self.span.as_secs_f64()
+    /// The number of acknowledged appends.
+    pub(crate) fn acknowledged(&self) -> u64 {
+        self.0.count()
     }
 
-    fn quantile_us(&self, of: f64) -> u64 {
-        quantile(&self.latencies_us, of)
+    /// Acknowledged appends per second.
+    pub(crate) fn per_second(&self) -> f64 {
+        self.0.per_second(self.acknowledged())
     }
 
     /// A summary for people.
     pub(crate) fn sentence(&self) -> String {
-        let (p50, p99) = (self.quantile_us(0.5) as f64 / 1e3, self.quantile_us(0.99) as f64 / 1e3);
-        let failed = if self.failed == 0 {
-            String::new()
-        } else {
-            format!(" · {} FAILED", self.failed)
+        let [p50, p99] = [50.0, 99.0].map(|percentile| self.0.latency_us(percentile) as f64 / 1e3);
+        let failed = match self.0.failures {
+            0 => String::new(),
+            failures => format!(" · {failures} FAILED"),
         };
         format!(
             "{:.0} appends/s · p50 {p50:.2} ms · p99 {p99:.2} ms{failed}",
@@ -215,8 +192,8 @@ impl Run {
     /// The figures for tools.
     pub(crate) fn figures(&self, more: Option<Value>) -> Value {
         json!({
-            "acknowledged": self.acknowledged, "failed": self.failed, "per_second": self.per_second(),
-            "p50_us": self.quantile_us(0.5), "p99_us": self.quantile_us(0.99), "more": more,
+            "acknowledged": self.acknowledged(), "failed": self.0.failures, "per_second": self.per_second(),
+            "p50_us": self.0.latency_us(50.0), "p99_us": self.0.latency_us(99.0), "more": more,
         })
     }
 }

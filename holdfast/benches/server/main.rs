@@ -16,14 +16,14 @@
 
 mod answer;
 mod cold;
+#[path = "../../src/cli/bench/generator.rs"]
+mod generator;
 mod live;
 mod load;
 #[expect(dead_code, reason = "tests of storage use all of it")]
 #[path = "../../../storage/s3/tests/moto/mod.rs"]
 mod moto;
 mod null;
-#[path = "../../../storage/tests/ports/mod.rs"]
-mod ports;
 mod processes;
 mod replace;
 mod scaling;
@@ -34,12 +34,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use harness::{Server, ports};
 use http::Request;
 use http_body_util::Full;
 use live::FanOut;
 use load::Load;
 use net::serve::Client;
-use processes::{Server, cpu_us};
+use processes::{Usage, cpu_us};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -105,8 +106,8 @@ fn report(name: &str, sentence: &str, figures: serde_json::Value) {
     let _ = std::io::stdout().flush();
 }
 
-async fn start_one(folder: &Path) -> Server {
-    processes::start(folder, "data", 1, "").await.remove(0)
+fn start_one(folder: &Path) -> Server {
+    processes::start(folder, "data", 1, "").remove(0)
 }
 
 async fn null_server(load: &Load) {
@@ -124,12 +125,12 @@ const PEER_US: f64 = 23.0;
 async fn append(name: &str, nodes: usize, load: &Load) {
     let peer = async || {
         let folder = tempfile::tempdir().expect("a folder");
-        let peer = processes::peer(folder.path()).await?;
+        let peer = processes::peer(folder.path())?;
         Some(append_to("append-peer", vec![peer], load).await)
     };
     let before = peer().await;
     let folder = tempfile::tempdir().expect("a folder");
-    let cost = append_to(name, processes::start(folder.path(), "data", nodes, "").await, load).await;
+    let cost = append_to(name, processes::start(folder.path(), "data", nodes, ""), load).await;
     if let (Some(before), Some(after)) = (before, peer().await) {
         let times = cost / f64::midpoint(before, after);
         let mut sentence = format!("{times:.1} times the CPU an append of the other server");
@@ -153,7 +154,7 @@ async fn append_to(name: &str, servers: Vec<Server>, load: &Load) -> f64 {
     .await;
     let before = cpu_us(&servers);
     let run = load.append(&authorities).await;
-    let per_append = (cpu_us(&servers) - before) as f64 / run.acknowledged.max(1) as f64;
+    let per_append = (cpu_us(&servers) - before) as f64 / run.acknowledged().max(1) as f64;
     let null = null::serve().await;
     let ceiling = Load {
         span: Duration::from_secs(3),
@@ -175,7 +176,7 @@ async fn append_to(name: &str, servers: Vec<Server>, load: &Load) -> f64 {
 
 async fn idle() {
     let folder = tempfile::tempdir().expect("a folder");
-    let server = start_one(folder.path()).await;
+    let server = start_one(folder.path());
     net::rt::sleep(Duration::from_secs(3)).await;
     let before = server.cpu_us();
     net::rt::sleep(Duration::from_secs(5)).await;
@@ -195,30 +196,33 @@ async fn idle() {
 
 async fn restart(records: usize) {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut server = start_one(folder.path()).await;
+    let mut server = start_one(folder.path());
     let load = Load {
         span: Duration::from_secs(120),
         ..Load::default()
     };
     let run = load.append_count(&[server.authority.clone()], records).await;
-    server.restart();
+    server.kill();
+    server.start().unwrap();
+    let started = std::time::Instant::now();
     let path = format!("/v1/stream/{}?offset=-1", load::stream_name(0));
-    let took = server.ready(&path).await;
+    server.wait_for_path(&path).unwrap();
+    let took = started.elapsed();
     report(
         "restart",
         &format!(
             "killed with {} records of 1 KiB, readable after {} ms",
-            run.acknowledged,
+            run.acknowledged(),
             took.as_millis()
         ),
-        json!({ "records": run.acknowledged, "readable_after_ms": took.as_millis() as u64 }),
+        json!({ "records": run.acknowledged(), "readable_after_ms": took.as_millis() as u64 }),
     );
 }
 
 /// Reads a stream of `mib` MiB with clients that take about 1 MiB/s each, for some seconds.
 async fn slow_readers(readers: usize, mib: usize) {
     let folder = tempfile::tempdir().expect("a folder");
-    let server = start_one(folder.path()).await;
+    let server = start_one(folder.path());
     let authority = server.authority.clone();
     write_large(&authority, "large", mib, 4 * KIB * KIB).await;
     let (written, _) = server.memory_kib();
@@ -265,8 +269,8 @@ async fn fan_out(subscribers: usize) {
     let turns = if processes::has_peer() { 3 } else { 1 };
     for _ in 0..turns {
         let folder = tempfile::tempdir().expect("a folder");
-        fan_out_of("fan-out", subscribers, &start_one(folder.path()).await).await;
-        if let Some(peer) = processes::peer(folder.path()).await {
+        fan_out_of("fan-out", subscribers, &start_one(folder.path())).await;
+        if let Some(peer) = processes::peer(folder.path()) {
             fan_out_of("fan-out-peer", subscribers, &peer).await;
         }
     }
@@ -288,8 +292,8 @@ async fn fan_out_of(name: &str, subscribers: usize, server: &Server) {
             done.events,
             done.expected,
             done.cpu_us_per_event,
-            f64::from(done.p50_us) / 1e3,
-            f64::from(done.p99_us) / 1e3,
+            done.p50_us as f64 / 1e3,
+            done.p99_us as f64 / 1e3,
             done.kib_waiting,
             done.kib_delivered,
             done.kib_highest
@@ -302,13 +306,13 @@ async fn fan_out_of(name: &str, subscribers: usize, server: &Server) {
 /// restarted and has empty caches.
 async fn catch_up(mib: usize) {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut server = start_one(folder.path()).await;
+    let mut server = start_one(folder.path());
     write_large(&server.authority, "history", mib, 64 * KIB).await;
     read_again_and_again("catch-up", &server, mib).await;
-    server.restart();
-    server.ready("/readyz/cluster").await;
+    server.kill();
+    server.start_ready().unwrap();
     // Otherwise the first read would wait for an election.
-    server.ready("/v1/stream/history?offset=now").await;
+    server.wait_for_path("/v1/stream/history?offset=now").unwrap();
     read_again_and_again("catch-up-disk", &server, mib).await;
 }
 
@@ -362,7 +366,7 @@ async fn write_large(authority: &str, name: &str, mib: usize, append_bytes: usiz
 /// Measures the memory of idle streams.
 async fn idle_streams(streams: usize) {
     let folder = tempfile::tempdir().expect("a folder");
-    let server = start_one(folder.path()).await;
+    let server = start_one(folder.path());
     let load = Load {
         streams: 1,
         body: 100,

@@ -3,10 +3,11 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::Server;
 use serde_json::json;
 
 use crate::load::Load;
-use crate::processes::{Server, start};
+use crate::processes::start;
 use crate::{KIB, report, write_large};
 
 /// So many streams hold the data, so that every group has some.
@@ -15,7 +16,7 @@ const STREAMS: usize = 16;
 /// Three nodes hold so many MiB, and the third loses them. Clients append to the two others: before, meanwhile and afterwards.
 pub(crate) async fn replace(mib: usize, load: &Load) {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut servers = start(folder.path(), "data", 3, "").await;
+    let mut servers = start(folder.path(), "data", 3, "");
     for stream in 0..STREAMS {
         write_large(
             &servers[0].authority,
@@ -29,8 +30,8 @@ pub(crate) async fn replace(mib: usize, load: &Load) {
     let before = load.append(&others).await;
 
     servers[2].kill();
-    std::fs::remove_dir_all(folder.path().join("data-3")).expect("the data directory");
-    servers[2].restart();
+    std::fs::remove_dir_all(servers[2].data_dir()).expect("the data directory");
+    servers[2].start().unwrap();
     // The order is refused until the others have seen the empty directory.
     let lost = Instant::now();
     while !operate(&servers[0], &["replace", "3"]).await {
@@ -60,7 +61,7 @@ pub(crate) async fn replace(mib: usize, load: &Load) {
 /// Runs `holdfast cluster …`; whether it succeeds.
 async fn operate(server: &Server, arguments: &[&str]) -> bool {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-    let url = format!("http://{}", server.authority);
+    let url = server.url();
     command.arg("cluster").args(arguments).args(["--url", &url]);
     let status = net::rt::blocking(move || command.stdout(Stdio::null()).stderr(Stdio::null()).status());
     status.await.expect("a thread").expect("the program starts").success()

@@ -1,24 +1,22 @@
 //! Cost per stream of creation, trimming, deletion and expiry, at two numbers of streams. It must not grow with their number.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use harness::Server;
 use http::{Method, Request, Response};
 use http_body_util::Full;
-use net::serve::{Client, ClientOptions};
+use net::serve::Client;
 use serde_json::json;
 
-use crate::processes::Server;
+use crate::load::Load;
+use crate::processes::Usage;
 use crate::{report, start_one};
 
 const PHASES: [&str; 4] = ["creation", "trimming", "deletion", "expiry"];
 
 /// The highest ratio of the cost per stream that passes.
 const RATIO_MAX: f64 = 1.5;
-
-const CONNECTIONS: usize = 32;
 
 /// Bytes of a body, and of the retention of each stream: so each append trims the one before.
 const BODY: usize = 64;
@@ -53,7 +51,7 @@ pub(crate) async fn scaling(few: usize, many: usize) {
 /// The CPU time per stream of each phase on a new node, in µs, including the work that it leaves to the background.
 async fn costs(streams: usize) -> [f64; 4] {
     let folder = tempfile::tempdir().expect("a folder");
-    let server = &start_one(folder.path()).await;
+    let server = &start_one(folder.path());
     let began = Instant::now();
     let retention = Some(("stream-retention-bytes", BODY as u64));
     let creation = cpu_us(server, each(server, streams, Method::PUT, retention)).await;
@@ -61,8 +59,8 @@ async fn costs(streams: usize) -> [f64; 4] {
     let ttl_s = 2 * began.elapsed().as_secs() + 5;
 
     let trimming = cpu_us(server, each(server, streams, Method::POST, None)).await;
-    let first_byte = format!("bench/0?offset={:020}", 0);
-    let read = send(&Client::default(), server, Method::GET, &first_byte, None).await;
+    let first_byte = format!("/v1/stream/bench/0?offset={:020}", 0);
+    let read = get(server, &first_byte).await;
     assert_eq!(read.status(), 410, "the append has trimmed the stream");
 
     let deletion = cpu_us(server, each(server, streams, Method::DELETE, None)).await;
@@ -90,30 +88,29 @@ async fn cpu_us(server: &Server, phase: impl Future<Output = ()>) -> u64 {
     }
 }
 
-/// Sends one request for each stream.
-async fn each(server: &Server, streams: usize, method: Method, header: Option<(&str, u64)>) {
-    let next = AtomicUsize::new(0);
-    let connection = async |_| {
-        let client = Client::new(ClientOptions {
-            idle_max: 1,
-            ..ClientOptions::default()
-        });
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= streams {
-                return;
-            }
-            call(&client, server, method.clone(), &format!("bench/{number}"), header).await;
+/// Sends one request for each stream. `PUT` and `POST` have a body.
+async fn each(server: &Server, streams: usize, method: Method, header: Option<(&'static str, u64)>) {
+    let body = if method == Method::DELETE { 0 } else { BODY };
+    let request = move |authority: &str, number| {
+        let request = Request::builder()
+            .method(&method)
+            .uri(format!("http://{authority}/v1/stream/bench/{number}"));
+        match header {
+            Some((name, value)) => request.header(name, value),
+            None => request,
         }
     };
-    join_all((0..CONNECTIONS).map(connection)).await;
+    let load = Load {
+        body,
+        ..Load::default()
+    };
+    load.each(std::slice::from_ref(&server.authority), streams, request)
+        .await;
 }
 
 async fn until_bucket_is_empty(server: &Server) {
-    let client = Client::default();
     loop {
-        let response = call(&client, server, Method::GET, "bench", None).await;
-        let bucket: serde_json::Value = serde_json::from_slice(response.body()).expect("JSON");
+        let bucket: serde_json::Value = serde_json::from_slice(get(server, "/bench").await.body()).expect("JSON");
         if bucket["streams"].as_u64().expect("a count") == 0 {
             return;
         }
@@ -121,40 +118,11 @@ async fn until_bucket_is_empty(server: &Server) {
     }
 }
 
-/// Sends a request that must succeed.
-async fn call(
-    client: &Client,
-    server: &Server,
-    method: Method,
-    path: &str,
-    header: Option<(&str, u64)>,
-) -> Response<Bytes> {
-    let response = send(client, server, method, path, header).await;
-    assert!(response.status().is_success(), "{path}: {}", response.status());
-    response
-}
-
-/// Sends a request. `PUT` and `POST` have a body.
-async fn send(
-    client: &Client,
-    server: &Server,
-    method: Method,
-    path: &str,
-    header: Option<(&str, u64)>,
-) -> Response<Bytes> {
-    let len = if matches!(method, Method::PUT | Method::POST) {
-        BODY
-    } else {
-        0
-    };
-    let route = if path.contains('/') { "v1/stream/" } else { "" };
-    let mut request = Request::builder()
-        .method(method)
-        .uri(format!("http://{}/{route}{path}", server.authority))
-        .header("content-type", "application/octet-stream");
-    if let Some((name, value)) = header {
-        request = request.header(name, value);
-    }
-    let request = request.body(Full::new(vec![b'x'; len].into())).expect("a request");
-    client.call(request, Duration::from_secs(60)).await.expect("a response")
+async fn get(server: &Server, path: &str) -> Response<Bytes> {
+    let request = Request::get(server.url() + path).body(Full::new(Bytes::new()));
+    let client = Client::default();
+    client
+        .call(request.expect("a request"), Duration::from_secs(60))
+        .await
+        .expect("a response")
 }

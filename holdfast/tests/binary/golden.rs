@@ -71,7 +71,7 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
     let TestRequest(method, path, headers, body) = request;
     let mut request = Request::builder()
         .method(method.as_str())
-        .uri(format!("http://{}{path}", server.address));
+        .uri(format!("http://{}{path}", server.server.authority));
     for (name, value) in headers {
         request = request.header(name, value);
     }

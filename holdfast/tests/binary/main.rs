@@ -10,22 +10,24 @@ mod traces;
 
 use std::{
     ffi::OsStr,
-    io::{BufRead, BufReader, Lines},
+    io::{BufRead, BufReader, Lines, PipeReader, pipe},
     net::TcpStream,
     os::unix::ffi::OsStrExt,
     os::unix::process::ExitStatusExt,
     path::Path,
-    process::{Child, ChildStderr, Command, Output, Stdio},
+    process::{Command, Output},
     time::Duration,
 };
 
 use bytes::Bytes;
+use harness::{Builder, Server};
 use http::Request;
 use http_body_util::Full;
 use net::{
     rt,
     serve::{Client, ClientOptions},
 };
+use tempfile::TempDir;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_holdfast");
 
@@ -39,49 +41,56 @@ fn stderr_of(output: &Output) -> String {
 
 /// A server that runs until it is dropped.
 struct Running {
-    child: Child,
-    address: String,
+    server: Server,
     /// Keeps its connection: a node with few open files accepts a single client.
     client: Client,
+    /// Holds the log.
+    _directory: TempDir,
 }
 
 impl Running {
-    fn of(child: Child, address: String) -> Self {
-        let client = Client::new(ClientOptions::default());
-        Self { child, address, client }
+    /// A node that is configured by flags and not started yet. The kernel chooses its port.
+    fn new(data: &Path, log_filter: &str, more: &[&str]) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let builder = Builder::new(BINARY, directory.path()).env("HOLDFAST_LOG", log_filter);
+        let mut server = builder.node_at("node", "127.0.0.1:0");
+        let data = data.to_str().expect("UTF-8");
+        let arguments = [&["serve", "--listen", "127.0.0.1:0", "--data-dir", data], more].concat();
+        server.arguments = arguments.into_iter().map(Into::into).collect();
+        Self {
+            server,
+            client: Client::new(ClientOptions::default()),
+            _directory: directory,
+        }
     }
 
     fn start(data: &Path, more: &[&str]) -> Self {
-        let (running, mut rest) = Self::begin(Command::new(BINARY).env("HOLDFAST_LOG", "warn"), data, more);
-        // Drains the pipe, so that the node's log can't fill it.
-        let reading = move || while rest.next().is_some() {};
-        #[expect(clippy::disallowed_methods, reason = "the thread belongs to no node")]
-        drop(std::thread::spawn(reading));
+        let mut running = Self::new(data, "warn", more);
+        running.server.start().unwrap();
+        running.server.wait_for_log("listening on").unwrap();
+        let log = running.server.log_since_start();
+        running.find_address(log.lines().map(str::to_owned));
         running
     }
 
-    /// Starts a server by a command that runs the program, and returns the lines that follow its address.
-    fn begin(command: &mut Command, data: &Path, more: &[&str]) -> (Self, Lines<BufReader<ChildStderr>>) {
-        let mut child = command
-            .args(["serve", "--listen", "127.0.0.1:0", "--data-dir"])
-            .arg(data)
-            .args(more)
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the program runs");
-        let mut lines = BufReader::new(child.stderr.take().expect("piped")).lines();
-        let address = lines.find_map(|line| {
-            let line = line.expect("text");
-            Some(line.trim().strip_prefix("listening on ")?.split(',').next()?.to_owned())
-        });
-        let running = Self::of(child, address.expect("it says where it listens"));
-        (running, lines)
+    /// Starts it with standard error in a pipe, and returns the lines that follow its address.
+    fn start_piped(&mut self) -> Lines<BufReader<PipeReader>> {
+        let (reader, writer) = pipe().expect("a pipe");
+        self.server.start_with(|command| command.stderr(writer)).unwrap();
+        let mut lines = BufReader::new(reader).lines();
+        self.find_address(lines.by_ref().map(|line| line.expect("text")));
+        lines
+    }
+
+    fn find_address(&mut self, mut lines: impl Iterator<Item = String>) {
+        let address = |line: String| Some(line.trim().strip_prefix("listening on ")?.split(',').next()?.to_owned());
+        self.server.authority = lines.find_map(address).expect("it prints its address");
     }
 
     async fn call(&self, method: &str, body: &'static [u8]) -> Bytes {
         let request = Request::builder()
             .method(method)
-            .uri(format!("http://{}/v1/stream/s", self.address))
+            .uri(format!("http://{}/v1/stream/s", self.server.authority))
             .header("content-type", "text/plain")
             .body(Full::new(Bytes::from_static(body)))
             .expect("a request");
@@ -95,20 +104,10 @@ impl Running {
     }
 
     fn terminate(mut self) -> Option<i32> {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").arg(pid).status().expect("kill").success());
-        let status = self.child.wait().expect("an end");
+        let status = self.server.stop().unwrap();
         // A process that was killed by a signal has no code.
         assert_eq!(status.signal(), None, "{status}");
         status.code()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The process may have exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -190,7 +189,7 @@ fn a_directory_or_address_in_use_is_refused() {
     let output = run(&[
         "serve",
         "--listen",
-        &running.address,
+        &running.server.authority,
         "--data-dir",
         other.to_str().expect("UTF-8"),
     ]);
@@ -277,8 +276,8 @@ fn acknowledged_appends_survive_a_restart() {
 fn a_node_runs_with_closed_standard_error() {
     rt::block_on(async {
         let folder = tempfile::tempdir().expect("a folder");
-        let (running, lines) = Running::begin(Command::new(BINARY).env("HOLDFAST_LOG", "trace"), folder.path(), &[]);
-        drop(lines);
+        let mut running = Running::new(folder.path(), "trace", &[]);
+        drop(running.start_piped());
         running.call("PUT", b"x").await;
         assert_eq!(running.call("GET", b"").await, "x");
         assert_eq!(running.terminate(), Some(0));
@@ -291,9 +290,13 @@ fn many_connections_leave_open_files_for_the_node() {
     rt::block_on(async {
         let folder = tempfile::tempdir().expect("a folder");
         let few = "ulimit -n 600 && exec \"$0\" \"$@\"";
-        let (running, mut lines) = Running::begin(Command::new("sh").args(["-c", few, BINARY]), folder.path(), &[]);
+        let mut running = Running::new(folder.path(), "info", &[]);
+        running.server.wrapper = ["sh", "-c", few].map(Into::into).into();
+        let mut lines = running.start_piped();
         // The system accepts connections that the node doesn't.
-        let connections: Vec<_> = (0..750).map(|_| TcpStream::connect(&running.address)).collect();
+        let connections: Vec<_> = (0..750)
+            .map(|_| TcpStream::connect(&running.server.authority))
+            .collect();
         assert!(connections.iter().all(Result::is_ok));
         running.call("PUT", b"x").await;
         assert_eq!(running.call("GET", b"").await, "x");

@@ -2,10 +2,10 @@
 
 use std::{
     io::{self, BufRead, BufReader, PipeReader, PipeWriter, Write, pipe},
-    net::{TcpListener, TcpStream},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
+use harness::{Builder, Signal};
 use net::rt;
 use rustix::io::ioctl_fionbio;
 use serde_json::Value;
@@ -19,17 +19,6 @@ fn full_pipe() -> (PipeReader, PipeWriter) {
     while writer.write(&[b'\n'; 512]).is_ok() {}
     ioctl_fionbio(&writer, false).expect("a mode");
     (reader, writer)
-}
-
-fn signal(child: &Child, name: &str) {
-    let pid = child.id().to_string();
-    assert!(
-        Command::new("kill")
-            .args([name, &pid])
-            .status()
-            .expect("kill")
-            .success()
-    );
 }
 
 /// Reads the lines of a pipe until its other end is closed.
@@ -54,20 +43,14 @@ fn events(lines: &[String]) -> Vec<String> {
 #[test]
 fn a_node_works_if_its_log_is_not_read() {
     let folder = tempfile::tempdir().expect("a folder");
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-    let address = address.expect("a free port").to_string();
     let (reader, writer) = full_pipe();
-    let child = Command::new(BINARY)
-        .args(["serve", "--listen", &address, "--data-dir"])
-        .arg(folder.path())
+    let mut running = Running::new(folder.path(), "trace", &[]);
+    // It cannot print a port that the kernel chooses.
+    running.server = Builder::new(BINARY, folder.path())
         .env("HOLDFAST_LOG", "trace")
-        .stderr(writer)
-        .spawn()
-        .expect("the program runs");
-    let running = Running::of(child, address);
-    while TcpStream::connect(&running.address).is_err() {
-        std::thread::yield_now();
-    }
+        .node("node");
+    running.server.start_with(|command| command.stderr(writer)).unwrap();
+    running.server.wait_for_listener().unwrap();
     rt::block_on(async {
         running.call("PUT", b"").await;
         for _ in 0..100 {
@@ -83,7 +66,8 @@ fn a_node_works_if_its_log_is_not_read() {
 #[test]
 fn a_reader_that_resumes_gets_the_last_lines() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (running, mut rest) = Running::begin(Command::new(BINARY).env("HOLDFAST_LOG", "trace"), folder.path(), &[]);
+    let mut running = Running::new(folder.path(), "trace", &[]);
+    let mut rest = running.start_piped();
     rt::block_on(async {
         running.call("PUT", b"").await;
         // Far more than a pipe holds.
@@ -92,7 +76,7 @@ fn a_reader_that_resumes_gets_the_last_lines() {
         }
     })
     .expect("a runtime");
-    signal(&running.child, "-TERM");
+    running.server.signal(Signal::TERM);
     let last = rest.by_ref().map_while(Result::ok).last();
     assert_eq!(last.as_deref(), Some("holdfast: shut down"));
 }
@@ -126,30 +110,19 @@ fn every_line_is_json_with_a_json_log() {
         events(&lines(&output.stderr[..]))
     };
 
-    config("");
-    let mut child = serve().spawn().expect("the program runs");
-    let mut stderr = BufReader::new(child.stderr.take().expect("piped"));
-    let mut lines_so_far = Vec::new();
-    while !lines_so_far.iter().any(|line: &String| line.contains("node_started")) {
-        let mut line = String::new();
-        assert!(stderr.read_line(&mut line).expect("text") > 0, "{lines_so_far:?}");
-        lines_so_far.push(line);
-    }
-    signal(&child, "-HUP");
-    while !lines_so_far.iter().any(|line| line.contains("sighup_ignored")) {
-        let mut line = String::new();
-        assert!(stderr.read_line(&mut line).expect("text") > 0, "{lines_so_far:?}");
-        lines_so_far.push(line);
-    }
-    signal(&child, "-TERM");
-    lines_so_far.extend(lines(stderr));
-    assert!(child.wait().expect("an end").success());
-    let events = events(&lines_so_far);
+    let mut server = Builder::new(BINARY, folder.path())
+        .settings("log.format = 'json'")
+        .node("json");
+    // A file without a version causes a warning.
+    server.settings.unset("version");
+    server.start().unwrap();
+    server.wait_for_log("node_started").unwrap();
+    server.signal(Signal::HUP);
+    server.wait_for_log("sighup_ignored").unwrap();
+    assert!(server.stop().unwrap().success());
+    let events = events(&lines(server.log_since_start().as_bytes()));
     for event in ["config_warning", "node_started", "shutdown_started"] {
-        assert!(
-            events.iter().any(|lines_so_far| lines_so_far == event),
-            "{event}: {events:?}"
-        );
+        assert!(events.iter().any(|logged| logged == event), "{event}: {events:?}");
     }
     assert_eq!(events.last().map(String::as_str), Some("shutdown_finished"));
 

@@ -50,7 +50,7 @@ fn a_collector_gets_the_steps_of_an_append() {
         &folder.path().join("data"),
         &["--config", config.to_str().expect("UTF-8")],
     );
-    let request = Request::put(format!("http://{}/v1/stream/traced", running.address))
+    let request = Request::put(format!("http://{}/v1/stream/traced", running.server.authority))
         .header("content-type", "text/plain")
         .header("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
         .body(Full::new(bytes::Bytes::from_static(b"one")))

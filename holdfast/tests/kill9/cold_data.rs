@@ -2,12 +2,11 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use net::rt;
+use harness::Server;
 use serde_json::Value;
 
 use super::{
-    ports::free_authorities,
-    process::{Server, client, get, run},
+    process::{builder, client, ensure, eventually, get, run},
     workload::Workload,
 };
 
@@ -28,14 +27,11 @@ async fn total(server: &Server, figure: &str) -> u64 {
 
 /// Waits until all old data has moved, and returns the number of bytes in the cold store.
 async fn moved(server: &Server) -> u64 {
-    for _ in 0..300 {
+    eventually("all data is tiered", async || {
         let (hot, cold) = (total(server, "hot_bytes").await, total(server, "cold_bytes").await);
-        if hot == 0 && cold > 0 {
-            return cold;
-        }
-        rt::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("the data does not move; the log:\n{}", server.log());
+        ensure(hot == 0 && cold > 0, format!("{hot} hot and {cold} cold bytes")).map(|()| cold)
+    })
+    .await
 }
 
 fn files(folder: &Path) -> usize {
@@ -48,27 +44,15 @@ fn files(folder: &Path) -> usize {
 fn data_moves_to_a_folder_while_a_process_is_killed() {
     run(Duration::from_secs(58), async {
         let folder = tempfile::tempdir().unwrap();
-        let [authority] = free_authorities();
-        let data = folder.path().join("data");
-        let file = folder.path().join("node.toml");
-        let config = format!(
-            "version = 1\n[server]\nlisten = {authority:?}\ndata_dir = {data:?}\n[cold]\nbackend = \"local\"\n{SOON}"
-        );
-        fs::write(&file, config).unwrap();
-        let mut server = Server::new(
-            folder.path(),
-            "single",
-            &authority,
-            &["serve", "--config", &file.display().to_string()],
-        );
-        server.start();
-        server.ready("/readyz/cluster").await;
-        let mut load = Workload::start(&[authority], 3).await;
+        let settings = format!("[cold]\nbackend = 'local'\n{SOON}");
+        let mut server = builder(folder.path()).settings(&settings).node("single");
+        let data = server.data_dir();
+        server.start_ready().unwrap();
+        let mut load = Workload::start(&[server.authority.clone()], 3).await;
         for death in 1..=4 {
             load.progress(300 + death * 177, "under load").await;
             server.kill();
-            server.start();
-            server.ready("/readyz/cluster").await;
+            server.start_ready().unwrap();
         }
         load.progress(300, "after the last death").await;
         load.stop().await;
@@ -77,18 +61,21 @@ fn data_moves_to_a_folder_while_a_process_is_killed() {
         println!("{cold} bytes in {objects} files; {}", load.verify().await);
         assert!(objects > 1);
         server.kill();
-        server.start();
-        server.ready("/readyz/cluster").await;
+        server.start_ready().unwrap();
         println!("after a restart: {}", load.verify().await);
     });
 }
 
 mod in_a_bucket {
+    use harness::{ports::free_authorities, start_all};
     use storage::cold::ColdStore as _;
     use storage_s3::S3ColdStore;
 
     use super::*;
-    use crate::{moto::Moto, process::holdfast, three::cluster_with};
+    use crate::{
+        moto::Moto,
+        process::{authorities, cluster, holdfast},
+    };
 
     /// The settings for a bucket of moto, or of the store in the environment, with a prefix.
     fn section(moto: &Moto, prefix: &str) -> String {
@@ -105,33 +92,22 @@ mod in_a_bucket {
         run(Duration::from_secs(58), async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
-            let [authority, unused] = free_authorities();
-            let there = moto.options("").endpoint.expect("it has one");
-            let file = folder.path().join("node.toml");
-            let write = |data: &str, endpoint: &str| {
-                let data = folder.path().join(data);
-                let s3 = section(&moto, "away").replace(&there, endpoint);
-                let server = format!("listen = {authority:?}\ndata_dir = {data:?}");
-                let config = format!("version = 1\n[server]\n{server}\n[cold]\nbackend = \"s3\"\n{s3}");
-                fs::write(&file, config).unwrap();
-            };
-            write("data", &there);
-            let path = file.display().to_string();
-            let mut server = Server::new(folder.path(), "single", &authority, &["serve", "--config", &path]);
-            server.start();
-            server.ready("/readyz/cluster").await;
-            let mut load = Workload::start(std::slice::from_ref(&authority), 2).await;
+            let settings = format!("cold.backend = 's3'\n{}", section(&moto, "away"));
+            let mut server = builder(folder.path()).settings(&settings).node("single");
+            server.start_ready().unwrap();
+            let mut load = Workload::start(std::slice::from_ref(&server.authority), 2).await;
             load.progress(100, "with the bucket").await;
             load.stop().await;
             server.kill();
+            let [unused] = free_authorities();
             let away = format!("http://{unused}");
-            write("data", &away);
-            server.start();
-            server.ready("/readyz/cluster").await;
+            server.settings.set("s3.endpoint", &away);
+            server.start_ready().unwrap();
             println!("without its bucket: {}", load.verify().await);
             server.kill();
 
-            write("other", &away);
+            server.settings.set("server.data_dir", folder.path().join("other"));
+            let path = server.write_config().unwrap();
             let refused = holdfast(&["serve", "--config", &path]).await;
             refused.assert(2, &[&away]);
         });
@@ -144,15 +120,12 @@ mod in_a_bucket {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "lost");
-            let mut servers = cluster_with(folder.path(), &format!("[cold]\nbackend = \"s3\"\n{SOON}{s3}"));
-            servers.iter_mut().for_each(Server::start);
-            for server in &mut servers {
-                server.ready("/readyz/cluster").await;
-            }
-            let authorities: Vec<String> = servers.iter().map(|server| server.authority.clone()).collect();
+            let mut servers = cluster(folder.path(), &format!("[cold]\nbackend = \"s3\"\n{SOON}{s3}"));
+            start_all(&mut servers).unwrap();
+            let authorities = authorities(&servers);
             let mut load = Workload::start(&authorities, 4).await;
             load.progress(1500, "three nodes").await;
-            let first = folder.path().join("node1.toml").display().to_string();
+            let first = servers[0].write_config().unwrap();
             let other = folder.path().join("beside").display().to_string();
             let beside = holdfast(&["restore", "--config", &first, "--data-dir", &other]).await;
             beside.assert(2, &["still runs"]);
@@ -160,12 +133,11 @@ mod in_a_bucket {
             for server in &servers {
                 moved(server).await;
             }
-            // Longer than a backup takes.
-            rt::sleep(Duration::from_secs(3)).await;
+            wait_for_backup(&servers[0], "first").await;
             let before = load.verify().await;
             servers.iter_mut().for_each(Server::kill);
-            for id in 1..=3 {
-                fs::remove_dir_all(folder.path().join(format!("data{id}"))).unwrap();
+            for server in &servers {
+                fs::remove_dir_all(server.data_dir()).unwrap();
             }
 
             let verified = holdfast(&["backup", "verify", "--config", &first, "--streams", "--json"]).await;
@@ -180,10 +152,7 @@ mod in_a_bucket {
             let restored = holdfast(&["restore", "--config", &first]).await;
             restored.assert(0, &[]);
             println!("{}", restored.stdout);
-            servers.iter_mut().for_each(Server::start);
-            for server in &mut servers {
-                server.ready("/readyz/cluster").await;
-            }
+            start_all(&mut servers).unwrap();
             let after = load.verify().await;
             assert_eq!(after, before);
             for (at, authority) in authorities.iter().enumerate() {
@@ -194,23 +163,37 @@ mod in_a_bucket {
             println!("{after}");
 
             // Again, with a single node.
-            rt::sleep(Duration::from_secs(3)).await;
+            wait_for_backup(&servers[0], "second").await;
             servers.iter_mut().for_each(Server::kill);
-            let all = fs::read_to_string(folder.path().join("node1.toml")).unwrap();
-            let (routes, data) = (format!("{:?}", &authorities[1..]), folder.path().join("alone"));
-            let alone = all
-                .replace(&routes, "[]")
-                .replace(&format!("{:?}", folder.path().join("data1")), &format!("{data:?}"));
-            let file = folder.path().join("alone.toml");
-            fs::write(&file, alone).unwrap();
-            let file = file.display().to_string();
+            let alone = &mut servers[0];
+            alone.settings.unset("cluster.routes");
+            alone.settings.set("server.data_dir", folder.path().join("alone"));
+            let file = alone.write_config().unwrap();
             let restored = holdfast(&["restore", "--config", &file]).await;
             restored.assert(0, &[]);
-            let mut alone = Server::new(folder.path(), "alone", &authorities[0], &["serve", "--config", &file]);
-            alone.start();
-            alone.ready("/readyz/cluster").await;
+            alone.start_ready().unwrap();
             assert_eq!(load.verify_at(&authorities[..1]).await, before);
         });
+    }
+
+    /// Waits until every group is backed up with all that was written so far.
+    async fn wait_for_backup(server: &Server, label: &str) {
+        // These streams are in every group.
+        let markers: Vec<String> = (0..16).map(|number| format!("{label}-marker-{number}")).collect();
+        for marker in &markers {
+            let created = holdfast(&["stream", "create", marker, "--url", &server.url()]).await;
+            created.assert(0, &[]);
+        }
+        let config = server.write_config().unwrap();
+        eventually("the backup has all streams", async || {
+            let verified = holdfast(&["backup", "verify", "--streams", "--config", &config]).await;
+            let is_listed = |marker: &String| verified.stdout.contains(&format!("{marker}\n"));
+            ensure(
+                verified.code == Some(0) && markers.iter().all(is_listed),
+                format!("{verified:?}"),
+            )
+        })
+        .await;
     }
 
     /// Removes an object for a moment: `backup verify` must name it.
@@ -231,27 +214,18 @@ mod in_a_bucket {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "three");
-            let mut servers = cluster_with(folder.path(), &format!("[cold]\nbackend = \"s3\"\n{SOON}{s3}"));
-            for server in &mut servers {
-                server.start();
-            }
-            for server in &mut servers {
-                server.ready("/readyz/cluster").await;
-            }
-            let authorities: Vec<String> = servers.iter().map(|server| server.authority.clone()).collect();
+            let mut servers = cluster(folder.path(), &format!("[cold]\nbackend = \"s3\"\n{SOON}{s3}"));
+            start_all(&mut servers).unwrap();
+            let authorities = authorities(&servers);
             let mut load = Workload::start(&authorities, 4).await;
             for server in &mut servers {
                 load.progress(400, "three nodes").await;
                 server.kill();
                 load.progress(300, "two of three").await;
-                server.start();
-                server.ready("/readyz/cluster").await;
+                server.start_ready().unwrap();
             }
             servers.iter_mut().for_each(Server::kill);
-            servers.iter_mut().for_each(Server::start);
-            for server in &mut servers {
-                server.ready("/readyz/cluster").await;
-            }
+            start_all(&mut servers).unwrap();
             load.progress(300, "after all died at once").await;
             load.stop().await;
             for server in &servers {
@@ -271,25 +245,20 @@ mod in_a_bucket {
         run(Duration::from_secs(50), async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
-            let [authority] = free_authorities();
-            let (data, file) = (folder.path().join("data"), folder.path().join("node.toml"));
             for (bucket, secret, word) in [
                 ("no-such-bucket", "$KILL9_SECRET", "no-such-bucket"),
                 ("bucket", "$KILL9_NOT_SET", "KILL9_NOT_SET"),
             ] {
-                let config = format!(
-                    "version = 1\n[server]\nlisten = {authority:?}\ndata_dir = {data:?}\n[cold]\nbackend = \"s3\"\n\
-                     [s3]\nbucket = {bucket:?}\nendpoint = {:?}\naddressing = \"path\"\naccess_key_id = \"key\"\n\
-                     secret_access_key = {secret:?}\n",
-                    moto.options("").endpoint.expect("it has one")
-                );
-                fs::write(&file, config).unwrap();
-                let arguments = ["serve", "--config", &file.display().to_string()];
-                let mut server = Server::new(folder.path(), bucket, &authority, &arguments);
-                server.start();
-                let status = server.end().await;
-                assert_eq!(status.code(), Some(2), "{}", server.log());
-                assert!(server.log().contains(word), "{}", server.log());
+                let settings = format!("cold.backend = 's3'\n{}", section(&moto, "missing"));
+                let mut server = builder(folder.path()).settings(&settings).node(bucket);
+                server
+                    .settings
+                    .set("s3.bucket", bucket)
+                    .set("s3.secret_access_key", secret);
+                server.start().unwrap();
+                let status = server.wait_exit().unwrap();
+                assert_eq!(status.code(), Some(2), "{}", server.log_tail());
+                assert!(server.log_tail().contains(word), "{}", server.log_tail());
             }
         });
     }

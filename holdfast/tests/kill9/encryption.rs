@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use net::rt::{self, TcpStream};
+use harness::{Server, start_all};
+use net::rt::TcpStream;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio_rustls::{
     TlsConnector,
@@ -19,56 +20,46 @@ use tokio_rustls::{
 };
 
 use super::{
-    process::{Server, client, get, holdfast, run},
-    three::cluster_with,
+    process::{authorities, builder, client, cluster, ensure, eventually, get, holdfast, run},
     workload::Workload,
 };
 
-/// Replaces what a node's configuration says after its first lines.
-fn configure(folder: &Path, node: usize, base: &[String], more: &str) {
-    fs::write(
-        folder.join(format!("node{node}.toml")),
-        format!("{}{more}", base[node - 1]),
-    )
-    .unwrap();
+/// Replaces the settings for encryption between nodes.
+fn configure(server: &mut Server, settings: &str) {
+    let remaining = server.settings.unset("cluster.secret").unset("cluster.plain");
+    remaining.merge(&format!("[cluster]\n{settings}"));
 }
 
-async fn restart(server: &mut Server) {
-    server.terminate();
-    assert_eq!(server.end().await.code(), Some(0));
-    server.start();
-    server.ready("/readyz/cluster").await;
-}
-
-/// Restarts a node that the others should not let in, and returns what it says of its connections.
-async fn peers_after_restart(server: &mut Server) -> String {
-    server.terminate();
-    server.end().await;
-    server.start();
-    server.ready("/healthz").await;
-    rt::sleep(Duration::from_secs(1)).await;
-    let status = get(&client(), &format!("http://{}/cluster/status", server.authority)).await;
-    let status: serde_json::Value = serde_json::from_slice(status.expect("an answer").body()).expect("JSON");
-    status["peers"].to_string()
+/// Restarts a node that the others must reject, and waits until it reports this reason for each of them.
+async fn assert_rejected_after_restart(server: &mut Server, reason: &str) {
+    server.stop().unwrap();
+    server.start().unwrap();
+    server.wait_for_path("/healthz").unwrap();
+    eventually("both peers reject the node", async || {
+        let status = get(&client(), &format!("{}/cluster/status", server.url())).await;
+        let status: serde_json::Value = serde_json::from_slice(status.expect("a response").body()).expect("JSON");
+        let peers = status["peers"].as_array().expect("peers");
+        assert!(peers.iter().all(|peer| peer["state"] != "connected"), "{status}");
+        let rejected = peers.iter().filter(|peer| peer.to_string().contains(reason));
+        ensure(rejected.count() == 2, &status["peers"])
+    })
+    .await;
 }
 
 #[test]
 fn a_cluster_changes_over_to_a_shared_secret_under_load() {
     run(Duration::from_secs(59), async {
         let folder = tempfile::tempdir().unwrap();
-        let mut servers = cluster_with(folder.path(), "");
-        let base = [1, 2, 3].map(|node| fs::read_to_string(folder.path().join(format!("node{node}.toml"))).unwrap());
-        servers.iter_mut().for_each(Server::start);
-        for server in &mut servers {
-            server.ready("/readyz/cluster").await;
-        }
-        let authorities: Vec<String> = servers.iter().map(|server| server.authority.clone()).collect();
+        let mut servers = cluster(folder.path(), "");
+        start_all(&mut servers).unwrap();
+        let authorities = authorities(&servers);
         let mut load = Workload::start(&authorities, 4).await;
         let secret = "secret = \"$KILL9_CLUSTER_SECRET\"\n";
         for more in [&format!("{secret}plain = \"accept\"\n"), secret] {
-            for node in 1..=3 {
-                configure(folder.path(), node, &base, more);
-                restart(&mut servers[node - 1]).await;
+            for server in &mut servers {
+                configure(server, more);
+                assert_eq!(server.stop().unwrap().code(), Some(0));
+                server.start_ready().unwrap();
                 load.progress(50, "two nodes, or three").await;
             }
         }
@@ -80,11 +71,10 @@ fn a_cluster_changes_over_to_a_shared_secret_under_load() {
             ("", "closed the connection"),
             ("secret = \"$KILL9_OTHER_SECRET\"\n", "cluster.secret"),
         ] {
-            configure(folder.path(), 3, &base, more);
-            let peers = peers_after_restart(&mut servers[2]).await;
-            assert!(peers.contains(because) && !peers.contains("\"connected\""), "{peers}");
+            configure(&mut servers[2], more);
+            assert_rejected_after_restart(&mut servers[2], because).await;
         }
-        servers[0].ready("/readyz/cluster").await;
+        servers[0].wait_ready().unwrap();
     });
 }
 
@@ -148,22 +138,14 @@ fn nodes_prove_by_certificates_that_they_belong_to_the_cluster() {
         let (authority, stranger) = (Authority::new(), Authority::new());
         let ca = folder.path().join("ca.pem");
         fs::write(&ca, &authority.pem).unwrap();
-        authority.issue(folder.path(), "own", false);
-        stranger.issue(folder.path(), "strange", false);
-        let settings = |name: &str| {
-            let file = |kind| folder.path().join(format!("{name}.{kind}"));
-            let (certificate, key) = (file("pem"), file("key"));
-            format!("ca = {ca:?}\n[tls]\ncertificate = {certificate:?}\nkey = {key:?}\nplain = \"accept\"\n")
-        };
-        let mut servers = cluster_with(folder.path(), &settings("own"));
-        servers.iter_mut().for_each(Server::start);
-        for server in &mut servers {
-            server.ready("/readyz/cluster").await;
-        }
-        let config = folder.path().join("node3.toml");
-        let strange = fs::read_to_string(&config).unwrap().replace("own.", "strange.");
-        fs::write(&config, &strange).unwrap();
-        let checked = holdfast(&["config", "check", config.to_str().unwrap()]).await;
+        let own = authority.issue(folder.path(), "own", false);
+        let strange = stranger.issue(folder.path(), "strange", false);
+        let tls = |[certificate, key]: [PathBuf; 2]| format!("tls.certificate = {certificate:?}\ntls.key = {key:?}\n");
+        let settings = format!("cluster.ca = {ca:?}\ntls.plain = 'accept'\n{}", tls(own));
+        let mut servers = cluster(folder.path(), &settings);
+        start_all(&mut servers).unwrap();
+        servers[2].settings.merge(&tls(strange));
+        let checked = holdfast(&["config", "check", &servers[2].write_config().unwrap()]).await;
         checked.assert(2, &["does not lead to a certificate in cluster.ca"]);
         // Only node 3 trusts the stranger.
         fs::write(
@@ -171,9 +153,8 @@ fn nodes_prove_by_certificates_that_they_belong_to_the_cluster() {
             format!("{}{}", authority.pem, stranger.pem),
         )
         .unwrap();
-        fs::write(&config, strange.replace("ca.pem", "both.pem")).unwrap();
-        let peers = peers_after_restart(&mut servers[2]).await;
-        assert!(!peers.contains("\"connected\"") && peers.contains("alert"), "{peers}");
+        servers[2].settings.set("cluster.ca", folder.path().join("both.pem"));
+        assert_rejected_after_restart(&mut servers[2], "alert").await;
     });
 }
 
@@ -183,39 +164,34 @@ fn a_certificate_is_replaced_while_the_node_runs() {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::new();
         let [certificate, key] = authority.issue(folder.path(), "node", false);
-        let [authority_at] = super::ports::free_authorities();
-        let config = folder.path().join("node.toml");
-        let data = folder.path().join("data");
-        let text = format!(
-            "version = 1\n[server]\nlisten = {authority_at:?}\ndata_dir = {data:?}\n[tls]\ncertificate = {certificate:?}\nkey = {key:?}\n"
-        );
-        fs::write(&config, text).unwrap();
-        let arguments = ["serve", "--config", &config.display().to_string()];
-        let mut server = Server::new(folder.path(), "node", &authority_at, &arguments);
-        server.start();
-        while TcpStream::connect(&authority_at).await.is_err() {
-            rt::sleep(Duration::from_millis(20)).await;
-        }
+        let mut server = builder(folder.path()).node("node");
+        server
+            .settings
+            .set("tls.certificate", &certificate)
+            .set("tls.key", &key);
+        server.start().unwrap();
+        server.wait_for_listener().unwrap();
         let first = authority.presented_by(&server).await;
 
         // Half a file, then a certificate without its key: the former one stays.
         let whole = fs::read(&certificate).unwrap();
         fs::write(&certificate, &whole[..whole.len() / 2]).unwrap();
-        server.until_log("the former ones stay in force").await;
+        server.wait_for_log("the former ones stay in force").unwrap();
         assert_eq!(authority.presented_by(&server).await, first);
         authority.issue(folder.path(), "other", false);
         fs::copy(folder.path().join("other.pem"), &certificate).unwrap();
-        server.until_log("tls.key is not the key of tls.certificate").await;
+        server
+            .wait_for_log("tls.key is not the key of tls.certificate")
+            .unwrap();
         assert_eq!(authority.presented_by(&server).await, first);
         fs::copy(folder.path().join("other.key"), &key).unwrap();
-        server.until_log("certificates were read again").await;
+        server.wait_for_log("certificates were read again").unwrap();
         assert_ne!(authority.presented_by(&server).await, first);
 
-        server.terminate();
-        server.end().await;
+        server.stop().unwrap();
         authority.issue(folder.path(), "node", true);
-        server.start();
-        assert_eq!(server.end().await.code(), Some(2));
-        assert!(server.log().contains("expired on"), "{}", server.log());
+        server.start().unwrap();
+        assert_eq!(server.wait_exit().unwrap().code(), Some(2));
+        assert!(server.log_tail().contains("expired on"), "{}", server.log_tail());
     });
 }

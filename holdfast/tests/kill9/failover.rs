@@ -4,26 +4,33 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use harness::{Server, start_all};
 use http::Request;
 use http_body_util::Full;
 use net::rt;
 
-use super::{
-    process::{client, run},
-    three::cluster_with,
-};
+use super::process::{client, cluster, ensure, eventually, get, run};
 
 /// Concurrent streams, enough for every group.
 const STREAMS: usize = 16;
 
-/// Appends to a new stream of this node, and returns the longest time between two acknowledgements after the kill.
-async fn longest_gap(uri: String, killed: Arc<AtomicBool>, stop: Arc<AtomicBool>) -> Duration {
+/// The state that the test shares with its writers.
+#[derive(Default)]
+struct Progress {
+    /// The number of streams that exist and get appends.
+    writing: AtomicUsize,
+    is_killed: AtomicBool,
+}
+
+/// Appends to a new stream until an append that was sent after the kill is acknowledged. Returns the longest time between two
+/// acknowledgements after the kill.
+async fn longest_gap(uri: String, progress: Arc<Progress>) -> Duration {
     let client = client();
     let call = async |method: &str| {
         let request = Request::builder().method(method).uri(&uri);
@@ -35,18 +42,40 @@ async fn longest_gap(uri: String, killed: Arc<AtomicBool>, stop: Arc<AtomicBool>
         answer.is_ok_and(|answer| answer.status().is_success())
     };
     while !call("PUT").await {}
+    progress.writing.fetch_add(1, Ordering::SeqCst);
     let (mut longest, mut last) = (Duration::ZERO, Instant::now());
-    while !stop.load(Ordering::SeqCst) {
+    loop {
+        let is_last = progress.is_killed.load(Ordering::SeqCst);
         if call("POST").await {
-            if killed.load(Ordering::SeqCst) {
+            if progress.is_killed.load(Ordering::SeqCst) {
                 longest = longest.max(last.elapsed());
+            }
+            if is_last {
+                return longest;
             }
             last = Instant::now();
         }
         rt::sleep(Duration::from_millis(5)).await;
     }
-    // An append that is never acknowledged counts, too.
-    longest.max(last.elapsed())
+}
+
+/// Waits until leadership is balanced: each node leads one or two of the four groups.
+async fn wait_for_balance(servers: &[Server]) {
+    let client = client();
+    eventually("leadership is balanced", async || {
+        for server in servers {
+            let metrics = get(&client, &format!("{}/metrics", server.url())).await;
+            let metrics = metrics.map_err(|error| error.to_string())?;
+            let is_leader = |line: &&str| line.starts_with("holdfast_raft_leads{") && line.ends_with(" 1");
+            let led = String::from_utf8_lossy(metrics.body())
+                .lines()
+                .filter(is_leader)
+                .count();
+            ensure((1..=2).contains(&led), format!("{} leads {led} groups", server.name))?;
+        }
+        Ok(())
+    })
+    .await;
 }
 
 #[test]
@@ -54,27 +83,25 @@ fn appends_continue_when_a_leader_is_killed() {
     let kills = std::env::var("KILLS").map_or(2, |kills| kills.parse().expect("KILLS is a number"));
     run(Duration::from_secs(40 + 12 * kills), async move {
         let folder = tempfile::tempdir().unwrap();
-        let mut servers = cluster_with(folder.path(), "");
-        servers.iter_mut().for_each(|server| server.start());
+        let mut servers = cluster(folder.path(), "");
+        start_all(&mut servers).unwrap();
         let mut gaps = Vec::new();
         for kill in 0..kills {
-            for server in &mut servers {
-                server.ready("/readyz/cluster").await;
-            }
-            // Waits until leadership is balanced again.
-            rt::sleep(Duration::from_secs(4)).await;
+            wait_for_balance(&servers).await;
             let victim = kill as usize % 3;
-            let (killed, stop): (Arc<AtomicBool>, Arc<AtomicBool>) = Default::default();
+            let progress = Arc::new(Progress::default());
             let at = servers[(victim + 1) % 3].authority.clone();
             let appending: Vec<_> = (0..STREAMS)
                 .map(|stream| format!("http://{at}/v1/stream/kill-{kill}-{stream}"))
-                .map(|uri| rt::spawn("appends", longest_gap(uri, killed.clone(), stop.clone())))
+                .map(|uri| rt::spawn("appends", longest_gap(uri, progress.clone())))
                 .collect();
-            rt::sleep(Duration::from_secs(1)).await;
-            killed.store(true, Ordering::SeqCst);
+            eventually("all streams get appends", async || {
+                let writing = progress.writing.load(Ordering::SeqCst);
+                ensure(writing == STREAMS, writing)
+            })
+            .await;
             servers[victim].kill();
-            rt::sleep(Duration::from_secs(4)).await;
-            stop.store(true, Ordering::SeqCst);
+            progress.is_killed.store(true, Ordering::SeqCst);
             let mut waited = Vec::new();
             for gap in appending {
                 waited.push(gap.await.expect("nothing panics"));
@@ -87,7 +114,7 @@ fn appends_continue_when_a_leader_is_killed() {
                 waited.len()
             );
             gaps.extend(waited);
-            servers[victim].start();
+            servers[victim].start_ready().unwrap();
         }
         gaps.sort_unstable();
         assert!(!gaps.is_empty(), "no node that was killed led anything");

@@ -11,7 +11,7 @@
 //! | `reconfiguration` | `config check`, SIGHUP, and the check before a rolling restart |
 //! | `procedures/` | the procedures of the operator's manuals, on aged data |
 //!
-//! `process` starts and kills processes, `ports` reserves their addresses, `workload` writes and verifies streams.
+//! `process` configures the harness and runs commands, `workload` writes and verifies streams.
 #![expect(
     clippy::disallowed_methods,
     reason = "the test uses files and processes, and belongs to no node"
@@ -23,8 +23,6 @@ mod failover;
 #[expect(dead_code, reason = "TLS is tested where the backend is")]
 #[path = "../../../storage/s3/tests/moto/mod.rs"]
 mod moto;
-#[path = "../../../storage/tests/ports/mod.rs"]
-mod ports;
 mod procedures;
 mod process;
 mod reconfiguration;
@@ -32,3 +30,5 @@ mod refusals;
 mod single;
 mod three;
 mod workload;
+
+use harness::ports;

@@ -2,12 +2,12 @@
 
 use std::{fs, os::unix::fs::symlink, path::PathBuf, time::Duration};
 
+use harness::{Server, Settings, Signal};
 use tempfile::TempDir;
 
 use super::{
     encryption::Authority,
-    ports::free_authorities,
-    process::{Finished, Server, client, ensure, eventually, get, holdfast, run},
+    process::{Finished, builder, client, ensure, eventually, get, holdfast, run},
 };
 
 /// A single node whose configuration a test rewrites.
@@ -20,24 +20,30 @@ struct Node {
 impl Node {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let [authority] = free_authorities();
-        let config = folder.path().join("node.toml");
-        let arguments = ["serve", "--config", config.to_str().unwrap(), "--listen", &authority];
-        let server = Server::new(folder.path(), "node", &authority, &arguments);
-        let node = Self { server, config, folder };
+        let mut server = builder(folder.path()).node("node");
+        // A flag must keep its precedence when the file is reloaded.
+        server
+            .arguments
+            .extend(["--listen".into(), server.authority.clone().into()]);
+        let config = server.write_config().unwrap().into();
+        let mut node = Self { server, config, folder };
         node.configure("");
         node
     }
 
-    /// Writes the configuration. `DIR` stands for the directory of the test.
-    fn configure(&self, settings: &str) {
+    /// Replaces the configuration file. `DIR` stands for the directory of the test.
+    fn configure(&mut self, settings: &str) {
         let text = format!("version = 1\nserver.data_dir = 'DIR/data'\n{settings}");
-        fs::write(&self.config, text.replace("DIR", self.folder.path().to_str().unwrap())).unwrap();
+        self.server.settings = Settings::default();
+        self.server
+            .settings
+            .merge(&text.replace("DIR", self.folder.path().to_str().unwrap()));
+        self.server.write_config().unwrap();
     }
 
-    async fn start(&mut self) {
-        self.server.start();
-        self.server.until_log("listening on").await;
+    fn start(&mut self) {
+        self.server.start().unwrap();
+        self.server.wait_for_log("listening on").unwrap();
     }
 
     async fn command(&self, line: &str) -> Finished {
@@ -60,7 +66,7 @@ impl Node {
 fn config_check_and_serve_reject_the_same_configurations() {
     run(Duration::from_secs(59), async {
         let mut node = Node::new();
-        node.start().await;
+        node.start();
         node.server.kill();
         let authority = Authority::new();
         for (name, is_expired) in [("a", false), ("b", false), ("old", true)] {
@@ -90,9 +96,13 @@ fn config_check_and_serve_reject_the_same_configurations() {
             node.configure(&settings);
             let checked = holdfast(&["config", "check", node.config.to_str().unwrap()]).await;
             checked.assert(2, &[cause]);
-            node.server.start();
-            assert_eq!(node.server.end().await.code(), Some(2), "{settings}");
-            assert!(node.server.log_since_start().contains(cause), "{}", node.server.log());
+            node.server.start().unwrap();
+            assert_eq!(node.server.wait_exit().unwrap().code(), Some(2), "{settings}");
+            assert!(
+                node.server.log_since_start().contains(cause),
+                "{}",
+                node.server.log_tail()
+            );
         }
     });
 }
@@ -108,24 +118,24 @@ fn a_reload_applies_a_changed_setting_or_names_it() {
         let tls =
             |name| format!("tls = {{ certificate = 'DIR/{name}.pem', key = 'DIR/{name}.key', plain = 'accept' }}\n");
         node.configure(&tls("a"));
-        node.start().await;
+        node.start();
         let first = authority.presented_by(&node.server).await;
 
         node.configure(&tls("missing"));
-        node.server.signal("HUP");
+        node.server.signal(Signal::HUP);
         node.until_status(|status| status.contains("missing.pem")).await;
         assert_eq!(authority.presented_by(&node.server).await, first);
 
         fs::write(node.folder.path().join("access.toml"), "").unwrap();
         node.configure(&(tls("b") + "access.rules = 'DIR/access.toml'\nhttp.max_body = '1MiB'"));
-        node.server.signal("HUP");
+        node.server.signal(Signal::HUP);
         let named = "restarted: access.rules, http.max_body; until then it enforces no access rules";
         node.until_status(|status| status.contains(named)).await;
-        node.server.until_log("restart_required").await;
+        node.server.wait_for_log("restart_required").unwrap();
         assert_ne!(authority.presented_by(&node.server).await, first);
 
         node.configure(&tls("a"));
-        node.server.signal("HUP");
+        node.server.signal(Signal::HUP);
         node.until_status(|status| !status.contains("warnings")).await;
         assert_eq!(authority.presented_by(&node.server).await, first);
     });
@@ -135,16 +145,15 @@ fn a_reload_applies_a_changed_setting_or_names_it() {
 fn a_rolling_restart_does_not_stop_a_node_that_would_not_start() {
     run(Duration::from_secs(59), async {
         let mut node = Node::new();
-        let (working, link) = (node.server.binary.clone(), node.folder.path().join("holdfast"));
+        let (working, link) = (node.server.program.clone(), node.folder.path().join("holdfast"));
         let install = |binary: &std::path::Path| {
             fs::remove_file(&link).unwrap();
             symlink(binary, &link).unwrap();
         };
         symlink(&working, &link).unwrap();
-        node.server.binary = link.clone();
-        node.server.start();
-        node.server.ready("/readyz/cluster").await;
-        let resume_and_wait = async || {
+        node.server.program = link.clone();
+        node.server.start_ready().unwrap();
+        let resume_and_wait = async |node: &Node| {
             node.command("cluster operations --resume 1").await.assert(0, &[]);
             node.command("cluster operations --wait 1").await
         };
@@ -159,17 +168,17 @@ fn a_rolling_restart_does_not_stop_a_node_that_would_not_start() {
             format!("server.data_dir = {:?}", node.folder.path().join("empty")),
         )
         .unwrap();
-        resume_and_wait().await.assert(1, &["server.data_dir has changed"]);
+        resume_and_wait(&node).await.assert(1, &["server.data_dir has changed"]);
 
         node.configure("");
         install(&node.config);
-        resume_and_wait().await.assert(1, &["version` failed"]);
-        assert!(!node.server.log().contains("as an operator has ordered"));
+        resume_and_wait(&node).await.assert(1, &["version` failed"]);
+        assert!(!node.server.log_tail().contains("as an operator has ordered"));
 
         install(&working);
-        let done = resume_and_wait().await;
+        let done = resume_and_wait(&node).await;
         assert!(!done.assert(0, &["done"]).stdout.contains("not stopped"));
-        assert_eq!(node.server.log().matches("listening on").count(), 2);
+        assert_eq!(node.server.log_tail().matches("listening on").count(), 2);
     });
 }
 
@@ -192,8 +201,8 @@ fn probes_need_no_client_certificate() {
             node.configure(&format!(
                 "[tls]\ncertificate = 'DIR/a.pem'\nkey = 'DIR/a.key'\nclient_ca = 'DIR/ca.pem'\nclient_ca_exempt = '{exempt}'"
             ));
-            node.server.start();
-            let is_ready = async || ensure(succeeds(format!("health {certified}")).await, node.server.log());
+            node.server.start().unwrap();
+            let is_ready = async || ensure(succeeds(format!("health {certified}")).await, node.server.log_tail());
             eventually("the node is ready", is_ready).await;
             let found = [
                 // With the URL of a node without TLS, as in the container image.
@@ -205,6 +214,6 @@ fn probes_need_no_client_certificate() {
             assert!(succeeds(format!("stream create s {certified}")).await);
             node.server.kill();
         }
-        node.server.until_log("reason=\"client_certificate\"").await;
+        assert!(node.server.log_tail().contains("reason=\"client_certificate\""));
     });
 }

@@ -13,11 +13,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use harness::TIMEOUT;
 use http::Request;
 use http_body_util::Full;
 use net::{rt, serve::Client};
 
-use super::process::{PATIENCE, client, get};
+use super::process::{client, get};
 
 /// The length of a record.
 const LINE_BYTES: usize = 256;
@@ -101,12 +102,21 @@ impl Workload {
         self.count.load(Ordering::SeqCst)
     }
 
+    /// The number of acknowledged appends that were first sent after this time.
+    pub(crate) fn count_sent_after(&self, time: Instant) -> usize {
+        let count = |log: &Arc<Log>| {
+            let acknowledged = log.acknowledged.lock().unwrap();
+            acknowledged.values().filter(|append| append.sent > time).count()
+        };
+        self.logs.iter().map(count).sum()
+    }
+
     /// Waits for this many more acknowledgements.
     pub(crate) async fn progress(&self, more: u64, why: &str) {
         let (from, began) = (self.count(), Instant::now());
         while self.count() < from + more {
             assert!(
-                began.elapsed() < PATIENCE,
+                began.elapsed() < TIMEOUT,
                 "{why}: only {} of {more} appends acknowledged",
                 self.count() - from
             );
@@ -287,7 +297,7 @@ async fn create(client: &Client, authority: &str, name: &str) {
         {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "creating {name} at {authority}: {answer:?}");
+        assert!(began.elapsed() < TIMEOUT, "creating {name} at {authority}: {answer:?}");
         rt::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -314,7 +324,7 @@ async fn read(client: &Client, authority: &str, name: &str) -> Bytes {
                 offset = header("stream-next-offset").expect("every answer has it");
             }
             answer => {
-                assert!(began.elapsed() < PATIENCE, "reading {name} at {authority}: {answer:?}");
+                assert!(began.elapsed() < TIMEOUT, "reading {name} at {authority}: {answer:?}");
                 rt::sleep(Duration::from_millis(50)).await;
             }
         }

@@ -10,8 +10,8 @@ use jepsen::history::{History, Recorder};
 use jepsen::transport::Transport;
 use jepsen::workload::{
     self, RunState, Workload, appenders, bucket_churn, closers, conditional, expiring_streams, fenced_producers,
-    forkers, heads, local_readers, pipelined_producers, producers, readers, recreating_snapshotters, recreators,
-    retention, sequenced, snapshotters, sole_users, tailers,
+    forkers, heads, local_readers, model_clients, pipelined_producers, producers, readers, recreating_snapshotters,
+    recreators, retention, sequenced, snapshotters, tailers,
 };
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -49,7 +49,7 @@ pub(super) fn of_holdfast() -> Vec<Workload> {
         snapshotters(2),
         recreating_snapshotters(2),
         bucket_churn(2),
-        sole_users(3),
+        model_clients(3),
     ];
     of_the_protocol().into_iter().chain(extensions).collect()
 }
@@ -109,7 +109,9 @@ impl Clients {
     pub(super) async fn run(&self, phases: impl Future<Output = io::Result<()>>) -> io::Result<History> {
         let mut first_and_last = self.client(0);
         if !workload::create_streams(&mut first_and_last, &self.state).await {
-            return Err(io::Error::other("no stream can be created there"));
+            return Err(io::Error::other(
+                "cannot create the test streams; check that the server is reachable and requires no token",
+            ));
         }
         let clients = (1..).zip(self.each()).map(|(id, workload)| {
             let mut rng = ChaCha8Rng::seed_from_u64(self.seed);

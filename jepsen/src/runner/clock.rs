@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
+use super::fault::Unsupported;
 use super::network::succeeded;
 
 /// Where packages install the library, for programs with threads.
@@ -24,12 +25,12 @@ pub(super) const DELAY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If a command fails.
-pub(super) async fn library(in_namespaces: bool) -> io::Result<Result<&'static Path, String>> {
+pub(super) async fn library(in_namespaces: bool) -> io::Result<Result<&'static Path, Unsupported>> {
     let Some(library) = LIBRARIES.into_iter().map(Path::new).find(|path| path.exists()) else {
-        return Ok(Err("libfaketime is missing (Debian's package `faketime`)".into()));
+        return Ok(Err(Unsupported::NoFaketime));
     };
     if !in_namespaces {
-        return Ok(Err("it needs namespaces".into()));
+        return Ok(Err(Unsupported::NoNamespaces));
     }
     // A process that is killed leaves files of the library there.
     let mounted = Command::new("mount")
@@ -70,7 +71,11 @@ impl Clock {
     }
 
     /// Makes a program use it.
-    pub(super) fn apply(&self, library: &Path, command: &mut Command) {
+    pub(super) fn apply<'a>(
+        &self,
+        library: &Path,
+        command: &'a mut std::process::Command,
+    ) -> &'a mut std::process::Command {
         command
             .env("LD_PRELOAD", library)
             .env("FAKETIME_TIMESTAMP_FILE", &self.offset)
@@ -78,6 +83,6 @@ impl Clock {
             // Both spellings: the name depends on the version. Only the wall clock may jump.
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
             .env("DONT_FAKE_MONOTONIC", "1")
-            .env("NO_FAKE_STAT", "1");
+            .env("NO_FAKE_STAT", "1")
     }
 }

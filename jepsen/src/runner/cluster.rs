@@ -1,6 +1,7 @@
 //! Cluster under test: starts its nodes, waits until they serve, and notices when one ends by itself.
 
 use std::cell::RefCell;
+use std::convert::Infallible;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,12 +10,12 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::Request;
-use jepsen::transport::Transport;
+use jepsen::transport::{Transport, TransportError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::clock;
-use super::fault::Fault;
+use super::fault::{Fault, Unsupported};
 use super::http::Http;
 use super::network::Network;
 use super::node::Node;
@@ -44,7 +45,7 @@ pub(super) struct Cluster {
 }
 
 /// What can't be injected here, and why.
-pub(super) type LeftOut = Vec<(&'static str, String)>;
+pub(super) type LeftOut = Vec<(&'static str, Unsupported)>;
 
 impl Cluster {
     /// Creates the nodes, without starting them, and finds out which of the faults are possible here.
@@ -72,34 +73,28 @@ impl Cluster {
             }
         }
         if faults.contains(&Fault::Partition) && cluster.network.bad_link().is_none() {
-            left_out.push((
-                "slow and lossy links",
-                "they need `tc` and a kernel with netem or tbf".into(),
-            ));
+            left_out.push(("latency and packet loss", Unsupported::NoTrafficControl));
         }
         let mut mounts = faults.contains(&Fault::DiskFull);
         for number in 0..count {
-            let node = Node::new(folder, number)?;
+            let node = Node::new(folder, &cluster.program, &cluster.network, number, &addresses)?;
             if mounts && let Err(error) = node.disk.mount().await {
                 faults.retain(|fault| *fault != Fault::DiskFull);
-                left_out.push((
-                    Fault::DiskFull.name(),
-                    format!("a file system of its own can't be mounted: {error}"),
-                ));
+                left_out.push((Fault::DiskFull.name(), Unsupported::Mount(error)));
                 mounts = false;
             }
-            node.configure(&addresses)?;
             cluster.nodes.push(Mutex::new(node));
         }
         Ok((cluster, faults, left_out))
     }
 
     /// Whether a fault is possible, or why not. Disks are tried when they are created.
-    async fn supports(&mut self, fault: Fault, nodes: usize, folder: &Path) -> io::Result<Result<(), String>> {
+    async fn supports(&mut self, fault: Fault, nodes: usize, folder: &Path) -> io::Result<Result<(), Unsupported>> {
         Ok(match fault {
-            Fault::Partition if !self.network.has_faults() => Err("it needs network namespaces".into()),
-            Fault::Partition if nodes < 2 => Err("it needs two nodes".into()),
-            Fault::OldDisk if nodes < 3 => Err("only a majority of others can recognise an older copy".into()),
+            Fault::Partition if !self.network.has_faults() => Err(Unsupported::NoNamespaces),
+            Fault::Partition if nodes < 2 => Err(Unsupported::TooFewNodes(2)),
+            // Only a majority of other nodes can detect a stale copy.
+            Fault::OldDisk if nodes < 3 => Err(Unsupported::TooFewNodes(3)),
             Fault::Clock => match clock::library(self.network.has_faults()).await? {
                 Err(why) => Err(why),
                 Ok(library) => {
@@ -108,7 +103,7 @@ impl Cluster {
                         Ok(())
                     } else {
                         self.faketime = None;
-                        Err("this server doesn't ask libc for the time, so libfaketime can't change it".into())
+                        Err(Unsupported::ClockBypassesLibc)
                     }
                 }
             },
@@ -118,41 +113,22 @@ impl Cluster {
 
     /// Whether a node that is started with tomorrow's time also shows it in its responses.
     async fn shows_faked_time(&self, folder: &Path) -> io::Result<bool> {
-        let mut node = Node::new(folder, 0)?;
-        node.configure(&[self.network.address(0)])?;
+        let mut node = Node::new(folder, &self.program, &self.network, 0, &[self.network.address(0)])?;
         node.clock.set(DAY.as_millis() as i64)?;
-        node.start(&self.network, &self.program, self.faketime)?;
-        let began = Instant::now();
-        let date = loop {
-            if let Ok(response) = self.get(0, "/healthz").await {
-                let date = response.headers().get("date").and_then(|date| date.to_str().ok());
-                break date.and_then(|date| httpdate::parse_http_date(date).ok());
-            }
-            if let Some(status) = node.ended()? {
-                return Err(io::Error::other(format!(
-                    "the server ended with {status}: {}",
-                    node.last_words()
-                )));
-            }
-            if began.elapsed() > READY_WITHIN {
-                return Err(io::Error::other(format!(
-                    "the server doesn't answer: {}",
-                    node.last_words()
-                )));
-            }
-            sleep(Duration::from_millis(20)).await;
-        };
-        node.kill().await?;
+        node.start(self.faketime)?;
+        // No clients run yet, so this may block.
+        node.server.wait_for_path("/healthz").map_err(io::Error::other)?;
+        let response = self.get(0, "/healthz").await.map_err(io::Error::other)?;
+        let date = response.headers().get("date").and_then(|date| date.to_str().ok());
+        let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
+        node.kill().await;
         fs::remove_dir_all(folder)?;
         Ok(date.is_some_and(|date| date > SystemTime::now() + DAY / 2))
     }
 
-    async fn get(&self, node: usize, path: &str) -> Result<http::Response<Bytes>, String> {
-        let request = Request::get(path)
-            .body(Bytes::new())
-            .map_err(|error| error.to_string())?;
-        let response = self.transport.call(node, request, Duration::from_secs(2)).await;
-        response.map_err(|error| error.to_string())
+    async fn get(&self, node: usize, path: &str) -> Result<http::Response<Bytes>, TransportError> {
+        let request = Request::get(path).body(Bytes::new()).expect("the path is valid");
+        self.transport.call(node, request, Duration::from_secs(2)).await
     }
 
     /// Nanoseconds of the run.
@@ -165,21 +141,17 @@ impl Cluster {
     /// # Errors
     /// If the program can't be started.
     pub(super) fn start(&self, node: &mut Node) -> io::Result<()> {
-        if !node.is_started() {
-            node.start(&self.network, &self.program, self.faketime)?;
+        if !node.server.is_started() {
+            node.start(self.faketime)?;
             self.record.borrow_mut().began(&node.name, self.now_ns());
         }
         Ok(())
     }
 
     /// Kills a node.
-    ///
-    /// # Errors
-    /// If that fails.
-    pub(super) async fn kill(&self, node: &mut Node) -> io::Result<()> {
-        node.kill().await?;
+    pub(super) async fn kill(&self, node: &mut Node) {
+        node.kill().await;
         self.record.borrow_mut().ended(&node.name, self.now_ns());
-        Ok(())
     }
 
     /// Starts every node that is stopped.
@@ -193,50 +165,67 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node says that the whole cluster serves. Returns how long that took, or what is missing after [`READY_WITHIN`].
-    pub(super) async fn becomes_ready(&self) -> Result<Duration, String> {
-        let began = Instant::now();
-        loop {
-            let mut missing = None;
-            for (number, node) in self.nodes.iter().enumerate() {
-                missing = match self.get(number, "/readyz/cluster").await {
-                    Ok(response) if response.status() == 200 => continue,
-                    Ok(response) => Some(String::from_utf8_lossy(response.body()).into_owned()),
-                    Err(error) => Some(error),
-                };
-                let node = node.lock().await;
-                missing = missing.map(|why| format!("{}: {why}; the end of its log: {}", node.name, node.last_words()));
-                break;
-            }
-            match missing {
-                None => return Ok(began.elapsed()),
-                Some(missing) if began.elapsed() > READY_WITHIN => return Err(missing),
-                Some(_) => sleep(Duration::from_millis(100)).await,
-            }
-        }
-    }
-
-    /// Records nodes that end by themselves, for ever. They stay stopped until a fault or the recovery starts them.
+    /// Waits until every node reports that the whole cluster is ready, and returns how long that took.
     ///
     /// # Errors
-    /// If a process can't be waited for.
-    pub(super) async fn watch(&self) -> io::Result<()> {
+    /// If a node is still not ready after [`READY_WITHIN`].
+    pub(super) async fn becomes_ready(&self) -> Result<Duration, NotReady> {
+        let began = Instant::now();
+        while let Some((number, reason)) = self.first_not_ready().await {
+            if began.elapsed() > READY_WITHIN {
+                let node = self.nodes[number].lock().await;
+                return Err(NotReady {
+                    node: node.name.clone(),
+                    reason,
+                    last_log_line: node.last_log_line(),
+                });
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        Ok(began.elapsed())
+    }
+
+    /// The first node that is not ready, with its response or the connection error.
+    async fn first_not_ready(&self) -> Option<(usize, String)> {
+        for number in 0..self.nodes.len() {
+            match self.get(number, "/readyz/cluster").await {
+                Ok(response) if response.status() == 200 => {}
+                Ok(response) => return Some((number, String::from_utf8_lossy(response.body()).into_owned())),
+                Err(error) => return Some((number, error.to_string())),
+            }
+        }
+        None
+    }
+
+    /// Records nodes that exit by themselves. They stay stopped until a fault or the recovery phase starts them.
+    pub(super) async fn watch(&self) -> Infallible {
         loop {
             for node in &self.nodes {
                 // A fault may be restarting it.
                 let Ok(mut node) = node.try_lock() else { continue };
-                if let Some(status) = node.ended()? {
-                    let because = format!("{} ended by itself with {status}: {}", node.name, node.last_words());
-                    println!("{:>7.1} s  {because}", self.now_ns() as f64 / 1e9);
+                if let Some(status) = node.server.try_wait() {
+                    let last_line = node.last_log_line();
+                    let reason = format!("{} exited unexpectedly ({status}): {last_line}", node.name);
+                    println!("{:>7.1} s  {reason}", self.now_ns() as f64 / 1e9);
                     let mut record = self.record.borrow_mut();
                     record.ended(&node.name, self.now_ns());
-                    // A node that one fault starts may find its disk filled by another.
-                    if !(status.code() == Some(REFUSES_TO_START) && because.contains("No space left on device")) {
-                        record.violated(NODES_KEEP_RUNNING, because);
+                    // One fault may start a node while another has filled its disk. A separate process reveals ENOSPC only in its log.
+                    let is_disk_full = last_line.contains("No space left on device");
+                    if !(status.code() == Some(REFUSES_TO_START) && is_disk_full) {
+                        record.violated(NODES_KEEP_RUNNING, reason);
                     }
                 }
             }
             sleep(Duration::from_millis(200)).await;
         }
     }
+}
+
+/// A node that did not become ready in time.
+#[derive(Debug, thiserror::Error)]
+#[error("{node} is not ready: {reason}; last log line: {last_log_line}")]
+pub(super) struct NotReady {
+    node: String,
+    reason: String,
+    last_log_line: String,
 }

@@ -1,6 +1,5 @@
 //! Course of a run: start, fault phase, recovery phase, checks.
 
-use std::future::pending;
 use std::io;
 use std::path::Path;
 use std::pin::pin;
@@ -25,7 +24,7 @@ use super::prefixed::Prefixed;
 use super::record::Record;
 
 /// After all faults were healed, every node must serve again.
-const CLUSTER_RECOVERS: &str = "cluster-recovers";
+pub(super) const CLUSTER_RECOVERS: &str = "cluster-recovers";
 
 /// How long clients continue after the faults. In this phase every call must be answered.
 const RECOVERY: Duration = Duration::from_secs(8);
@@ -46,12 +45,12 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
         Faults(faults.clone())
     );
     for (fault, why) in left_out {
-        println!("left out: {fault}: {why}");
+        println!("skipping {fault}: {why}");
     }
     cluster.start_all().await?;
     let ready = cluster.becomes_ready().await;
-    let ready = ready.map_err(|missing| io::Error::other(format!("the cluster doesn't start: {missing}")))?;
-    println!("the cluster serves after {:.1} s", ready.as_secs_f64());
+    let ready = ready.map_err(|error| io::Error::other(format!("the cluster failed to start: {error}")))?;
+    println!("cluster ready after {:.1} s", ready.as_secs_f64());
 
     let mut clients = Clients::new(cluster.transport.clone(), cluster.nodes.len(), of_holdfast(), seed);
     clients.pace(options.minutes);
@@ -60,11 +59,14 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
         cluster.start_all().await?;
         match cluster.becomes_ready().await {
             Ok(ready) => println!(
-                "{:>7.1} s  all healed; every node serves after {:.1} s",
+                "{:>7.1} s  all faults healed; cluster ready after {:.1} s",
                 seconds(&cluster),
                 ready.as_secs_f64()
             ),
-            Err(missing) => cluster.record.borrow_mut().violated(CLUSTER_RECOVERS, missing),
+            Err(error) => cluster
+                .record
+                .borrow_mut()
+                .violated(CLUSTER_RECOVERS, error.to_string()),
         }
         recover(&clients).await;
         Ok(())
@@ -72,8 +74,7 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
     let watched = async {
         match select(pin!(clients.run(phases)), pin!(cluster.watch())).await {
             Either::Left((history, _)) => history,
-            Either::Right((Err(error), _)) => Err(error),
-            Either::Right((Ok(()), _)) => pending().await,
+            Either::Right((never, _)) => match never {},
         }
     };
     let mut history = watched.await?;
@@ -184,7 +185,7 @@ pub(super) async fn running_cluster(options: &Options, seed: u64, folder: &Path)
             let _ = transport.call(0, delete, ANY_SERVER_ANSWERS_WITHIN).await;
         }
     } else {
-        println!("  streams {prefix}* are kept");
+        println!("  streams {prefix}* were not deleted");
     }
     Ok(holds)
 }

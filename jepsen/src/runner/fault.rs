@@ -39,14 +39,36 @@ impl Fault {
     }
 }
 
+/// Why a fault cannot be injected in this run.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unsupported {
+    #[error("requires Linux namespaces")]
+    NoNamespaces,
+    #[error("requires at least {0} nodes")]
+    TooFewNodes(usize),
+    #[error("requires `tc` and a kernel with netem or tbf")]
+    NoTrafficControl,
+    #[error("requires libfaketime (Debian package `faketime`)")]
+    NoFaketime,
+    #[error("libfaketime has no effect, because the server does not read the clock through libc")]
+    ClockBypassesLibc,
+    #[error("cannot mount a separate file system: {0}")]
+    Mount(std::io::Error),
+}
+
+/// A name that `--faults` does not accept.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown fault `{0}`; expected `all`, `none`, or a comma-separated subset of {all}", all = Faults(Fault::ALL.to_vec()))]
+pub(super) struct UnknownFault(String);
+
 /// The faults of a run, each once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Faults(pub(super) Vec<Fault>);
 
 impl FromStr for Faults {
-    type Err = String;
+    type Err = UnknownFault;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, UnknownFault> {
         let mut faults = match text {
             "all" => Fault::ALL.to_vec(),
             "none" => Vec::new(),
@@ -58,14 +80,9 @@ impl FromStr for Faults {
     }
 }
 
-fn named(name: &str) -> Result<Fault, String> {
+fn named(name: &str) -> Result<Fault, UnknownFault> {
     let found = Fault::ALL.into_iter().find(|fault| fault.name() == name);
-    found.ok_or_else(|| {
-        format!(
-            "there is no fault `{name}`, only {}; or all, or none",
-            Faults(Fault::ALL.to_vec())
-        )
-    })
+    found.ok_or_else(|| UnknownFault(name.to_owned()))
 }
 
 impl fmt::Display for Faults {
@@ -88,7 +105,7 @@ mod tests {
             let faults: Faults = text.parse().unwrap();
             assert_eq!(faults.to_string().parse(), Ok(faults), "{text}");
         }
-        let error = "kill,fire".parse::<Faults>().unwrap_err();
+        let error = "kill,fire".parse::<Faults>().unwrap_err().to_string();
         assert!(error.contains("`fire`") && error.contains("disk-slow"), "{error}");
         assert!("".parse::<Faults>().is_err());
     }

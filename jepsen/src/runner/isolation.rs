@@ -13,11 +13,14 @@ use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_grou
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::disk::named;
+use super::network::succeeded;
+
 /// Without `--kill-child`, the child would outlive `unshare`.
 const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 /// The command that runs another in new namespaces, or why there is none.
-async fn namespaces() -> Result<Vec<&'static str>, String> {
+async fn namespaces() -> io::Result<Vec<&'static str>> {
     let mut unshare = vec!["unshare"];
     unshare.extend(NAMESPACES);
     if !rustix::process::geteuid().is_root() {
@@ -28,11 +31,8 @@ async fn namespaces() -> Result<Vec<&'static str>, String> {
         .args(["ip", "link", "set", "lo", "up"])
         .output()
         .await;
-    match tried {
-        Ok(output) if output.status.success() => Ok(unshare),
-        Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        Err(error) => Err(format!("unshare: {error}")),
-    }
+    succeeded("unshare", &tried.map_err(|error| named("unshare", &error))?)?;
+    Ok(unshare)
 }
 
 /// Runs this program again with the same arguments and this folder, and waits for its end. `None`: the user interrupted it.
@@ -46,7 +46,7 @@ pub(super) async fn run_again(folder: &Path, loopback: bool) -> io::Result<Optio
     match wrapper {
         Ok(wrapper) => command.extend(wrapper.into_iter().map(Into::into)),
         Err(why) => {
-            println!("namespaces are refused here ({why}): the nodes are plain processes on loopback");
+            println!("cannot create namespaces ({why}); running the nodes on the loopback interface");
             is_plain = true;
         }
     }

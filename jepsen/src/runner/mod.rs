@@ -74,12 +74,12 @@ async fn isolated(options: &Options) -> io::Result<ExitCode> {
     if !options.program.is_file() {
         let missing = options.program.display();
         return Err(io::Error::other(format!(
-            "there is no server {missing}; build it with `cargo build --release --package holdfast`, or name one with --program"
+            "server binary {missing} does not exist; build it with `ci/serve --build-only`, or pass --program"
         )));
     }
     let folder = tempfile::Builder::new().prefix("jepsen-").tempdir()?;
     let Some(status) = isolation::run_again(folder.path(), options.loopback).await? else {
-        return Err(io::Error::other("interrupted; nothing was checked"));
+        return Err(io::Error::other("interrupted before the history was checked"));
     };
     if status.success() {
         folder.close()?;
@@ -91,7 +91,9 @@ async fn isolated(options: &Options) -> io::Result<ExitCode> {
     }
     match status.code().and_then(|code| u8::try_from(code).ok()) {
         Some(code @ (1 | COULD_NOT_RUN)) => Ok(ExitCode::from(code)),
-        _ => Err(io::Error::other(format!("the test itself failed: {status}"))),
+        _ => Err(io::Error::other(format!(
+            "the test process exited abnormally ({status})"
+        ))),
     }
 }
 

@@ -96,7 +96,7 @@ impl<'a> Nemesis<'a> {
             Fault::Kill => {
                 let mark = self.begins(format!("kill {}", names(&chosen)), &chosen);
                 for node in &chosen {
-                    cluster.kill(&mut *cluster.nodes[*node].lock().await).await?;
+                    cluster.kill(&mut *cluster.nodes[*node].lock().await).await;
                 }
                 sleep(lasts).await;
                 for node in &chosen {
@@ -107,11 +107,11 @@ impl<'a> Nemesis<'a> {
             Fault::Pause => {
                 let mark = self.begins(format!("pause {}", names(&chosen)), &chosen);
                 for node in &chosen {
-                    cluster.nodes[*node].lock().await.signal(Signal::STOP);
+                    cluster.nodes[*node].lock().await.server.signal(Signal::STOP);
                 }
                 sleep(lasts).await;
                 for node in &chosen {
-                    cluster.nodes[*node].lock().await.signal(Signal::CONT);
+                    cluster.nodes[*node].lock().await.server.signal(Signal::CONT);
                 }
                 self.ends(mark);
             }
@@ -120,7 +120,7 @@ impl<'a> Nemesis<'a> {
                 let off_ms = *[-600_000, -3_000, 700, 3_000, 60_000, 3_600_000]
                     .choose(rng)
                     .unwrap_or(&3_000);
-                let what = format!("clock of {} {:+.1} s", names(one), off_ms as f64 / 1e3);
+                let what = format!("shift the clock of {} by {:+.1} s", names(one), off_ms as f64 / 1e3);
                 let mark = self.begins(what, one);
                 self.set_clock(one[0], off_ms).await?;
                 sleep(lasts).await;
@@ -130,7 +130,11 @@ impl<'a> Nemesis<'a> {
             Fault::DiskFull => {
                 // The second is less than the reserve, so that the node refuses appends before the disk is full.
                 let leave_bytes = *[0, 100 << 20].choose(rng).unwrap_or(&0);
-                let what = format!("disk of {} full but for {} MiB", names(one), leave_bytes >> 20);
+                let what = format!(
+                    "fill the disk of {}, leaving {} MiB free",
+                    names(one),
+                    leave_bytes >> 20
+                );
                 let mark = self.begins(what, one);
                 cluster.nodes[one[0]].lock().await.disk.fill(leave_bytes)?;
                 sleep(lasts).await;
@@ -138,7 +142,7 @@ impl<'a> Nemesis<'a> {
                 self.ends(mark);
             }
             Fault::DiskSlow => {
-                let mark = self.begins(format!("disk of {} slow", names(one)), one);
+                let mark = self.begins(format!("slow down the disk of {}", names(one)), one);
                 let writer = cluster.nodes[one[0]].lock().await.disk.slow();
                 sleep(lasts).await;
                 writer.stop().await?;
@@ -166,7 +170,10 @@ impl<'a> Nemesis<'a> {
         let bad_link = cluster.network.bad_link().filter(|_| rng.random_bool(0.25));
         let one_way = rng.random_bool(0.3);
         let mark = if let Some(what) = bad_link {
-            let mark = self.begins(format!("link of {} bad: {what}", names(&chosen[..1])), &chosen[..1]);
+            let mark = self.begins(
+                format!("degrade the link of {}: {what}", names(&chosen[..1])),
+                &chosen[..1],
+            );
             cluster.network.spoil(chosen[0]).await?;
             mark
         } else {
@@ -174,9 +181,9 @@ impl<'a> Nemesis<'a> {
             let is_total = others.is_empty();
             let to = if is_total { chosen } else { &others };
             let what = match (is_total, one_way) {
-                (true, _) => "cut all nodes from each other".into(),
-                (_, true) => format!("lose what {} send to {}", names(chosen), names(to)),
-                (_, false) => format!("cut {} from {}", names(chosen), names(to)),
+                (true, _) => "partition all nodes from each other".into(),
+                (_, true) => format!("drop packets from {} to {}", names(chosen), names(to)),
+                (_, false) => format!("partition {} from {}", names(chosen), names(to)),
             };
             let mark = self.begins(what, chosen);
             for (from, to) in chosen.iter().flat_map(|from| to.iter().map(move |to| (*from, *to))) {
@@ -211,7 +218,7 @@ impl<'a> Nemesis<'a> {
         let node = &cluster.nodes[chosen[0]];
         {
             let mut node = node.lock().await;
-            cluster.kill(&mut node).await?;
+            cluster.kill(&mut node).await;
             node.disk.copy().await?;
             cluster.start(&mut node)?;
         }
@@ -222,23 +229,28 @@ impl<'a> Nemesis<'a> {
         sleep(Duration::from_millis(rng.random_range(1000..5000))).await;
 
         let mark = self.begins(
-            format!("{} starts with an older copy of its disk", names(chosen)),
+            format!("restart {} with a stale copy of its data directory", names(chosen)),
             chosen,
         );
         let mut node = node.lock().await;
-        cluster.kill(&mut node).await?;
+        cluster.kill(&mut node).await;
         node.disk.set_back().await?;
         cluster.start(&mut node)?;
-        let status = node.end(REFUSES_WITHIN).await?;
-        let said = node.last_words();
+        let status = node.exits_within(REFUSES_WITHIN).await;
+        let last_line = node.last_log_line();
         match status {
-            Some(status) if !status.success() => println!("           {} refused it: {said:.110}…", node.name),
+            Some(status) if !status.success() => {
+                println!("           {} rejected the copy: {last_line:.110}…", node.name)
+            }
             _ => {
-                let because = format!("{} runs with an older copy of its data directory: {said}", node.name);
+                let because = format!(
+                    "{} did not reject a stale copy of its data directory: {last_line}",
+                    node.name
+                );
                 cluster.record.borrow_mut().violated(OLD_DISK_IS_REFUSED, because);
             }
         }
-        cluster.kill(&mut node).await?;
+        cluster.kill(&mut node).await;
         node.disk.restore()?;
         cluster.start(&mut node)?;
         self.ends(mark);

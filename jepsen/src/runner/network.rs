@@ -1,8 +1,7 @@
 //! Network of the nodes: each in a network namespace of its own, joined by a bridge; or all on loopback, without faults.
 
+use std::ffi::OsString;
 use std::io;
-use std::net::TcpListener;
-use std::path::Path;
 use std::process::Stdio;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,9 +13,9 @@ const NO_NODE: &str = "02:00:00:00:00:00";
 
 /// What makes a link slow and lossy, as arguments of `tc qdisc`, best first. Few kernels lack the second.
 const BAD_LINKS: [(&str, &str); 2] = [
-    ("100 ms late, a tenth lost", "netem delay 100ms 50ms loss 10%"),
+    ("100 ms latency, 10% packet loss", "netem delay 100ms 50ms loss 10%"),
     (
-        "at most 256 kbit/s, what exceeds it lost",
+        "limited to 256 kbit/s, excess packets dropped",
         "tbf rate 256kbit burst 8kb limit 32kb",
     ),
 ];
@@ -41,17 +40,11 @@ impl Network {
     /// Connects this many nodes.
     ///
     /// # Errors
-    /// If a command fails, with what it said, or if no ports are free.
+    /// If a command fails, with its error output.
     pub(super) async fn new(nodes: usize, loopback: bool) -> io::Result<Self> {
         if loopback {
-            // All at once, so that they differ.
-            let listeners: Vec<TcpListener> = (0..nodes)
-                .map(|_| TcpListener::bind("127.0.0.1:0"))
-                .collect::<Result<_, _>>()?;
-            let ports = listeners.iter().map(|listener| Ok(listener.local_addr()?.port()));
-            return Ok(Self::Loopback {
-                ports: ports.collect::<io::Result<_>>()?,
-            });
+            let ports = (0..nodes).map(|_| harness::ports::free_port()).collect();
+            return Ok(Self::Loopback { ports });
         }
         let hub = "link set lo up\nlink add hub0 type bridge\nlink set hub0 up\naddr add 10.77.0.254/24 dev hub0\n";
         ip(None, hub).await?;
@@ -86,15 +79,11 @@ impl Network {
         }
     }
 
-    /// A command that runs a program at a node. Its process is that of the program.
-    pub(super) fn command(&self, node: usize, program: &Path) -> Command {
+    /// The command that executes a program in the network of a node.
+    pub(super) fn wrapper(&self, node: usize) -> Vec<OsString> {
         match self {
-            Self::Namespaces { keepers, .. } => {
-                let mut command = within(id(&keepers[node]));
-                command.arg(program);
-                command
-            }
-            Self::Loopback { .. } => Command::new(program),
+            Self::Namespaces { keepers, .. } => nsenter(id(&keepers[node])).into(),
+            Self::Loopback { .. } => Vec::new(),
         }
     }
 
@@ -180,9 +169,14 @@ async fn new_namespace() -> io::Result<Child> {
 
 /// A command in the network namespace of a process, without the program.
 fn within(pid: u32) -> Command {
-    let mut command = Command::new("nsenter");
-    command.arg(format!("--net=/proc/{pid}/ns/net"));
+    let [program, option] = nsenter(pid);
+    let mut command = Command::new(program);
+    command.arg(option);
     command
+}
+
+fn nsenter(pid: u32) -> [OsString; 2] {
+    ["nsenter".into(), format!("--net=/proc/{pid}/ns/net").into()]
 }
 
 /// Runs lines of `ip`, in the network namespace of a process if one is named.

@@ -1,18 +1,18 @@
 //! Node of the cluster: its folder with configuration, log, disk and clock, and its process.
 
-use std::fs::{self, OpenOptions};
 use std::io;
-use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
+use std::path::Path;
+use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use harness::{Builder, Server, Signal};
+use tokio::time::{sleep, timeout};
 
 use super::clock::Clock;
-use super::disk::{Disk, named};
+use super::disk::Disk;
 use super::network::Network;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Settings that show more within minutes than the defaults: requests end before clients give up, a node that was away soon needs a
 /// snapshot, and a full disk soon lacks room for the next segment.
@@ -33,134 +33,78 @@ hold_bytes = "1MiB"
 pub(super) struct Node {
     /// `n1` for the first.
     pub(super) name: String,
-    number: usize,
     pub(super) disk: Disk,
     pub(super) clock: Clock,
-    folder: PathBuf,
-    process: Option<Child>,
+    /// Its blocking waits would stall the clients, which run on the same thread.
+    pub(super) server: Server,
 }
 
 impl Node {
-    /// Creates the folder of a node within that of the run.
+    /// Creates the directory of a node within that of the run, and configures it as a member of the cluster with these addresses.
     ///
     /// # Errors
     /// If a file can't be written.
-    pub(super) fn new(run: &Path, number: usize) -> io::Result<Self> {
+    pub(super) fn new(
+        run: &Path,
+        program: &Path,
+        network: &Network,
+        number: usize,
+        addresses: &[String],
+    ) -> io::Result<Self> {
         let name = format!("n{}", number + 1);
         let folder = run.join(&name);
+        let disk = Disk::new(folder.clone())?;
+        let clock = Clock::new(&folder)?;
+        let builder = Builder::new(program, &folder).settings(SETTINGS);
+        let mut server = builder.node_at("node", &addresses[number]);
+        server.set_cluster("jepsen", 1, addresses);
+        server.settings.set("server.node_id", number + 1);
+        server.settings.set("server.data_dir", disk.data());
+        server.wrapper = network.wrapper(number);
+        server.log_file = folder.join("log");
         Ok(Self {
-            disk: Disk::new(folder.clone())?,
-            clock: Clock::new(&folder)?,
             name,
-            number,
-            folder,
-            process: None,
+            disk,
+            clock,
+            server,
         })
-    }
-
-    /// Writes its configuration as one node of a cluster with these addresses.
-    ///
-    /// # Errors
-    /// If the file can't be written.
-    pub(super) fn configure(&self, addresses: &[String]) -> io::Result<()> {
-        let own = &addresses[self.number];
-        let routes: Vec<&String> = addresses.iter().filter(|address| *address != own).collect();
-        let (id, data) = (self.number + 1, self.disk.data());
-        let config = format!(
-            "version = 1\n\
-             [server]\nnode_id = {id}\nlisten = {own:?}\nadvertise = {own:?}\ndata_dir = {data:?}\n\
-             [cluster]\nname = \"jepsen\"\nbootstrap_node_id = 1\nroutes = {routes:?}\n{SETTINGS}"
-        );
-        fs::write(self.config(), config)
-    }
-
-    fn config(&self) -> PathBuf {
-        self.folder.join("node.toml")
-    }
-
-    fn log(&self) -> PathBuf {
-        self.folder.join("log")
-    }
-
-    /// Whether it has a process. That may have ended by itself.
-    pub(super) fn is_started(&self) -> bool {
-        self.process.is_some()
     }
 
     /// Starts the program, with a library that fakes its clock if one is named.
     ///
     /// # Errors
     /// If it can't be started.
-    pub(super) fn start(&mut self, network: &Network, program: &Path, faketime: Option<&Path>) -> io::Result<()> {
-        let log = OpenOptions::new().create(true).append(true).open(self.log())?;
-        let mut command: Command = network.command(self.number, program);
-        command.arg("serve").arg("--config").arg(self.config());
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .kill_on_drop(true);
-        if let Some(library) = faketime {
-            self.clock.apply(library, &mut command);
-        }
-        self.process = Some(command.spawn().map_err(|error| named(program, &error))?);
-        Ok(())
+    pub(super) fn start(&mut self, faketime: Option<&Path>) -> io::Result<()> {
+        let started = self.server.start_with(|command| match faketime {
+            Some(library) => self.clock.apply(library, command),
+            None => command,
+        });
+        started.map_err(io::Error::other)
     }
 
-    /// Sends SIGKILL, and waits for the end. A stopped node stays stopped.
-    ///
-    /// # Errors
-    /// If the process can't be killed.
-    pub(super) async fn kill(&mut self) -> io::Result<()> {
-        match self.process.take() {
-            Some(mut process) => process.kill().await,
-            None => Ok(()),
-        }
+    /// Sends SIGKILL, and waits for the exit. A stopped node stays stopped.
+    pub(super) async fn kill(&mut self) {
+        self.server.signal(Signal::KILL);
+        self.wait_exit().await;
     }
 
-    /// Sends a signal, unless it is stopped.
-    pub(super) fn signal(&self, signal: Signal) {
-        let id = self.process.as_ref().and_then(Child::id);
-        if let Some(pid) = id.and_then(|id| Pid::from_raw(id.cast_signed())) {
-            // A process that has just ended needs no signal.
-            let _ = kill_process(pid, signal);
-        }
+    /// Waits until the process exits by itself. `None` if it is still running after `limit`, or was not running.
+    pub(super) async fn exits_within(&mut self, limit: Duration) -> Option<ExitStatus> {
+        timeout(limit, self.wait_exit()).await.ok().flatten()
     }
 
-    /// The exit status of a process that ended by itself. The node is stopped then.
-    ///
-    /// # Errors
-    /// If the process can't be waited for.
-    pub(super) fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
-        let Some(process) = &mut self.process else {
-            return Ok(None);
-        };
-        let status = process.try_wait()?;
-        if status.is_some() {
-            self.process = None;
+    async fn wait_exit(&mut self) -> Option<ExitStatus> {
+        while self.server.is_started() {
+            if let Some(status) = self.server.try_wait() {
+                return Some(status);
+            }
+            sleep(POLL_INTERVAL).await;
         }
-        Ok(status)
+        None
     }
 
-    /// Waits until the process ends by itself. `None`: it didn't within this time.
-    ///
-    /// # Errors
-    /// If the process can't be waited for.
-    pub(super) async fn end(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
-        let Some(process) = &mut self.process else {
-            return Ok(None);
-        };
-        let status = timeout(limit, process.wait()).await.ok().transpose()?;
-        if status.is_some() {
-            self.process = None;
-        }
-        Ok(status)
-    }
-
-    /// The last line of its log.
-    pub(super) fn last_words(&self) -> String {
-        let log = fs::read(self.log()).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        log.lines().last().unwrap_or("its log is empty").to_owned()
+    pub(super) fn last_log_line(&self) -> String {
+        let log = self.server.log_tail();
+        log.lines().last().unwrap_or("the log is empty").to_owned()
     }
 }

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand};
 
 use super::fault::Faults;
 
-/// Tests servers of durable streams by what their clients see.
+/// Black-box consistency tests for Durable Streams servers.
 #[derive(Parser)]
 #[command(name = "jepsen")]
 pub(super) struct CommandLine {
@@ -17,9 +17,9 @@ pub(super) struct CommandLine {
 
 #[derive(Subcommand)]
 pub(super) enum Command {
-    /// Starts a cluster, injects faults, and checks that every property held. Or takes a running one (--url), without faults.
+    /// Start a cluster, inject faults, and check the client history. With --url, check a running cluster without injecting faults.
     ///
-    /// Exit code 0: all properties hold. 1: one is broken. 2: the test could not run.
+    /// The exit code is 0 if all properties hold, 1 if one is violated, and 2 if the test could not run.
     Test(Options),
 }
 
@@ -29,33 +29,33 @@ pub(super) struct Options {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(super) nodes: u32,
 
-    /// How long faults are injected, in minutes, 0.05 to 60. Starting, recovery and checks take a minute more. Clients pause longer
-    /// in a run of more than 10 minutes, so that there are never more than some 100,000 calls to check
+    /// Duration of the fault phase in minutes, from 0.05 to 60. Startup, recovery and checking add about a minute. Runs longer than 10
+    /// minutes use a lower request rate, to limit the history to about 100,000 operations
     #[arg(long, default_value = "2", value_parser = minutes)]
     pub(super) minutes: Duration,
 
-    /// Faults, with commas: kill, pause, partition, clock, disk-full, disk-slow, old-disk; or all, or none
+    /// Faults to inject: `all`, `none`, or a comma-separated list of kill, pause, partition, clock, disk-full, disk-slow and old-disk
     #[arg(long, default_value = "all")]
     pub(super) faults: Faults,
 
-    /// The server to start
+    /// Path of the server binary
     #[arg(long, default_value = "target/release/holdfast")]
     pub(super) program: PathBuf,
 
-    /// Tests the running server with this address instead, `http://HOST:PORT`; repeat it for each node of one cluster. It may be in
-    /// use: the names of the test's streams begin with `jepsen-`, and those of a good run are deleted
+    /// Test the running server at `http://HOST:PORT` instead of starting a cluster. Repeat the option for each node. The test uses only
+    /// streams with the prefix `jepsen-`, and deletes them if it passes
     #[arg(long, value_parser = url, conflicts_with_all = ["nodes", "faults", "program", "loopback"])]
     pub(super) url: Vec<String>,
 
-    /// Chooses faults and calls; printed at the start. The same seed gives the same faults in the same order, not the same moment
+    /// Random seed for faults and requests, printed at startup. A seed determines the order of faults, but not their timing
     #[arg(long)]
     pub(super) seed: Option<u64>,
 
-    /// Writes the report page to this file, also after a good run
+    /// Write the HTML report to this file, even if the test passes
     #[arg(long)]
     pub(super) report: Option<PathBuf>,
 
-    /// Starts the nodes as plain processes on loopback, without namespaces
+    /// Run the nodes on the loopback interface, without namespaces
     #[arg(long)]
     pub(super) loopback: bool,
 
@@ -65,11 +65,11 @@ pub(super) struct Options {
 }
 
 fn minutes(text: &str) -> Result<Duration, String> {
-    let minutes: f64 = text.parse().map_err(|_| "write a number, such as 2 or 0.5")?;
+    let minutes: f64 = text.parse().map_err(|_| "expected a number, such as 2 or 0.5")?;
     if (0.05..=60.0).contains(&minutes) {
         Ok(Duration::from_secs_f64(minutes * 60.0))
     } else {
-        Err("it must be between 0.05 and 60".into())
+        Err("must be between 0.05 and 60".into())
     }
 }
 
@@ -78,7 +78,7 @@ fn url(text: &str) -> Result<String, String> {
     if uri.scheme_str() == Some("http") && uri.authority().is_some() && uri.path() == "/" && uri.query().is_none() {
         Ok(text.trim_end_matches('/').into())
     } else {
-        Err("write http://HOST:PORT".into())
+        Err("expected http://HOST:PORT".into())
     }
 }
 

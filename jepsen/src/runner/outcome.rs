@@ -8,13 +8,24 @@ use std::time::Instant;
 
 use jepsen::checker::PROPERTIES;
 use jepsen::history::History;
-use jepsen::report::{RunInfo, to_text};
+use jepsen::names::{Aliases, PROPERTY_NAMES};
+use jepsen::report::{RunInfo, to_text_with};
 use jepsen::timeline::Timeline;
 use jepsen::verdict::{CheckResult, check};
 
 use super::clients::Clients;
+use super::cluster::NODES_KEEP_RUNNING;
+use super::course::CLUSTER_RECOVERS;
 use super::disk::named;
+use super::nemesis::OLD_DISK_IS_REFUSED;
 use super::record::Record;
+
+/// The names that reports show.
+const NAMES: Aliases = PROPERTY_NAMES.extended(&[
+    ("cluster-recovery", CLUSTER_RECOVERS),
+    ("no-unexpected-exit", NODES_KEEP_RUNNING),
+    ("stale-disk-rejection", OLD_DISK_IS_REFUSED),
+]);
 
 /// What a run left to check.
 pub(super) struct Outcome {
@@ -41,7 +52,7 @@ impl Outcome {
         let mut results = std::mem::take(&mut self.node_results);
         results.extend(check(&PROPERTIES, &self.history));
         let calls = self.history.events.len() + self.history.forks.len();
-        println!("\nchecked {calls} calls in {:.1} s", began.elapsed().as_secs_f64());
+        println!("\nchecked {calls} operations in {:.1} s", began.elapsed().as_secs_f64());
         let faults = self.record.marks.iter();
         let info = RunInfo {
             blows: faults
@@ -50,7 +61,7 @@ impl Outcome {
             again: self.again.clone(),
             ..RunInfo::default()
         };
-        print!("{}", to_text(&self.history, &results, &info));
+        print!("{}", to_text_with(&self.history, &results, &info, NAMES));
 
         let holds = results.iter().all(|result| result.verdict.passes());
         let mut pages: Vec<PathBuf> = page.map(Into::into).into_iter().collect();
@@ -67,7 +78,7 @@ impl Outcome {
             timeline.bars = std::mem::take(&mut self.record.bars);
             timeline.marks = std::mem::take(&mut self.record.marks);
             timeline.clients = std::mem::take(&mut self.clients);
-            write(&path, &timeline.render(&self.history, &results))?;
+            write(&path, &timeline.render_with(&self.history, &results, NAMES))?;
             println!("  report  {}", path.display());
         }
         Ok(holds)
@@ -77,7 +88,7 @@ impl Outcome {
 /// The names of the clients' workloads, by number.
 pub(super) fn described(clients: &Clients) -> BTreeMap<u32, String> {
     (1..)
-        .zip(clients.each().map(|workload| workload.kind.name().to_owned()))
+        .zip(clients.each().map(|workload| workload.kind.to_string()))
         .collect()
 }
 

@@ -28,7 +28,7 @@ impl Record {
             to_ns: u64::MAX,
             row: 0,
             hue: None,
-            words: format!("{node} runs, process {incarnation}"),
+            words: format!("{node} running, incarnation {incarnation}"),
         });
     }
 

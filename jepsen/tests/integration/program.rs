@@ -92,8 +92,8 @@ fn a_server_that_loses_acknowledged_appends_fails() {
 #[test]
 fn a_test_that_cannot_run_says_why() {
     for (arguments, why) in [
-        (&["--faults", "kill,fire"][..], "there is no fault `fire`"),
-        (&["--program", "/missing"], "there is no server /missing"),
+        (&["--faults", "kill,fire"][..], "unknown fault `fire`"),
+        (&["--program", "/missing"], "server binary /missing does not exist"),
         (&["--url", "localhost"], "http://HOST:PORT"),
         (&["--url", "http://127.0.0.1:1", "--nodes", "3"], "cannot be used with"),
     ] {

@@ -1,36 +1,32 @@
-//! The load: clients that append, follow or read until the time is over.
+//! The workloads: clients that append, follow or read for a fixed duration.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use http::Request;
 use net::rt::{self, Instant};
 
-use super::{Options, Streams, report::Report};
+use super::{
+    Options, Streams,
+    generator::{Measurements, closed_loop, paced, run_clients},
+    report::Report,
+};
 use crate::cli::{client::next_chunk, decode::EventParser, failure::Failure, target};
 
 /// Bytes of the stream that is read, and of the appends that fill it.
 const READ_BYTES: usize = 16 << 20;
 const FILL_BYTES: usize = 1 << 20;
 
-/// The pause after a failure, so that a server that is away is not asked thousands of times.
-const PAUSE: Duration = Duration::from_millis(100);
-
-/// Runs clients side by side, and merges what they measured.
+/// Runs clients concurrently, and reports their measurements.
 async fn run<F>(what: &'static str, clients: u16, client: impl Fn(usize) -> F) -> Result<Report, Failure>
 where
-    F: Future<Output = Report> + Send + 'static,
+    F: Future<Output = Measurements<Failure>> + Send + 'static,
 {
-    let began = Instant::now();
-    let running: Vec<_> = (0..clients.into())
-        .map(|number| rt::spawn("bench", client(number)))
-        .collect();
-    let mut all = Report::new(what);
-    for report in join_all(running).await {
-        all.merge(report.map_err(|error| Failure::refused("client", error.to_string()))?);
-    }
-    all.checked(began.elapsed())
+    let measured = run_clients(clients.into(), client).await;
+    Report::new(
+        what,
+        measured.map_err(|error| Failure::refused("client", error.to_string()))?,
+    )
 }
 
 /// A line of text of `size` bytes that begins with a number.
@@ -41,29 +37,17 @@ fn line(number: u128, size: u32) -> Bytes {
     text.into()
 }
 
-async fn append_to(streams: &Streams, number: usize, body: Bytes) -> Result<(), Failure> {
+async fn append_to(streams: &Streams, number: usize, body: Bytes) -> Result<u64, Failure> {
+    let bytes = body.len() as u64;
     let request = Request::post(streams.target(number)?).header("content-type", "text/plain");
-    streams.server.call(request, body).await.map(drop)
+    streams.server.call(request, body).await.map(|_| bytes)
 }
 
 pub(super) async fn append(streams: &Arc<Streams>, options: &Options, clients: u16) -> Result<Report, Failure> {
     let (body, ends) = (line(0, options.size), Instant::now() + options.lasts());
     run("appends", clients, |number| {
         let (streams, body) = (streams.clone(), body.clone());
-        async move {
-            let mut report = Report::new("appends");
-            while Instant::now() < ends {
-                let began = Instant::now();
-                match append_to(&streams, number, body.clone()).await {
-                    Ok(()) => report.add(began.elapsed(), body.len() as u64),
-                    Err(failure) => {
-                        report.add_failure(failure);
-                        rt::sleep(PAUSE).await;
-                    }
-                }
-            }
-            report
-        }
+        async move { closed_loop(|| (Instant::now() < ends).then(|| append_to(&streams, number, body.clone()))).await }
     })
     .await
 }
@@ -78,12 +62,8 @@ pub(super) async fn tail(
     let writer = {
         let (streams, size) = (streams.clone(), options.size);
         rt::spawn("writer", async move {
-            let mut next = start;
-            while start.elapsed() < lasts {
-                append_to(&streams, 0, line(start.elapsed().as_micros(), size)).await?;
-                next += Duration::from_secs(1) / u32::from(rate);
-                rt::sleep_until(next).await;
-            }
+            let append = || append_to(&streams, 0, line(start.elapsed().as_micros(), size));
+            paced(rate.into(), || (start.elapsed() < lasts).then(append)).await?;
             // Ends the readers.
             let closing = Request::post(streams.target(0)?).header("stream-closed", "true");
             streams.server.call(closing, "").await.map(drop)
@@ -92,11 +72,11 @@ pub(super) async fn tail(
     let report = run("arrivals", clients, |_| {
         let streams = streams.clone();
         async move {
-            let mut report = Report::new("arrivals");
-            if let Err(failure) = follow(&streams, start, &mut report).await {
-                report.add_failure(failure);
+            let mut measured = Measurements::new();
+            if let Err(failure) = follow(&streams, start, &mut measured).await {
+                measured.record_failure(failure);
             }
-            report
+            measured
         }
     })
     .await;
@@ -107,7 +87,7 @@ pub(super) async fn tail(
 }
 
 /// Follows the stream until it is closed.
-async fn follow(streams: &Streams, start: Instant, report: &mut Report) -> Result<(), Failure> {
+async fn follow(streams: &Streams, start: Instant, measured: &mut Measurements<Failure>) -> Result<(), Failure> {
     let mut offset = "-1".to_owned();
     loop {
         let target = target::with_query(&streams.target(0)?, &[("offset", offset.as_str()), ("live", "sse")])?;
@@ -133,7 +113,7 @@ async fn follow(streams: &Streams, start: Instant, report: &mut Report) -> Resul
                         .next()
                         .and_then(|number| str::from_utf8(number).ok()?.parse().ok());
                     let sent = sent.map(Duration::from_micros);
-                    report.add(
+                    measured.record(
                         start.elapsed().saturating_sub(sent.unwrap_or_default()),
                         line.len() as u64 + 1,
                     );
@@ -151,20 +131,7 @@ pub(super) async fn read(streams: &Arc<Streams>, options: &Options, clients: u16
     let ends = Instant::now() + options.lasts();
     run("reads of 16 MiB", clients, |_| {
         let streams = streams.clone();
-        async move {
-            let mut report = Report::new("reads");
-            while Instant::now() < ends {
-                let began = Instant::now();
-                match read_all(&streams).await {
-                    Ok(bytes) => report.add(began.elapsed(), bytes),
-                    Err(failure) => {
-                        report.add_failure(failure);
-                        rt::sleep(PAUSE).await;
-                    }
-                }
-            }
-            report
-        }
+        async move { closed_loop(|| (Instant::now() < ends).then(|| read_all(&streams))).await }
     })
     .await
 }
@@ -183,7 +150,7 @@ async fn read_all(streams: &Streams) -> Result<u64, Failure> {
         }
         if total == before {
             return Err(Failure::invalid_response(
-                "the stream is shorter than what was appended",
+                "the stream is shorter than the acknowledged appends",
             ));
         }
     }

@@ -1,5 +1,6 @@
 //! `holdfast bench …`: measures a server of the protocol, with streams of its own that are deleted afterwards.
 
+mod generator;
 mod load;
 mod report;
 

@@ -7,51 +7,45 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::{Server, Signal};
+use serde::Serialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{
-    ports::free_authorities,
-    process::{Finished, Server, client, ensure, eventually, get, holdfast},
-};
+use crate::process::{Finished, builder, client, ensure, eventually, get, holdfast};
 
 /// Settings with which a few hundred KiB behave as much data does: segments fill, the log is purged, streams above 4 KiB are tiered
 /// if there is an object store, and large bodies bypass the log. Without caches, every read uses the journal or the object store.
-fn small_scale() -> [(&'static str, Value); 14] {
-    [
-        ("version", json!(1)),
-        ("http.max_body", json!("64KiB")),
-        ("journal.segment", json!("128KiB")),
-        ("raft.keep_entries", json!(2)),
-        ("index.flush_interval", json!("500ms")),
-        ("cache.tail", json!("0B")),
-        ("cold.cache", json!("0B")),
-        ("cold.patience", json!("2s")),
-        ("cold.hot_stream", json!("4KiB")),
-        ("cold.object", json!("16KiB")),
-        ("cold.reference", json!("16KiB")),
-        ("cold.every", json!("200ms")),
-        ("cold.record_every", json!("1s")),
-        ("server.drain", json!("3s")),
-    ]
-}
+const SMALL_SCALE: &str = "
+http.max_body = '64KiB'
+journal.segment = '128KiB'
+raft.keep_entries = 2
+index.flush_interval = '500ms'
+cache.tail = '0B'
+cold.cache = '0B'
+cold.patience = '2s'
+cold.hot_stream = '4KiB'
+cold.object = '16KiB'
+cold.reference = '16KiB'
+cold.every = '200ms'
+cold.record_every = '1s'
+server.drain = '3s'
+";
 
 /// A node and its configuration. Changed settings take effect at the next start.
 pub(super) struct Node {
     pub(super) server: Server,
-    settings: BTreeMap<String, Value>,
-    config_file: PathBuf,
 }
 
 impl Node {
-    pub(super) fn set(&mut self, key: &str, value: impl Into<Value>) -> &mut Self {
-        self.settings.insert(key.to_owned(), value.into());
+    pub(super) fn set(&mut self, key: &str, value: impl Serialize) -> &mut Self {
+        self.server.settings.set(key, value);
         self
     }
 
     /// Removes a setting, or all settings of a section such as `cluster.`.
     pub(super) fn unset(&mut self, prefix: &str) -> &mut Self {
-        self.settings.retain(|key, _| !key.starts_with(prefix));
+        self.server.settings.unset(prefix);
         self
     }
 
@@ -65,39 +59,35 @@ impl Node {
     }
 
     pub(super) fn data_dir(&self) -> PathBuf {
-        self.settings["server.data_dir"].as_str().unwrap().into()
+        self.server.data_dir()
     }
 
     /// Whether it tiers data: to S3, or to its own directory as a single node does by default.
     pub(super) fn has_object_store(&self) -> bool {
-        match self.settings.get("cold.backend") {
+        match self.server.settings.get("cold.backend") {
             Some(backend) => backend != "none",
-            None => !self.settings.contains_key("cluster.name"),
+            None => self.server.settings.get("cluster.name").is_none(),
         }
     }
 
     /// Writes the configuration file, and returns its path.
     pub(super) fn write_config(&self) -> String {
-        let lines = self.settings.iter().map(|(key, value)| format!("{key} = {value}\n"));
-        fs::write(&self.config_file, lines.collect::<String>()).unwrap();
-        self.config_file.display().to_string()
+        self.server.write_config().unwrap()
     }
 
     pub(super) fn start(&mut self) {
-        self.write_config();
-        self.server.start();
+        self.server.start().unwrap();
     }
 
     /// Starts the node, and waits until it serves with a quorum.
-    pub(super) async fn start_ready(&mut self) {
-        self.start();
-        self.server.ready("/readyz/cluster").await;
+    pub(super) fn start_ready(&mut self) {
+        self.server.start_ready().unwrap();
     }
 
     /// Shuts the node down with SIGTERM.
-    pub(super) async fn stop(&mut self) {
-        self.server.terminate();
-        self.exit().await.assert(0, &[]);
+    pub(super) fn stop(&mut self) {
+        self.server.signal(Signal::TERM);
+        self.exit().assert(0, &[]);
     }
 
     /// Sends SIGKILL.
@@ -112,23 +102,23 @@ impl Node {
     }
 
     /// Waits until the node exits.
-    pub(super) async fn exit(&mut self) -> Finished {
+    pub(super) fn exit(&mut self) -> Finished {
         Finished {
-            code: self.server.end().await.code(),
+            code: self.server.wait_exit().unwrap().code(),
             stdout: String::new(),
             stderr: self.server.log_since_start(),
         }
     }
 
     /// Starts a node that is expected to exit.
-    pub(super) async fn start_and_exit(&mut self) -> Finished {
+    pub(super) fn start_and_exit(&mut self) -> Finished {
         self.start();
-        self.exit().await
+        self.exit()
     }
 
     /// Waits until the node has logged a text since its last start.
     pub(super) async fn logs(&self, text: &str) {
-        let check = async || ensure(self.server.log_since_start().contains(text), self.server.log());
+        let check = async || ensure(self.server.log_since_start().contains(text), self.server.log_tail());
         eventually(&format!("the log contains {text:?}"), check).await;
     }
 
@@ -229,29 +219,19 @@ impl Cluster {
 
     /// Configures another single node.
     pub(super) fn add(&mut self, id: u64) -> &mut Node {
-        let [authority] = free_authorities();
-        let name = format!("node{id}");
-        let config_file = self.path(format!("{name}.toml"));
-        let arguments = ["serve", "--config", config_file.to_str().unwrap()];
-        let mut node = Node {
-            server: Server::new(self.directory.path(), &name, &authority, &arguments),
-            settings: small_scale().map(|(key, value)| (key.to_owned(), value)).into(),
-            config_file,
-        };
-        node.set_address(&authority).set("server.node_id", id);
-        node.set("server.data_dir", self.path(&name).to_str());
+        let builder = builder(self.directory.path()).settings(SMALL_SCALE);
+        let server = builder.node(&format!("node{id}"));
+        let authority = server.authority.clone();
+        let mut node = Node { server };
+        node.set("server.advertise", authority).set("server.node_id", id);
         self.nodes.entry(id).insert_entry(node).into_mut()
     }
 
     /// Gives these nodes a `[cluster]` section with routes to each other. The first one is the bootstrap node.
     pub(super) fn connect(&mut self, ids: &[u64]) {
+        let authorities: Vec<String> = ids.iter().map(|id| self[*id].authority()).collect();
         for id in ids {
-            let others = ids.iter().filter(|other| *other != id);
-            let routes: Vec<String> = others.map(|other| self[*other].authority()).collect();
-            self[*id]
-                .set("cluster.name", "procedures")
-                .set("cluster.bootstrap_node_id", ids[0])
-                .set("cluster.routes", routes);
+            self[*id].server.set_cluster("procedures", ids[0], &authorities);
         }
     }
 
@@ -274,7 +254,7 @@ impl Cluster {
             &format!("the cluster is healthy with the voters {voters:?}"),
             async || {
                 for (id, node) in &mut self.nodes {
-                    assert!(!node.server.has_exited(), "node {id} has exited");
+                    assert!(node.server.try_wait().is_none(), "node {id} has exited");
                 }
                 for node in self.started() {
                     node.json("/readyz/cluster").await?;

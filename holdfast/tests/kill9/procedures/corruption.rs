@@ -101,7 +101,7 @@ fn a_node_is_quarantined_only_while_a_healthy_quorum_has_everything() {
         let mut cluster = Cluster::of_three().await;
         let mut dataset = Dataset::aged(&cluster).await;
         for id in 1..=3 {
-            cluster[id].stop().await;
+            cluster[id].stop();
         }
         let index = lose_index(&cluster, 1);
         lose_index(&cluster, 3);
@@ -109,12 +109,12 @@ fn a_node_is_quarantined_only_while_a_healthy_quorum_has_everything() {
             cluster[id].start();
         }
         for id in [1, 3] {
-            cluster[id].exit().await.assert(2, &["healthy quorum"]);
+            cluster[id].exit().assert(2, &["healthy quorum"]);
             assert!(!cluster[id].data_dir().join("damaged").exists());
         }
 
         directory::copy(&index, &cluster[1].data_dir().join("index"));
-        cluster[1].start_ready().await;
+        cluster[1].start_ready();
         cluster[3].start();
         cluster[3].logs("damaged data is set aside").await;
         cluster.settle(&[1, 2, 3]).await;
@@ -122,9 +122,9 @@ fn a_node_is_quarantined_only_while_a_healthy_quorum_has_everything() {
 
         // Mistake: the quarantined data was not deleted before the next failure.
         dataset.extend(&cluster[3], "rebuilt").await;
-        cluster[3].stop().await;
+        cluster[3].stop();
         lose_index(&cluster, 3);
-        cluster[3].start_and_exit().await.assert(2, &["`damaged`"]);
+        cluster[3].start_and_exit().assert(2, &["`damaged`"]);
         fs::remove_dir_all(cluster[3].data_dir().join("damaged")).unwrap();
         cluster[3].start();
         cluster.settle(&[1, 2, 3]).await;

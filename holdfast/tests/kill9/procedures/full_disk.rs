@@ -68,11 +68,11 @@ fn a_full_single_node_serves_reads_and_accepts_appends_after_a_delete() {
         let mut cluster = Cluster::of(&[1]);
         let disk = SmallDisk::mount(&cluster.path("disk"), 128);
         cluster[1].set("server.data_dir", disk.path.join("data").to_str());
-        cluster[1].set("cold.backend", "none").start_ready().await;
+        cluster[1].set("cold.backend", "none").start_ready();
         let mut dataset = Dataset::aged(&cluster).await;
-        cluster[1].stop().await;
+        cluster[1].stop();
         // The default, which never purges so few entries by their number.
-        cluster[1].unset("raft.keep_entries").start_ready().await;
+        cluster[1].unset("raft.keep_entries").start_ready();
 
         // The reserve is an eighth of the disk.
         disk.fill(20 << 20);

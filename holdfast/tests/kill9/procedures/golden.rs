@@ -78,7 +78,7 @@ pub(super) async fn at_fixed_addresses() -> (TcpListener, Cluster) {
 fn aged_directories_of_this_version_are_kept() {
     run(async {
         let mut single = Cluster::of(&[1]);
-        single[1].unset("raft.keep_entries").start_ready().await;
+        single[1].unset("raft.keep_entries").start_ready();
         let mut dataset = Dataset::default();
         dataset.extend(&single[1], "aged").await;
         dataset.verify(&single).await;

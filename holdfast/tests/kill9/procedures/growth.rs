@@ -9,7 +9,7 @@ use crate::workload::Workload;
 pub(super) async fn grow(cluster: &mut Cluster, ids: [u64; 3], dataset: &mut Dataset) {
     let [first, second, third] = ids;
     cluster.connect(&ids);
-    cluster[first].start_ready().await;
+    cluster[first].start_ready();
     dataset.add(&cluster[first], &format!("growing-{first}")).await;
     dataset.verify(cluster).await;
     cluster[second].start();
@@ -20,7 +20,7 @@ pub(super) async fn grow(cluster: &mut Cluster, ids: [u64; 3], dataset: &mut Dat
 
     cluster.kill();
     cluster[second].start();
-    cluster[third].start_ready().await;
+    cluster[third].start_ready();
     dataset.add(&cluster[second], &format!("grown-{first}")).await;
     dataset.verify(cluster).await;
 }
@@ -29,7 +29,7 @@ pub(super) async fn grow(cluster: &mut Cluster, ids: [u64; 3], dataset: &mut Dat
 fn a_killed_single_node_with_tiered_data_grows_to_three_and_loses_its_disk() {
     run(async {
         let mut cluster = Cluster::of(&[1, 2, 3]);
-        cluster[1].start_ready().await;
+        cluster[1].start_ready();
         let mut dataset = Dataset::aged(&cluster).await;
         let mut load = Workload::start(&cluster.authorities(), 2).await;
         load.progress(100, "a single node").await;
@@ -58,13 +58,13 @@ async fn failed_startups_change_nothing(cluster: &mut Cluster) {
         ("cluster.bootstrap_node_id", 2, "single node"),
     ] {
         cluster.connect(&[1, 2, 3]);
-        cluster[1].set(key, value).start_and_exit().await.assert(2, &[message]);
+        cluster[1].set(key, value).start_and_exit().assert(2, &[message]);
         assert_eq!(directory::checksums(&data_dir), before, "with {key} = {value}");
         cluster[1].unset("cluster.");
     }
     cluster.connect(&[1, 2, 3]);
     let _port_in_use = TcpListener::bind(cluster[1].authority()).unwrap();
-    cluster[1].start_and_exit().await.assert(2, &["cannot listen"]);
+    cluster[1].start_and_exit().assert(2, &["cannot listen"]);
     assert_eq!(directory::checksums(&data_dir), before, "with a port in use");
 }
 
@@ -75,7 +75,7 @@ fn a_single_node_of_an_earlier_version_answers_as_before_and_grows_to_three() {
             let mut cluster = Cluster::of(&[1, 2, 3]);
             let mut dataset = golden::load(&stored, &cluster, &[1]);
             // With the whole log, which still refers to the objects of this node.
-            cluster[1].unset("raft.keep_entries").start_ready().await;
+            cluster[1].unset("raft.keep_entries").start_ready();
             dataset.verify(&cluster).await;
             cluster[1].kill();
 
@@ -93,11 +93,11 @@ fn followers_that_an_earlier_version_left_without_cold_data_are_repaired_from_th
             let mut dataset = golden::load(&stored, &cluster, &[1, 2, 3]);
             // The first node is upgraded first, as usual.
             cluster[1].start();
-            cluster[1].server.ready("/healthz").await;
-            cluster[1].stop().await;
+            cluster[1].server.wait_for_path("/healthz").unwrap();
+            cluster[1].stop();
             let objects = cluster[1].data_dir().join("cold.recalled");
             for id in [2, 3] {
-                cluster[id].start_and_exit().await.assert(2, &["copy", "`cold`"]);
+                cluster[id].start_and_exit().assert(2, &["copy", "`cold`"]);
                 directory::copy(&objects, &cluster[id].data_dir().join("cold"));
             }
             cluster.start(&[1, 2, 3]).await;
@@ -105,7 +105,7 @@ fn followers_that_an_earlier_version_left_without_cold_data_are_repaired_from_th
 
             cluster.kill();
             cluster[2].start();
-            cluster[3].start_ready().await;
+            cluster[3].start_ready();
             dataset.verify(&cluster).await;
         }
     });

@@ -104,7 +104,7 @@ async fn drain_to_two_voters(cluster: &mut Cluster) {
     })
     .await;
     cluster[2].kill();
-    cluster[2].start_ready().await;
+    cluster[2].start_ready();
     cluster[1].operate("activate 2").await;
     cluster.settle(&[1, 2, 3]).await;
 }
@@ -134,8 +134,7 @@ async fn add(cluster: &mut Cluster, id: u64) {
         .set("cluster.name", "procedures")
         .set("cluster.bootstrap_node_id", 1)
         .set("cluster.routes", vec![route])
-        .start_ready()
-        .await;
+        .start_ready();
 }
 
 /// The operation outlives a crash of the node that accepted it.
@@ -144,16 +143,16 @@ async fn remove_the_bootstrap_node(cluster: &mut Cluster) {
     cluster[2].admin("remove 1 --lost").await.assert(1, &["--lost"]);
     let operation = cluster[2].submit("remove 1").await;
     cluster[2].kill();
-    cluster[2].start_ready().await;
+    cluster[2].start_ready();
     cluster[3].wait_for(operation).await;
-    cluster[1].exit().await.assert(1, &["removed"]);
+    cluster[1].exit().assert(1, &["removed"]);
     cluster.settle(&[2, 3, 4]).await;
 }
 
 async fn change_address(cluster: &mut Cluster) {
     let [address] = free_authorities();
-    cluster[4].stop().await;
-    cluster[4].set_address(&address).start_ready().await;
+    cluster[4].stop();
+    cluster[4].set_address(&address).start_ready();
     cluster[2].responds("/cluster/nodes", 200, &address).await;
     cluster.settle(&[2, 3, 4]).await;
 }

@@ -32,9 +32,9 @@ fn a_cluster_gets_a_bucket_survives_its_outage_and_is_restored_and_recovered_wit
 }
 
 async fn add_bucket(cluster: &mut Cluster, s3: &Gateway) {
-    cluster[1].stop().await;
+    cluster[1].stop();
     s3.configure(&mut cluster[1]);
-    let mistyped = cluster[1].set("s3.bucket", "bukcet").start_and_exit().await;
+    let mistyped = cluster[1].set("s3.bucket", "bukcet").start_and_exit();
     mistyped.assert(2, &["bukcet"]);
     for id in 1..=3 {
         cluster[id].kill();
@@ -92,7 +92,7 @@ async fn restore(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
     cluster[1].offline("restore").await.assert(0, &[]);
 
     // Mistake: a node of the lost cluster is started again.
-    cluster[3].start_and_exit().await.assert(1, &["restored"]);
+    cluster[3].start_and_exit().assert(1, &["restored"]);
     cluster[3].lose_disk();
 
     cluster.start(&[1, 2, 3]).await;
@@ -110,7 +110,7 @@ async fn forced_recovery(cluster: &mut Cluster, dataset: &mut Dataset) {
     cluster[3].offline("recover --dry-run").await.assert(0, &["backup"]);
     cluster[3].offline("recover").await.assert(0, &[]);
     // The bucket fences a former member that reaches no other node.
-    cluster[2].start_and_exit().await.assert(1, &["restored"]);
+    cluster[2].start_and_exit().assert(1, &["restored"]);
     cluster[2].lose_disk();
     dataset.forget_etags();
     cluster.start(&[3]).await;
@@ -127,24 +127,24 @@ fn a_single_node_moves_to_a_bucket_and_then_starts_whatever_the_bucket_responds(
     run(async {
         let s3 = Gateway::start("procedures-single").await;
         let mut cluster = Cluster::of(&[1, 2]);
-        cluster[1].start_ready().await;
+        cluster[1].start_ready();
         let mut dataset = Dataset::aged(&cluster).await;
-        cluster[1].stop().await;
-        cluster[1].set("cold.backend", "none").start_ready().await;
-        cluster[1].stop().await;
+        cluster[1].stop();
+        cluster[1].set("cold.backend", "none").start_ready();
+        cluster[1].stop();
 
         // The bucket has never worked for these nodes.
         s3.configure(&mut cluster[1]);
         s3.configure(&mut cluster[2]);
         s3.fail(403, "InvalidAccessKeyId");
-        cluster[1].start_and_exit().await.assert(2, &["InvalidAccessKeyId"]);
+        cluster[1].start_and_exit().assert(2, &["InvalidAccessKeyId"]);
         s3.fail(507, "XMinioStorageFull");
-        cluster[2].start_and_exit().await.assert(2, &["XMinioStorageFull"]);
+        cluster[2].start_and_exit().assert(2, &["XMinioStorageFull"]);
         s3.fail_next(12, 429, "TooManyRequests");
-        cluster[2].start_ready().await;
+        cluster[2].start_ready();
         cluster[2].kill();
 
-        cluster[1].start_ready().await;
+        cluster[1].start_ready();
         wait_until_tiered(&cluster[1]).await;
         for (status, code) in [
             (403, "QuotaExceeded"),
@@ -153,7 +153,7 @@ fn a_single_node_moves_to_a_bucket_and_then_starts_whatever_the_bucket_responds(
         ] {
             cluster[1].kill();
             s3.fail(status, code);
-            cluster[1].start_ready().await;
+            cluster[1].start_ready();
             cluster[1].logs(code).await;
             dataset.add(&cluster[1], code).await;
         }

@@ -32,8 +32,8 @@ fn a_survivor_is_recovered_fences_the_former_members_and_grows_again() {
         cluster[1].start();
         cluster[3].start();
         for id in [1, 3] {
-            cluster[id].exit().await.assert(1, &["recover"]);
-            cluster[id].start_and_exit().await.assert(2, &["recover"]);
+            cluster[id].exit().assert(1, &["recover"]);
+            cluster[id].start_and_exit().assert(2, &["recover"]);
             cluster[id].lose_disk();
         }
         cluster[1].start();

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use harness::Signal;
+
 use super::{
     cluster::{Cluster, Node},
     dataset::{Dataset, send, write},
@@ -29,9 +31,9 @@ fn copies_of_a_data_directory_are_rejected_and_replaced() {
 
 /// Copies the data directory of a running node, as a snapshot of its volume does.
 fn snapshot_volume(node: &Node, to: &std::path::Path) {
-    node.server.signal("STOP");
+    node.server.signal(Signal::STOP);
     directory::copy(&node.data_dir(), to);
-    node.server.signal("CONT");
+    node.server.signal(Signal::CONT);
 }
 
 async fn replace(cluster: &mut Cluster, id: u64, through: u64) {
@@ -50,7 +52,7 @@ async fn clone_of_a_running_node(cluster: &mut Cluster) {
     snapshot_volume(&cluster[3], &cluster[CLONE].data_dir());
     // As a supervisor would: each start of a directory is counted, and might outnumber those of the original.
     for _ in 0..3 {
-        let rejected = cluster[CLONE].start_and_exit().await;
+        let rejected = cluster[CLONE].start_and_exit();
         assert!(matches!(rejected.code, Some(1 | 2)), "{rejected:?}");
         assert!(rejected.stderr.contains("copy"), "{rejected:?}");
     }
@@ -65,9 +67,9 @@ async fn older_copy(cluster: &mut Cluster) {
     cluster.settle(&[1, 2, 3]).await;
     cluster[3].kill();
     directory::copy(&copy, &cluster[3].data_dir());
-    let rejected = cluster[3].start_and_exit().await;
+    let rejected = cluster[3].start_and_exit();
     rejected.assert(1, &["older copy"]);
-    cluster[3].start_and_exit().await.assert(2, &["older copy"]);
+    cluster[3].start_and_exit().assert(2, &["older copy"]);
     replace(cluster, 3, 1).await;
 }
 
@@ -75,18 +77,18 @@ async fn older_copy(cluster: &mut Cluster) {
 async fn two_histories(cluster: &mut Cluster) {
     let copy = cluster.path("rolled-back");
     write(&cluster[1], "PUT", "common", &[], "").await;
-    cluster[3].stop().await;
+    cluster[3].stop();
     snapshot_volume(&cluster[2], &copy);
     write(&cluster[1], "PUT", "contested", &[], "first history").await;
-    cluster[1].stop().await;
+    cluster[1].stop();
     cluster[2].kill();
     directory::copy(&copy, &cluster[2].data_dir());
     cluster[2].start();
-    cluster[3].start_ready().await;
+    cluster[3].start_ready();
     write(&cluster[3], "PUT", "contested", &[], "second history").await;
 
-    cluster[1].start_and_exit().await.assert(1, &["history_contradicted"]);
-    cluster[1].start_and_exit().await.assert(2, &["identity.stopped"]);
+    cluster[1].start_and_exit().assert(1, &["history_contradicted"]);
+    cluster[1].start_and_exit().assert(2, &["identity.stopped"]);
 
     // The stopped node is read where it reaches no other member.
     cluster.kill();
@@ -99,7 +101,7 @@ async fn two_histories(cluster: &mut Cluster) {
     cluster[1].kill();
 
     cluster[2].start();
-    cluster[3].start_ready().await;
+    cluster[3].start_ready();
     replace(cluster, 1, 2).await;
     let surviving = send(&cluster[1], "GET", "contested", &[], "").await.unwrap();
     assert_eq!(surviving.body(), "second history");

@@ -49,7 +49,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node_under_load() {
             let installed = cluster.path("holdfast");
             install(&previous_binary(), &installed);
             for id in 1..=3 {
-                cluster[id].server.binary.clone_from(&installed);
+                cluster[id].server.program.clone_from(&installed);
                 cluster[id].set("raft.log_format", old_format);
             }
             cluster.start(&[1, 2, 3]).await;
@@ -98,7 +98,7 @@ fn a_log_format_is_held_back_until_the_last_node_permits_it() {
 async fn release_log_format(cluster: &mut Cluster, old_format: u64, load: &Workload) {
     for id in 1..=3 {
         wait_for_log_format(cluster, old_format).await;
-        cluster[id].stop().await;
+        cluster[id].stop();
         cluster[id].unset("raft.log_format").start();
         cluster.settle(&[1, 2, 3]).await;
         load.progress(5, "after a restart").await;
