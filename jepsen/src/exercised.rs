@@ -3,8 +3,9 @@
 use crate::history::{BucketOp, History, Op};
 use crate::names::PROPERTY_NAMES;
 
-/// Whether the history has a call that the property concerns.
-pub(crate) fn is_exercised(property: &str, history: &History) -> bool {
+/// Whether the history has a request that is relevant to the property, given by either of its names.
+#[must_use]
+pub fn is_exercised(property: &str, history: &History) -> bool {
     let is_concerned: fn(&Op) -> bool = match PROPERTY_NAMES.current(property) {
         "producer-idempotence" => |op| matches!(op, Op::Append(append) if append.producer.is_some()),
         "close-finality" => |op| match op {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use crate::exercised::is_exercised;
+pub use crate::exercised::is_exercised;
 use crate::history::{Answer, BucketAnswer, BucketOp, Ending, Event, History, Op, Stored, node_name};
 use crate::names::{Aliases, PROPERTY_NAMES};
 use crate::verdict::{CheckResult, NamedResult, Verdict};
