@@ -13,6 +13,18 @@ use serde::{Deserialize, Serialize};
 #[serde(into = "String", try_from = "String")]
 pub struct ClientGroup(pub Workload);
 
+/// Text that is not a [`ClientGroup`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseClientsError {
+    /// It does not have the expected form.
+    #[error("invalid clients `{0}`: expected a form such as `2 appenders every 20..400ms, 1 in 40 long`")]
+    Malformed(String),
+    /// No kind of client has this name.
+    #[error("unknown client kind `{0}`; see `cargo sim list`")]
+    UnknownKind(String),
+}
+
+/// The alternate form, `{:#}`, has the original name of the kind.
 impl fmt::Display for ClientGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Workload {
@@ -22,7 +34,10 @@ impl fmt::Display for ClientGroup {
             len,
             long_one_in,
         } = &self.0;
-        write!(f, "{clients} {}", kind.name())?;
+        match f.alternate() {
+            true => write!(f, "{clients} {}", kind.name())?,
+            false => write!(f, "{clients} {kind}")?,
+        }
         let (start, end) = (think.start.as_micros(), think.end.as_micros());
         if start.is_multiple_of(1000) && end.is_multiple_of(1000) {
             write!(f, " every {}..{}ms", start / 1000, end / 1000)?;
@@ -40,18 +55,16 @@ impl fmt::Display for ClientGroup {
 }
 
 impl FromStr for ClientGroup {
-    type Err = String;
+    type Err = ParseClientsError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong =
-            || format!("`{text}` names no clients; write them like `2 appenders every 20..400ms, 1 in 40 long`");
+    fn from_str(text: &str) -> Result<Self, ParseClientsError> {
+        let wrong = || ParseClientsError::Malformed(text.into());
         let mut parts = text.split(", ");
         let words: Vec<&str> = parts.next().unwrap_or_default().split(' ').collect();
         let [clients, kind, "every", think] = words[..] else {
             return Err(wrong());
         };
-        let kind: WorkloadKind =
-            serde_json::from_value(kind.into()).map_err(|_| format!("there are no clients `{kind}`"))?;
+        let kind: WorkloadKind = kind.parse().map_err(|_| ParseClientsError::UnknownKind(kind.into()))?;
         let mut workload = Workload::new(kind, clients.parse().map_err(|_| wrong())?);
         let (range, unit): (_, fn(u64) -> Duration) = match think.strip_suffix("ms") {
             Some(range) => (range, Duration::from_millis),
@@ -84,9 +97,9 @@ impl From<ClientGroup> for String {
 }
 
 impl TryFrom<String> for ClientGroup {
-    type Error = String;
+    type Error = ParseClientsError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ParseClientsError> {
         text.parse()
     }
 }
@@ -109,6 +122,15 @@ mod tests {
             ClientGroup(appenders(2)).to_string(),
             "2 appenders every 20..400ms, 1 in 40 long"
         );
+    }
+
+    #[test]
+    fn either_name_of_a_kind_is_accepted() {
+        for text in ["2 zombies every 1..2ms", "2 fenced-producers every 1..2ms"] {
+            let group: ClientGroup = text.parse().expect("it is well-formed");
+            assert_eq!(format!("{group}"), "2 fenced-producers every 1..2ms");
+            assert_eq!(format!("{group:#}"), "2 zombies every 1..2ms");
+        }
     }
 
     #[test]

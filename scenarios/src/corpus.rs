@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use sim::fault::Fault;
 
 use crate::exploratory;
+use crate::names::PROPERTY_NAMES;
 use crate::nemesis::Schedule;
 use crate::parameters::Parameters;
 use crate::run::Run;
@@ -64,7 +65,7 @@ impl Failure {
     /// What to record of a run. `None` if it passed.
     #[must_use]
     pub fn of(run: &Run, commit: String) -> Option<Self> {
-        let violated = run.first_failure()?.law.clone();
+        let violated = PROPERTY_NAMES.current(&run.first_failure()?.law).to_owned();
         let faults = run.faults.iter().map(|(at, fault)| TimedFault {
             at_ms: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
             fault: fault.clone(),
@@ -98,7 +99,7 @@ impl Failure {
             None => seeded,
             Some(parameters) => parameters
                 .onto(seeded)
-                .unwrap_or_else(|why| panic!("nodes refuse the settings of {} {}: {why}", self.scenario, self.seed)),
+                .unwrap_or_else(|why| panic!("{}, seed {}: {why}", self.scenario, self.seed)),
         };
         let faults = self.faults.iter();
         let faults = faults.map(|timed| (Duration::from_millis(timed.at_ms), timed.fault.clone()));
@@ -163,7 +164,7 @@ mod tests {
         scenario = "leader-churn"
         seed     = 8114
         commit   = "3f2c91d"
-        violated = "acknowledged-appends-stay"
+        violated = "append-durability"
         cause    = "the producer's row was written in a second batch; the node crashed between the two"
         test     = "a_retry_after_a_crash_stores_once"
 

@@ -1,7 +1,7 @@
 //! Required coverage: what a run must have met to test what its scenario is about.
 //!
 //! A nemesis can't force everything: a follower that was away for long may return before the log it lacks is purged. A run that was to
-//! test a snapshot and saw none neither passes nor fails: its result is unknown.
+//! test a snapshot and saw none is inconclusive.
 
 use jepsen::verdict::{CheckResult, Verdict};
 
@@ -9,7 +9,7 @@ use crate::exploratory::OVER_SDK;
 use crate::run::Coverage;
 
 /// The name of the check.
-const PROPERTY: &str = "met-what-it-is-about";
+const PROPERTY: &str = "required-coverage";
 
 /// A scenario, what it must have met, and what to say if it didn't.
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
@@ -18,15 +18,11 @@ type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 const OF_EACH_RUN: [Requirement; 5] = [
     ("lifecycle", |met| met.procedures, "the operator completed no procedure"),
     ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),
+    ("tiering", |met| met.moved, "nothing was uploaded to the object store"),
     (
-        "old-bytes-move",
-        |met| met.moved,
-        "nothing was uploaded to the object store",
-    ),
-    (
-        "beyond-repair",
+        "majority-disk-corruption",
         |met| met.stayed_down,
-        "every node returned, whatever had become of its disk",
+        "every node restarted despite its corrupt disk",
     ),
     (
         "rolling-upgrade",
@@ -37,29 +33,33 @@ const OF_EACH_RUN: [Requirement; 5] = [
 
 /// Required of several runs together.
 const OF_SEVERAL_RUNS: [Requirement; 15] = [
-    ("news-in-a-snapshot", |met| met.snapshots, NO_SNAPSHOT),
-    ("older-copy", |met| met.stayed_down, "no node found two histories"),
+    ("tailing-across-raft-snapshot", |met| met.snapshots, NO_SNAPSHOT),
+    (
+        "disk-rollback",
+        |met| met.stayed_down,
+        "no node detected diverged histories",
+    ),
     ("failing-disk", |met| met.failed_syncs, "no sync failed"),
     ("failing-disk", |met| met.flipped, "no bit flipped on a read"),
     ("leader-churn", |met| met.leader_changes, NO_NEW_LEADER),
     ("minority-partition", |met| met.leader_changes, NO_NEW_LEADER),
     ("asymmetric-partition", |met| met.leader_changes, NO_NEW_LEADER),
     ("rolling-restart", |met| met.leader_changes, NO_NEW_LEADER),
-    ("forgotten-votes", |met| met.leader_changes, NO_NEW_LEADER),
+    ("election-power-loss", |met| met.leader_changes, NO_NEW_LEADER),
     ("deposed-leader", |met| met.leader_changes, NO_NEW_LEADER),
-    ("expiry-in-time", |met| met.leader_changes, NO_NEW_LEADER),
+    ("expiry-with-bounded-skew", |met| met.leader_changes, NO_NEW_LEADER),
     ("expiry-under-clock-chaos", |met| met.leader_changes, NO_NEW_LEADER),
     ("tailing-readers", |met| met.leader_changes, NO_NEW_LEADER),
     ("forks-under-partitions", |met| met.leader_changes, NO_NEW_LEADER),
     (
         "forks-under-partitions",
         |met| met.cuts,
-        "no fork was read that begins within a record",
+        "no client read a fork that begins within a record",
     ),
 ];
 
-const NO_SNAPSHOT: &str = "no node installed a snapshot";
-const NO_NEW_LEADER: &str = "no group got another leader";
+const NO_SNAPSHOT: &str = "no node installed a Raft snapshot";
+const NO_NEW_LEADER: &str = "no group changed its leader";
 
 /// What several runs of a scenario should have met, and none of them has.
 #[must_use]
@@ -112,7 +112,7 @@ mod tests {
             missing("failing-disk", &[met(1, 0), met(3, 0)]),
             ["no bit flipped on a read"]
         );
-        assert_eq!(missing("fair-weather", &[met(0, 0)]), [""; 0]);
+        assert_eq!(missing("no-faults", &[met(0, 0)]), [""; 0]);
     }
 
     #[test]
@@ -120,6 +120,6 @@ mod tests {
         for (name, ..) in OF_EACH_RUN.into_iter().chain(OF_SEVERAL_RUNS) {
             assert!(crate::exploratory::by_name(name, 0).is_some(), "{name}");
         }
-        assert_eq!(check("fair-weather", Coverage::default()), None);
+        assert_eq!(check("no-faults", Coverage::default()), None);
     }
 }

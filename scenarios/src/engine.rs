@@ -63,28 +63,37 @@ impl EngineKind {
     #[must_use]
     pub fn refuses(self, scenario: &str) -> Option<&'static str> {
         let refused = self != Self::Default && scenario.ends_with(exploratory::OVER_SDK);
-        refused.then_some("the simulated S3 is part of the network of the default engine")
+        refused.then_some("the simulated S3 requires the default engine")
     }
 }
 
 /// What to do with a failure that only another engine reproduces.
 pub const ONLY_AS_A_TEST: &str =
-    "as a test in scenarios/tests/integration/directed.rs: the corpus is replayed by the default engine";
+    "as a test in scenarios/tests/integration/directed.rs, because only the default engine replays the corpus";
+
+/// A name that selects no engine.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseEngineError {
+    /// The engine exists, but needs another build.
+    #[error("this binary was built without {0}; use `cargo sim-{0}`")]
+    NotBuilt(String),
+    /// No engine has this name.
+    #[error("expected default, turmoil or madsim")]
+    Unknown,
+}
 
 impl FromStr for EngineKind {
-    type Err = String;
+    type Err = ParseEngineError;
 
-    fn from_str(name: &str) -> Result<Self, String> {
+    fn from_str(name: &str) -> Result<Self, ParseEngineError> {
         match name {
             "default" => Ok(Self::Default),
             #[cfg(feature = "turmoil")]
             "turmoil" => Ok(Self::Turmoil),
             #[cfg(madsim)]
             "madsim" => Ok(Self::Madsim),
-            _ if ["turmoil", "madsim"].contains(&name) => {
-                Err(format!("this program was built without it; use `cargo sim-{name}`"))
-            }
-            _ => Err("the engines are: default, turmoil, madsim".into()),
+            _ if ["turmoil", "madsim"].contains(&name) => Err(ParseEngineError::NotBuilt(name.into())),
+            _ => Err(ParseEngineError::Unknown),
         }
     }
 }

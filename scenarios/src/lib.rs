@@ -10,6 +10,7 @@
 //! | [`coverage`], `rare_events` | what a run must have met to prove anything; rare events by name |
 //! | `one_history` | the property that no two nodes serve different histories |
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
+//! | [`names`] | current and original names of scenarios and properties |
 //! | [`engine`] | the engines that run the simulation |
 //! | [`transport`] | the clients' HTTP over simulated sockets |
 //! | [`directed`] | a cluster for tests that go step by step |
@@ -27,6 +28,7 @@ mod execution;
 pub mod exploratory;
 pub mod explore;
 mod ledger;
+pub mod names;
 pub mod nemesis;
 mod one_history;
 pub mod page;

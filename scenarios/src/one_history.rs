@@ -67,7 +67,7 @@ impl OneHistory {
             .any(|before| before.get(..=at) == tags.get(..=at));
         if returned && self.violation.is_none() {
             self.violation = Some(format!(
-                "record {at} of {stream}: n{} serves {:?}, after another node has served {:?} in its place",
+                "record {at} of {stream}: n{} serves {:?}, although another node has served {:?} at that position",
                 node + 1,
                 tags[at],
                 served.present[at]

@@ -9,23 +9,23 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use jepsen::report;
 use jepsen::timeline::{Bar, Line, Mark, Timeline};
 use sim::cluster::{Level, Span, SpanKind};
 use sim::fault::Fault;
 
+use crate::names::PROPERTY_NAMES;
 use crate::parameters::Parameters;
 use crate::run::Run;
 
 /// The text report of a run. A failure gets a page, too.
 #[must_use]
 pub fn report(run: &Run) -> String {
-    let text = report::to_text(&run.history, &run.results, &run.circumstances());
+    let text = run.report();
     let page = match run.passes() {
         true => String::new(),
         false => match write(run, None) {
             Ok(path) => format!("  report  {}\n", path.display()),
-            Err(error) => format!("  the report page cannot be written: {error}\n"),
+            Err(error) => format!("  cannot write the report page: {error}\n"),
         },
     };
     format!("{}\n{text}{page}", run.describe_scenario())
@@ -44,16 +44,28 @@ pub fn render(run: &Run) -> String {
     timeline.lines = lines(&run.levels);
     timeline.clients = clients(&run.parameters);
     timeline.notes = run.describe_scenario();
-    timeline.render(&run.history, &run.results)
+    timeline.render_with(&run.history, &run.results, PROPERTY_NAMES)
 }
 
 /// The kind of each client. They are numbered in the order of their groups.
 fn clients(parameters: &Parameters) -> BTreeMap<u32, String> {
     let each = parameters.clients.iter().flat_map(|group| {
-        let name = group.0.kind.name().to_owned();
+        let name = group.0.kind.to_string();
         std::iter::repeat_n(name, group.0.clients as usize)
     });
     (1..).zip(each).collect()
+}
+
+/// The file in `target/reports` for the page of a seed.
+#[must_use]
+pub fn default_path(scenario: &str, seed: u64) -> PathBuf {
+    // Tests run in the directory of their crate.
+    let target = match std::env::var_os("CARGO_TARGET_DIR") {
+        Some(named) => named.into(),
+        None if Path::new("../Cargo.lock").exists() => "../target".into(),
+        None => PathBuf::from("target"),
+    };
+    target.join("reports").join(format!("{scenario}-{seed}.html"))
 }
 
 /// Writes the page of a run to a file, if none is named into `target/reports`; returns where.
@@ -61,15 +73,7 @@ fn clients(parameters: &Parameters) -> BTreeMap<u32, String> {
 /// # Errors
 /// When the file cannot be written.
 pub fn write(run: &Run, out: Option<PathBuf>) -> io::Result<PathBuf> {
-    let path = out.unwrap_or_else(|| {
-        // Tests run in the folder of their crate.
-        let target = match std::env::var_os("CARGO_TARGET_DIR") {
-            Some(named) => named.into(),
-            None if Path::new("../Cargo.lock").exists() => "../target".into(),
-            None => PathBuf::from("target"),
-        };
-        target.join("reports").join(format!("{}-{}.html", run.name, run.seed))
-    });
+    let path = out.unwrap_or_else(|| default_path(run.name, run.seed));
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;
     }
@@ -112,7 +116,7 @@ fn lines(levels: &[Level]) -> Vec<Line> {
             }
         };
         [
-            of("entries in its logs", |level| level.logged),
+            of("log entries", |level| level.logged),
             of("entries applied", |level| level.applied),
         ]
     };
@@ -122,7 +126,7 @@ fn lines(levels: &[Level]) -> Vec<Line> {
 fn bar(span: &Span) -> Bar {
     let (node, from_ns, to_ns) = (span.node, span.from_ns, span.to_ns);
     let (row, hue, words) = match span.what {
-        SpanKind::Incarnation(incarnation) => (0, None, format!("n{node} runs, incarnation {incarnation}")),
+        SpanKind::Incarnation(incarnation) => (0, None, format!("n{node} is up, run {incarnation}")),
         SpanKind::Leads { group, term } => (
             group,
             Some(group),
@@ -173,10 +177,10 @@ mod tests {
         let run = run(by_name("leader-churn", 7).expect("it is in the list"), 7, None);
         let page = render(&run);
         for words in [
-            "n1 runs, incarnation 1",
+            "n1 is up, run 1",
             " leads group 0 in term ",
             "client 1 at n",
-            "zombies",
+            "fenced-producers",
             "n3 entries applied",
         ] {
             assert!(page.contains(words), "{words}");

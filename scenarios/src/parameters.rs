@@ -84,6 +84,17 @@ pub struct SimulationSettings {
     pub stall_max_us: u64,
 }
 
+/// Settings that no node can start with.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingsError {
+    /// A key is not of the form `section.name`.
+    #[error("unknown setting `{0}`")]
+    Unknown(String),
+    /// The validation of the configuration reports these problems.
+    #[error("invalid settings: {}", .0.join("; "))]
+    Rejected(Vec<String>),
+}
+
 fn is_default<T: PartialEq + Default>(value: &T) -> bool {
     *value == T::default()
 }
@@ -149,7 +160,7 @@ impl Parameters {
     ///
     /// # Errors
     /// When nodes refuse the settings.
-    pub fn onto(&self, scenario: Scenario) -> Result<Scenario, String> {
+    pub fn onto(&self, scenario: Scenario) -> Result<Scenario, SettingsError> {
         let simulation = self.simulation.clone().unwrap_or_default();
         Ok(Scenario {
             shape: Shape {
@@ -192,24 +203,22 @@ impl Parameters {
     }
 
     /// The configuration of the nodes.
-    fn config(&self) -> Result<Config, String> {
+    fn config(&self) -> Result<Config, SettingsError> {
         let mut table: Table = self
             .default_shape()
             .config
             .to_toml()
             .parse()
-            .map_err(|error| format!("{error}"))?;
+            .expect("a configuration is printed as TOML");
         for (key, value) in &self.settings {
-            let no_setting = || format!("`{key}` is no setting");
+            let no_setting = || SettingsError::Unknown(key.clone());
             let (section, name) = key.split_once('.').ok_or_else(no_setting)?;
             let section = table.entry(section).or_insert_with(|| Table::new().into());
             let section = section.as_table_mut().ok_or_else(no_setting)?;
             section.insert(name.into(), value.clone());
         }
-        Config::check(&table.to_string(), [], &Overrides::default()).map_err(|problems| {
-            let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
-            problems.join("; ")
-        })
+        Config::check(&table.to_string(), [], &Overrides::default())
+            .map_err(|problems| SettingsError::Rejected(problems.iter().map(ToString::to_string).collect()))
     }
 }
 
@@ -247,16 +256,16 @@ impl fmt::Display for Parameters {
             self.fault_phase_ms
         )?;
         if self.calls > 0 {
-            write!(f, ", {} a client", count_of(self.calls, "call"))?;
+            write!(f, ", {} per client", count_of(self.calls, "request"))?;
         }
         if self.tiering {
             f.write_str(", tiering")?;
         }
         if self.earlier_version {
-            f.write_str(", begins as an earlier version")?;
+            f.write_str(", starts as an earlier version")?;
         }
         if self.begins_alone {
-            f.write_str(", begins as a single node")?;
+            f.write_str(", starts as a single node")?;
         }
         f.write_str(&titled("clients", self.clients.iter().map(ToString::to_string)))?;
         let turns = self.turns.chunk_by(|one, next| one.0 == next.0);
@@ -277,18 +286,22 @@ impl fmt::Display for SimulationSettings {
             ..
         } = self;
         let (partial, deferred) = (self.partial * 100.0, self.defer * 100.0);
-        write!(f, "latency {latency_us} us and up to {jitter_us} more, ")?;
+        write!(f, "latency {latency_us} us, jitter {jitter_us} us, ")?;
         write!(f, "{partial:.1} % of socket reads and writes are partial, ")?;
         write!(f, "{deferred:.1} % of tasks are deferred by up to {defer_max_us} us")?;
         if self.suspend > 0.0 {
-            write!(f, ", {:.1} % of locks suspend their task", self.suspend * 100.0)?;
+            write!(
+                f,
+                ", {:.1} % of lock acquisitions suspend the task",
+                self.suspend * 100.0
+            )?;
             if self.stall_max_us > 0 {
                 write!(f, " and some stall it for up to {} us", self.stall_max_us)?;
             }
         }
         match self.tick_us {
             0 => Ok(()),
-            tick_us => write!(f, ", timers tick every {tick_us} us"),
+            tick_us => write!(f, ", timer resolution {tick_us} us"),
         }
     }
 }
@@ -318,7 +331,7 @@ mod tests {
             let other = by_name(name, seed + 1).expect("it is in the list");
             let again = parameters
                 .onto(other)
-                .unwrap_or_else(|why| panic!("nodes refuse the settings of {name} {seed}: {why}"));
+                .unwrap_or_else(|why| panic!("{name} {seed}: {why}"));
             let scenario = by_name(name, seed).expect("it is in the list");
             assert_eq!(again.shape.config, scenario.shape.config, "{name} {seed}");
             assert_eq!(again.shape.begins_old, scenario.shape.begins_old, "{name} {seed}");
@@ -359,13 +372,16 @@ mod tests {
 
     #[test]
     fn clients_take_only_the_turns_that_are_listed() {
-        let scenario = || by_name("fair-weather", 1).expect("it is in the list");
+        let scenario = || by_name("no-faults", 1).expect("it is in the list");
         let group = |words: &str| words.parse().expect("they are clients");
         let parameters = Parameters {
             nodes: 1,
             groups: 1,
             fault_phase_ms: 500,
-            clients: vec![group("2 appenders every 10..20ms"), group("1 heads every 10..20ms")],
+            clients: vec![
+                group("2 appenders every 10..20ms"),
+                group("1 head-readers every 10..20ms"),
+            ],
             turns: vec![(1, 3), (1, 9), (3, 1)],
             ..Parameters::of(&scenario())
         };
@@ -388,12 +404,12 @@ mod tests {
 
     #[test]
     fn a_setting_that_nodes_refuse_is_refused_with_the_reason() {
-        let scenario = || by_name("fair-weather", 1).expect("it is in the list");
+        let scenario = || by_name("no-faults", 1).expect("it is in the list");
         let mut parameters = Parameters::of(&scenario());
         parameters
             .settings
             .insert("raft.lease".into(), Value::String("1h".into()));
         let why = parameters.onto(scenario()).err().expect("no lease is so long");
-        assert!(why.contains("raft.lease"), "{why}");
+        assert!(why.to_string().contains("raft.lease"), "{why}");
     }
 }

@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use jepsen::checker::something_happened;
+use jepsen::checker::minimum_activity;
 use jepsen::verdict::Verdict;
 use toml::Value;
 
@@ -29,7 +29,7 @@ impl Replay {
     /// When there is no such scenario.
     #[must_use]
     pub fn like(scenario: &str, rng: u64, [nodes, groups, streams]: [u32; 3]) -> Self {
-        let like = by_name(scenario, rng).unwrap_or_else(|| panic!("there is no scenario `{scenario}`"));
+        let like = by_name(scenario, rng).unwrap_or_else(|| panic!("unknown scenario `{scenario}`"));
         let failure = Failure {
             scenario: scenario.into(),
             seed: rng,
@@ -181,7 +181,7 @@ impl Replay {
         let mut scenario = failure.by_faults().expect("it is like one that exists");
         scenario
             .properties
-            .retain(|property| property.name != something_happened::PROPERTY.name);
+            .retain(|property| property.name != minimum_activity::PROPERTY.name);
         let mut run = run(scenario, failure.rng(), None);
         run.replay = Some("this test".into());
         let mut verdicts = run.results.iter().map(|result| &result.verdict);
@@ -203,7 +203,7 @@ pub fn source(failure: &Failure) -> Option<String> {
     let Parameters {
         nodes, groups, streams, ..
     } = parameters;
-    let name = format!("{scenario}_{seed}_keeps_{violated}").replace('-', "_");
+    let name = format!("{scenario}_{seed}_satisfies_{violated}").replace('-', "_");
     let mut source =
         format!("/// Minimised from `{scenario}` {seed}, which violated {violated}.\n#[test]\nfn {name}() {{\n");
     source += &format!(
@@ -294,19 +294,19 @@ mod tests {
         let failure = Failure {
             seed: 61050,
             rng: Some(5),
-            violated: "log-in-order".into(),
+            violated: "log-order".into(),
             parameters: Some(replay.parameters.clone()),
             ..replay.failure.clone()
         };
         let source = source(&failure).expect("it has parameters");
         let bare = |text: &str| text.split_whitespace().collect::<String>();
         assert!(bare(&source).contains(&bare(written)), "{source}");
-        assert!(source.contains("fn swarm_61050_keeps_log_in_order() {"), "{source}");
+        assert!(source.contains("fn swarm_61050_satisfies_log_order() {"), "{source}");
     }
 
     #[test]
     fn a_small_run_holds() {
-        Replay::like("fair-weather", 1, [1, 1, 1])
+        Replay::like("no-faults", 1, [1, 1, 1])
             .clients("1 appenders every 20..40ms")
             .clients("1 readers every 20..40ms")
             .calls(3)
@@ -316,9 +316,9 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "committed-is-on-a-majority")]
+    #[should_panic(expected = "commit-durability")]
     fn a_run_with_a_lying_disk_does_not_hold() {
-        Replay::like("fair-weather", 1, [1, 1, 1])
+        Replay::like("no-faults", 1, [1, 1, 1])
             .clients("2 appenders every 10..50ms")
             .fault(10, "lying-sync n1")
             .fault_phase(6000)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jepsen::history::History;
-use jepsen::report::RunInfo;
+use jepsen::report::{RunInfo, to_text_with};
 use jepsen::verdict::{CheckResult, Verdict};
 use serde::{Deserialize, Serialize};
 use sim::cluster::{Exemption, Level, Span};
@@ -12,6 +12,7 @@ use sim::fault::Fault;
 use sim::log_capture::LogEvent;
 
 use crate::engine::{EngineKind, ONLY_AS_A_TEST};
+use crate::names::PROPERTY_NAMES;
 use crate::parameters::{Parameters, titled};
 use crate::scenario::Scenario;
 
@@ -81,11 +82,19 @@ impl Run {
         failed.min_by_key(|result| matches!(result.verdict, Verdict::Unknown { .. }))
     }
 
-    /// Whether a property is violated, whichever others are.
+    /// Whether the property with this current or original name is violated.
     #[must_use]
     pub fn violates(&self, property: &str) -> bool {
         let mut results = self.results.iter();
-        results.any(|result| result.law == property && matches!(result.verdict, Verdict::Broken { .. }))
+        results.any(|result| {
+            PROPERTY_NAMES.same(&result.law, property) && matches!(result.verdict, Verdict::Broken { .. })
+        })
+    }
+
+    /// The calls by outcome and the result of each property, as text.
+    #[must_use]
+    pub fn report(&self) -> String {
+        to_text_with(&self.history, &self.results, &self.circumstances(), PROPERTY_NAMES)
     }
 
     /// Everything that the seed decided.
@@ -204,11 +213,11 @@ pub struct Coverage {
 impl std::fmt::Display for Coverage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let counts = [
-            (self.snapshots, "snapshots installed"),
+            (self.snapshots, "Raft snapshots installed"),
             (self.flipped, "bits flipped on reads"),
             (self.failed_syncs, "failed syncs"),
             (self.leader_changes, "leader changes"),
-            (self.on_disks, "commits found on the disks of a majority"),
+            (self.on_disks, "commits verified as durable"),
             (self.cuts, "reads of forks that begin within a record"),
             (self.moved, "objects uploaded"),
             (self.procedures, "procedures completed"),

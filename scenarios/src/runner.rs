@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jepsen::checker::{acknowledged_appends_stay, every_client_answered, healthy_servers_answer, something_happened};
+use jepsen::checker::{append_durability, availability_after_recovery, availability_without_faults, minimum_activity};
 use jepsen::history::{Ending, Event, History, Recorder, Track};
 use jepsen::verdict::{self, CheckResult, Property, Verdict};
 use jepsen::workload::RunState;
@@ -132,8 +132,8 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     drop((record, cluster, control, simulation));
     // A task that was suspended within a destructor, and never went on, has freed only a part.
     if !freed() && !suspends {
-        let because = "something in this simulation holds itself, and is never freed";
-        run.results.push(violated("nothing-outlives-its-world", because));
+        let because = "the simulation was not freed: it contains a reference cycle";
+        run.results.push(violated("no-memory-leaks", because));
     }
     run
 }
@@ -188,13 +188,13 @@ fn check(
     // Clients see what a majority has lost. Once a node has reported that, no more can be expected; what is served afterwards has a
     // property of its own.
     if cluster.has_reported_divergence() {
-        properties = vec![something_happened::PROPERTY];
+        properties = vec![minimum_activity::PROPERTY];
     }
     results.extend(record.one_history.check());
     let healthy_until_ns = record.first_fault_ns.unwrap_or(record.faults_to_ns);
     results.push(CheckResult {
-        law: healthy_servers_answer::NAME.into(),
-        verdict: healthy_servers_answer::check(history, healthy_until_ns),
+        law: availability_without_faults::NAME.into(),
+        verdict: availability_without_faults::check(history, healthy_until_ns),
     });
     match cluster.rollbacks().first() {
         None => results.extend(verdict::check(&properties, history)),
@@ -210,9 +210,9 @@ fn check(
 
 /// Checks a history in which acknowledged writes may have been lost at this time. From then on the [ledger](crate::ledger) checks the data.
 fn check_until(cluster: &Cluster, rollback_ns: u64, properties: Vec<Property>, history: &History) -> Vec<CheckResult> {
-    let is_of_whole_run = |property: &Property| property.name == something_happened::PROPERTY.name;
+    let is_of_whole_run = |property: &Property| property.name == minimum_activity::PROPERTY.name;
     let (whole, mut before): (Vec<_>, Vec<_>) = properties.into_iter().partition(is_of_whole_run);
-    let is_answered = |property: &mut Property| property.name == every_client_answered::PROPERTY.name;
+    let is_answered = |property: &mut Property| property.name == availability_after_recovery::PROPERTY.name;
     for _ in before.extract_if(.., is_answered) {
         cluster.exempt(Exemption::AnswersAfterRollback);
     }
@@ -227,7 +227,7 @@ fn check_until(cluster: &Cluster, rollback_ns: u64, properties: Vec<Property>, h
     }
     let mut results = verdict::check(&before, &earlier);
     let is_unread = |result: &mut CheckResult| {
-        result.law == acknowledged_appends_stay::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
+        result.law == append_durability::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
     };
     for _ in results.extract_if(.., is_unread) {
         cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
@@ -239,11 +239,11 @@ fn check_until(cluster: &Cluster, rollback_ns: u64, properties: Vec<Property>, h
 /// All invariants under one name as long as they hold; a violated one under its own.
 fn check_invariants(cluster: &Cluster) -> CheckResult {
     if let Some(broken) = cluster.broken() {
-        return violated(broken.invariant, broken.because);
+        return violated(broken.name(), broken.because);
     }
     let verdict = match cluster.observations() {
         (0, _) => Verdict::unknown("no replica was observed"),
-        (_, 0) => Verdict::unknown("no committed entry was looked for on the disks"),
+        (_, 0) => Verdict::unknown("no committed entry was checked for durability"),
         _ => Verdict::Holds,
     };
     CheckResult {
@@ -255,11 +255,11 @@ fn check_invariants(cluster: &Cluster) -> CheckResult {
 /// Whether the simulation ran to its end, and the cluster as a whole did what it must.
 fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) -> CheckResult {
     if let Err(halt) = ended {
-        return violated("runs-to-the-end", halt.to_string());
+        return violated("run-completion", halt.to_string());
     }
     let Some(failure) = &record.failure else {
         return CheckResult {
-            law: "becomes-whole".into(),
+            law: "convergence".into(),
             verdict: Verdict::Holds,
         };
     };
@@ -269,7 +269,7 @@ fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) ->
     let first: Vec<&str> = first.collect();
     let because = match first.is_empty() {
         true => failure.because.clone(),
-        false => format!("{}; nodes ended: {}", failure.because, first.join("; ")),
+        false => format!("{}; node exits: {}", failure.because, first.join("; ")),
     };
     violated(failure.property, because)
 }

@@ -31,7 +31,7 @@ pub struct Scenario {
     pub clock_error: Option<Duration>,
     /// How long faults are injected.
     pub fault_phase: Duration,
-    /// How long clients go on after the cluster has converged: longer than the grace of the property `every-client-answered`.
+    /// How long clients go on after the cluster has converged: longer than the grace of the property `availability-after-recovery`.
     pub recovery_phase: Duration,
     /// After how many calls a client stops; 0: at the end of the run.
     pub calls: u32,

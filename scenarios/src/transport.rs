@@ -176,7 +176,7 @@ impl Transport for SimTransport {
             }
             Err(TransportError {
                 sent: true,
-                why: "each node names another leader".into(),
+                why: "too many redirects".into(),
             })
         })
     }

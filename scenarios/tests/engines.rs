@@ -29,7 +29,7 @@ fn holds(engine: EngineKind, name: &str, seeds: Range<u64>) -> (usize, usize) {
 #[test]
 fn every_property_holds_without_faults() {
     for engine in EngineKind::others() {
-        let (calls, faults) = holds(*engine, "fair-weather", 0..1);
+        let (calls, faults) = holds(*engine, "no-faults", 0..1);
         assert!(calls > 200 && faults == 0, "{calls} calls, {faults} faults");
     }
 }
@@ -94,7 +94,7 @@ fn a_failure_is_minimised_under_its_engine() {
         groups: 1,
         fault_phase_ms: 2500,
         recovery_phase_ms: 200,
-        ..Parameters::of(&by_name("fair-weather", 1).expect("it is in the list"))
+        ..Parameters::of(&by_name("no-faults", 1).expect("it is in the list"))
     };
     let words = ["clock-jump n1 by 5ms", "crash n1", "slow-index-flush n1 by 1ms"];
     let faults = (1..).zip(words).map(|(at, words)| TimedFault {
@@ -102,7 +102,7 @@ fn a_failure_is_minimised_under_its_engine() {
         fault: words.parse().expect("a fault in words"),
     });
     let found = Failure {
-        scenario: "fair-weather".into(),
+        scenario: "no-faults".into(),
         seed: 1,
         violated: "every-write-is-answered".into(),
         parameters: Some(parameters),

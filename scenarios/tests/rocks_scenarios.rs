@@ -13,5 +13,5 @@ fn rocksdb_agrees_with_the_simulated_index_in_a_seed_of_every_scenario() {
 
 #[test]
 fn a_seed_gives_one_trace_whenever_rocksdb_compacts() {
-    every::is_deterministic(&["power-loss-all-rocks", "old-bytes-move-rocks", "swarm-rocks"], &["1"]);
+    every::is_deterministic(&["power-loss-all-rocks", "tiering-rocks", "swarm-rocks"], &["1"]);
 }

@@ -16,7 +16,7 @@ use sim::cluster::ColdLevel;
 use sim::fault::{Fault, Target};
 use sim::s3::{Outage, RequestFault, S3Faults};
 
-const NAMES: [&str; 3] = ["old-bytes-move-sdk", "all-is-lost-sdk", "lost-in-the-storm-sdk"];
+const NAMES: [&str; 3] = ["tiering-sdk", "cluster-restore-sdk", "cluster-loss-under-load-sdk"];
 
 #[test]
 fn every_property_holds_in_a_few_seeds_of_each_scenario() {
@@ -31,9 +31,9 @@ fn a_seed_gives_one_trace_in_two_processes() {
 #[test]
 fn a_seed_gives_the_same_run_after_others() {
     let hash = |name, seed| run(by_name(name, seed).expect("it is in the list"), seed, None).hash;
-    let first = hash("old-bytes-move-sdk", 5);
-    let _ = hash("lost-in-the-storm-sdk", 6);
-    assert_eq!(hash("old-bytes-move-sdk", 5), first);
+    let first = hash("tiering-sdk", 5);
+    let _ = hash("cluster-loss-under-load-sdk", 6);
+    assert_eq!(hash("tiering-sdk", 5), first);
 }
 
 /// A test on a cluster that moves old data to a simulated S3.

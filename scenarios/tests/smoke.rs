@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use libtest_mimic::{Arguments, Failed, Trial};
 use scenarios::coverage;
 use scenarios::exploratory::{ALL, by_name};
+use scenarios::names::current_scenario;
 use scenarios::page;
 use scenarios::run::Run;
 use scenarios::runner::run;
@@ -20,13 +21,13 @@ const SEEDS_AFTER: u64 = 40;
 
 /// Rare events that a few seeds of every scenario don't show, and where they were seen: a scenario and a seed.
 const SEEN: [(&str, &str, u64); 7] = [
-    ("bucket deletion finished by another node", "buckets-race", 141),
+    ("bucket deletion finished by another node", "bucket-deletion-race", 141),
     ("failed fork released its source", "forks-under-partitions", 125),
-    ("drain timed out", "old-bytes-move", 104),
+    ("drain timed out", "tiering", 104),
     ("incomplete snapshot discarded", "snapshot-catch-up", 104),
     ("snapshot restarted", "snapshot-catch-up", 150),
-    ("upload of a stream snapshot abandoned", "snapshots-race-trims", 102),
-    ("disk damage found", "worn-disks", 103),
+    ("upload of a stream snapshot abandoned", "snapshot-trim-race", 102),
+    ("disk damage found", "disk-corruption", 103),
 ];
 
 /// The run of the same seed in another process, if it differs.
@@ -143,5 +144,9 @@ fn main() -> ExitCode {
     trials.push(Trial::test("every_rare_event_happens", move || {
         every_rare_event_happens(&scenarios)
     }));
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    let mut arguments = Arguments::from_args();
+    for filter in arguments.filter.iter_mut().chain(&mut arguments.skip) {
+        *filter = current_scenario(filter);
+    }
+    libtest_mimic::run(&arguments, trials).exit_code()
 }

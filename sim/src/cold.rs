@@ -185,10 +185,11 @@ impl SimulatedColdStore {
         let plan = self.plan();
         let fails = |when: &str| {
             let word = word_of([name, key, when].map(str::as_bytes));
-            self.lock()
-                .events
-                .record(word, format_args!("cold {name} {key} fails {when} it took effect"));
-            Err(ColdError::Io(std::io::Error::other("the cold store did not answer")))
+            self.lock().events.record(
+                word,
+                format_args!("object store {name} of {key} fails {when} taking effect"),
+            );
+            Err(ColdError::Io(std::io::Error::other("object store gave no response")))
         };
         let wait = async {
             if !plan.time.is_zero() {

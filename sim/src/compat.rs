@@ -34,6 +34,36 @@ renamed! {
     pub(crate) mod s3 { FalseS3 = crate::s3::SimulatedS3, Trouble = crate::s3::RequestFault }
 }
 
+/// Each row is an earlier module and item, and the present ones.
+macro_rules! renamed_invariants {
+    ($($old:ident::$old_item:ident = $new:ident::$new_item:ident,)*) => {$(
+        #[deprecated]
+        #[doc(hidden)]
+        pub mod $old {
+            pub use crate::invariant::$new::{$new_item as $old_item, *};
+        }
+        #[doc(hidden)]
+        pub use crate::invariant::$new::$new_item as $old_item;
+    )*};
+}
+
+pub(crate) mod invariant {
+    renamed_invariants! {
+        cold_keeps_what_is_referred_to::cold_keeps_what_is_referred_to = object_reference_integrity::object_reference_integrity,
+        cold_stays_for_the_grace::ColdStaysForTheGrace = object_grace_period::ObjectGracePeriod,
+        committed_is_on_a_majority::committed_is_on_a_majority = commit_durability::commit_durability,
+        committed_never_changes::CommittedNeverChanges = commit_immutability::CommitImmutability,
+        enough_copies::enough_copies = catch_up_before_promotion::catch_up_before_promotion,
+        flushed_is_durable::flushed_is_durable = flush_durability::flush_durability,
+        forks_leak_nothing::forks_leak_nothing = no_fork_leaks::no_fork_leaks,
+        leases_are_promised::LeasesArePromised = lease_safety::LeaseSafety,
+        log_terms_grow::LogTermsGrow = log_term_monotonicity::LogTermMonotonicity,
+        nothing_goes_back::NothingGoesBack = raft_state_monotonicity::RaftStateMonotonicity,
+        only_members_count::only_members_count = match_index_accuracy::match_index_accuracy,
+        same_applied_same_digest::SameAppliedSameDigest = state_machine_safety::StateMachineSafety,
+    }
+}
+
 /// The module [`environment`](crate::environment).
 pub mod world {
     pub use crate::cluster::links::Links as Wires;

@@ -231,7 +231,7 @@ impl SimulatedDisk {
         state.events.record(
             word,
             format_args!(
-                "disk loses power ({how:?}): {} unsynced writes, {} files cut; {} unsynced names, {} lost",
+                "disk loses power ({how:?}): {} unsynced writes, {} files truncated; {} unsynced directory entries, {} lost",
                 loss.writes, loss.files_cut, loss.names, loss.names_lost
             ),
         );
@@ -315,7 +315,7 @@ impl SimulatedDisk {
         file.durable.flip(offset, bit);
         events.record(
             offset << 3 | u64::from(bit),
-            format_args!("disk rots bit {bit} at {offset} of {path}"),
+            format_args!("disk corrupts bit {bit} at {offset} of {path}"),
         );
         true
     }

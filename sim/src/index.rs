@@ -201,7 +201,7 @@ impl SimulatedIndex {
         state.reference_restore();
         state.events.record(
             kept as u64,
-            format_args!("index is as old as a copy, with {kept} unflushed batches"),
+            format_args!("index is rolled back to a copy, with {kept} unflushed batches"),
         );
     }
 
@@ -346,7 +346,7 @@ impl Index for Mounted {
         if !batch.is_empty() {
             state.events.record(
                 batch_hash(&batch),
-                format_args!("index takes {} changes", batch.changes.len()),
+                format_args!("index writes {} changes", batch.changes.len()),
             );
             #[cfg(feature = "rocks")]
             state.reference_write(&batch);

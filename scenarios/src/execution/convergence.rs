@@ -79,9 +79,10 @@ impl Execution {
         let since = begun.map(|(replica, begun)| (replica, begun - before.get(&replica).copied().unwrap_or(0)));
         match since.max_by_key(|(_, begun)| *begun) {
             Some(((id, _, group), begun)) if begun > TRANSFERS_MAX => {
-                let because =
-                    format!("n{id} was sent {begun} snapshots of group {group} while the cluster was healthy");
-                self.fail("transfers-come-to-an-end", because)
+                let because = format!(
+                    "group {group}: {begun} Raft snapshot transfers to n{id} began while the cluster was healthy"
+                );
+                self.fail("bounded-snapshot-transfers", because)
             }
             _ => true,
         }
@@ -91,13 +92,9 @@ impl Execution {
     pub(super) async fn leaves_nothing_behind(&self) -> bool {
         type Leftovers = fn(&Cluster) -> Option<String>;
         let checks: [(_, Leftovers, _); 3] = [
-            ("nothing-is-left-behind", Cluster::leftover, FREED_WITHIN),
-            ("forks-leak-nothing", Cluster::leaked_fork_state, CLEAN_WITHIN),
-            (
-                "cold-keeps-what-is-referred-to",
-                Cluster::cold_store_problem,
-                CLEAN_WITHIN,
-            ),
+            ("no-storage-leaks", Cluster::leftover, FREED_WITHIN),
+            ("no-fork-leaks", Cluster::leaked_fork_state, CLEAN_WITHIN),
+            ("object-reference-integrity", Cluster::cold_store_problem, CLEAN_WITHIN),
         ];
         for (property, leftovers, within) in checks {
             let mut left = None;
@@ -133,10 +130,10 @@ impl Execution {
         }
         let kinds: Vec<String> = reserved.iter().map(|(id, kind)| format!("{kind} on n{id}")).collect();
         let because = format!(
-            "{FREED_WITHIN:?} after the last request, still reserved: {}",
+            "{FREED_WITHIN:?} after the last request, these resources are still held: {}",
             kinds.join(", ")
         );
-        self.fail("reservations-are-freed", because)
+        self.fail("no-resource-leaks", because)
     }
 
     /// Nothing may be read or written without the right to it.
@@ -146,7 +143,7 @@ impl Execution {
             .iter()
             .find_map(|transport| transport.granted());
         if let Some(request) = granted {
-            self.fail("nothing-without-the-right", request);
+            self.fail("no-unauthorized-access", request);
         }
     }
 
@@ -155,8 +152,8 @@ impl Execution {
     pub(super) fn check_exits(&self) {
         if let Some(id) = self.cluster.gave_up() {
             self.fail(
-                "nobody-gives-up",
-                format!("n{id} ended by itself, though its disk had not failed"),
+                "no-unexpected-exit",
+                format!("n{id} exited or failed to start, although its disk had not failed"),
             );
         }
     }

@@ -34,21 +34,21 @@ impl Execution {
         let silent: Vec<u32> = down.into_iter().filter(|(_, told)| !told).map(|(id, _)| id).collect();
         silent.is_empty()
             || self.fail(
-                "loss-is-told",
-                format!("these nodes are down without a reason in their logs: {silent:?}"),
+                "data-loss-reported",
+                format!("the nodes {silent:?} are down without having reported an error"),
             )
     }
 
     /// A running cluster must not be restored. Then all nodes are lost, and everything must be restored; whether it was.
     pub(super) async fn lose_all_nodes(&self, manager: &mut Client) -> bool {
         if self.cluster.restore_while_running().await.is_ok() {
-            return self.fail(ONE_OWNER, "a running cluster was taken for lost, and restored");
+            return self.fail(ONE_OWNER, "a restore succeeded while the cluster was running");
         }
         if !self.leaves_nothing_behind().await || !self.lose_and_restore().await {
             return false;
         }
         workload::final_reads(manager, &self.state).await;
-        self.converges("stays-whole").await && self.leaves_nothing_behind().await
+        self.converges("final-convergence").await && self.leaves_nothing_behind().await
     }
 
     /// Loses all nodes and restores the cluster; whether that succeeded.
@@ -61,15 +61,18 @@ impl Execution {
             && let [Ok(one), Ok(other)] = cluster.restore_twice_at_once().await
             && one == other
         {
-            return self.fail(ONE_OWNER, format!("two operators were given restore {one}"));
+            return self.fail(
+                ONE_OWNER,
+                format!("two concurrent restores both obtained generation {one}"),
+            );
         }
         if let Err(because) = cluster.prepare_restore().await {
-            return self.fail("comes-back", format!("nothing can be restored: {because}"));
+            return self.fail("restore-completion", format!("the restore failed: {because}"));
         }
         cluster.restart_restored().await;
         cluster.inject(Fault::Mend);
         cluster.inject(Fault::Restart(Target::Everyone));
-        if !self.converges("comes-back").await {
+        if !self.converges("restore-completion").await {
             return false;
         }
         cluster.finish_restore();
@@ -85,7 +88,7 @@ impl Execution {
 }
 
 /// The property that one cluster at a time owns the objects.
-const ONE_OWNER: &str = "only-one-at-work";
+const ONE_OWNER: &str = "single-active-cluster";
 
 /// Damage to more disks than a majority can repair. The first one is never replaced by an empty disk: without any data there is no loss
 /// to report, and a new cluster begins.

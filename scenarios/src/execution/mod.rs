@@ -132,11 +132,11 @@ impl Execution {
 
     /// Waits for the cluster and creates the streams; whether that succeeded.
     async fn start(&self, manager: &mut Client) -> bool {
-        if !self.converges("comes-up").await {
+        if !self.converges("cluster-startup").await {
             return false;
         }
         if !workload::create_streams(manager, &self.state).await {
-            return self.fail("comes-up", "the streams could not be created");
+            return self.fail("cluster-startup", "the streams could not be created");
         }
         // A group without a complete backup can't be restored.
         self.loss != Some(Loss::AllNodesUnderLoad) || self.leaves_nothing_behind().await
@@ -204,7 +204,7 @@ impl Execution {
         }
         cluster.inject(Fault::Restart(Target::Everyone));
         let healed_ns = self.control.now_ns();
-        let converged = self.converges("becomes-whole").await;
+        let converged = self.converges("convergence").await;
         let stopped = cluster.permanently_stopped();
         lock(&self.record).stayed_down = stopped.len() as u64;
         stopped.into_iter().for_each(|id| state.remove_node(id as usize - 1));
@@ -221,7 +221,7 @@ impl Execution {
         // After the stop signal a client makes at most one more call; a read may take several requests.
         for client in clients {
             if rt::timeout(DEADLINE * 8, client).await.is_err() {
-                return self.fail("clients-end", "a client does not end");
+                return self.fail("client-termination", "a client did not finish after it was stopped");
             }
         }
         true
@@ -236,7 +236,7 @@ impl Execution {
         };
         self.reconnect();
         let is_healthy = converged
-            && self.converges("stays-whole").await
+            && self.converges("final-convergence").await
             && self.check_transfers(&transfers)
             && self.leaves_nothing_behind().await
             && self.frees_reservations().await;

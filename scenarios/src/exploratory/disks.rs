@@ -3,7 +3,7 @@
 //! After a failed sync the state of earlier writes is unknown, so the node ends. A bit that flips on the way from the disk, or on the disk
 //! itself, is detected and never served. Corrupt records are repaired from other replicas.
 
-use jepsen::checker::every_client_answered;
+use jepsen::checker::availability_after_recovery;
 use jepsen::workload::{Workload, appenders, closers, producers, readers, recreators};
 
 use crate::nemesis::{faults, inject_and_heal, millis};
@@ -77,7 +77,7 @@ pub(super) fn full_disks() -> Scenario {
     scenario
 }
 
-pub(super) fn worn_disks() -> Scenario {
+pub(super) fn disk_corruption() -> Scenario {
     let wear = faults([
         "rot-bit anyone",
         "rot-bit leader-of-0",
@@ -96,7 +96,7 @@ pub(super) fn worn_disks() -> Scenario {
             inject_and_heal(wear, 1500..4000, 500..3000),
             inject_and_heal(crashes, 2000..6000, 100..1000),
         ],
-        ..Scenario::new("worn-disks")
+        ..Scenario::new("disk-corruption")
     };
     scenario.shape.config.cache.tail = 8 << 10;
     scenario
@@ -131,18 +131,18 @@ pub(super) fn corrupt_records() -> Scenario {
 
 /// An ordinary fault phase, after which the disks are damaged. Each journal then ends with a seal, which tells damage before it from a torn
 /// write; in the last batch of a busy journal they look alike, see `storage::journal`.
-pub(super) fn beyond_repair() -> Scenario {
+pub(super) fn majority_disk_corruption() -> Scenario {
     let outages = faults(["crash anyone", "isolate leader-of-0"]);
     let mut scenario = Scenario {
         clients: vec![appenders(3), producers(1), readers(2), recreators(1), closers(1)],
         nemeses: vec![inject_and_heal(outages, 1500..4000, 500..2000)],
         fault_phase: millis(8000),
         loss: Some(Loss::MajorityOfDisks),
-        ..Scenario::new("beyond-repair")
+        ..Scenario::new("majority-disk-corruption")
     };
     // Without a majority no node can answer.
     scenario
         .properties
-        .retain(|property| property.name != every_client_answered::PROPERTY.name);
+        .retain(|property| property.name != availability_after_recovery::PROPERTY.name);
     scenario
 }

@@ -8,7 +8,7 @@ use jepsen::workload::{Workload, appenders, heads, producers, readers};
 use crate::nemesis::{Sequence, faults, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn forgotten_votes() -> Scenario {
+pub(super) fn election_power_loss() -> Scenario {
     let leader_fails = faults([
         "crash leader-of-0",
         "isolate leader-of-0",
@@ -32,7 +32,7 @@ pub(super) fn forgotten_votes() -> Scenario {
     Scenario {
         clients: vec![appenders(3), producers(2), readers(2), heads(1)],
         nemeses: vec![Box::new(nemesis)],
-        ..Scenario::new("forgotten-votes")
+        ..Scenario::new("election-power-loss")
     }
 }
 

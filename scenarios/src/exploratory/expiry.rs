@@ -9,7 +9,7 @@ use crate::nemesis::{Nemesis, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
 /// Clocks are off by at most 200 ms, so that a checker knows when a stream must exist and when not.
-pub(super) fn expiry_in_time() -> Scenario {
+pub(super) fn expiry_with_bounded_skew() -> Scenario {
     let clocks = faults([
         "clock-skew leader-of-0 by 200ms",
         "clock-skew leader-of-1 by -200ms",
@@ -20,7 +20,7 @@ pub(super) fn expiry_in_time() -> Scenario {
         clients: vec![expiring_streams(4), appenders(1)],
         nemeses: vec![inject_and_heal(clocks, 200..2000, 1000..4000), leaders_fail()],
         clock_error: Some(millis(200)),
-        ..Scenario::new("expiry-in-time")
+        ..Scenario::new("expiry-with-bounded-skew")
     }
 }
 

@@ -8,7 +8,7 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn members_come_and_go() -> Scenario {
+pub(super) fn membership_churn() -> Scenario {
     let changes = faults([
         "replace-disk anyone",
         "replace-disk leader-of-0",
@@ -17,11 +17,11 @@ pub(super) fn members_come_and_go() -> Scenario {
         "leave-and-rejoin anyone",
         "leave-and-rejoin leader-of-0",
     ]);
-    changed_while_machines_fail("members-come-and-go", changes)
+    changed_while_machines_fail("membership-churn", changes)
 }
 
 /// Operators work on the cluster, and cancel what they have ordered.
-pub(super) fn operators_at_work() -> Scenario {
+pub(super) fn admin_operations() -> Scenario {
     let changes = faults([
         "drain-and-activate anyone",
         "drain-and-activate leader-of-0",
@@ -32,7 +32,7 @@ pub(super) fn operators_at_work() -> Scenario {
         "cancel-operation",
         "cancel-operation",
     ]);
-    let mut scenario = changed_while_machines_fail("operators-at-work", changes);
+    let mut scenario = changed_while_machines_fail("admin-operations", changes);
     // Every node must take orders, also where it sends clients to the leader.
     scenario.shape.config.http.write_routing = WriteRouting::Redirect;
     scenario

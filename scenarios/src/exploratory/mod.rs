@@ -8,38 +8,38 @@ mod access_control;
 mod asymmetric_partition;
 #[cfg(feature = "rocks")]
 mod beside_rocks;
-mod between_locks;
-mod buckets_race;
+mod bucket_deletion_race;
 mod clock_chaos;
-mod closes_race;
+mod close_append_race;
+mod combined_faults;
+mod disk_rollback;
 mod disks;
 mod elections;
 mod expiry;
 mod extremes;
-mod fair_weather;
-mod faults_meet;
 mod forks_under_partitions;
 mod leader_churn;
 mod lifecycle;
-mod limits;
+mod lock_interleaving;
 mod members;
 mod minority_partition;
-mod older_copy;
-mod options;
+mod no_faults;
 #[cfg(feature = "sdk")]
 mod over_sdk;
+mod overload;
 mod power_loss;
 mod retention;
 mod rolling_restart;
 mod rolling_upgrade;
-mod rough_network;
 mod snapshot_catch_up;
-mod snapshots_race_trims;
-mod steady_minute;
+mod snapshot_trim_race;
+mod steady_state;
+mod stream_options;
 mod swarm;
 mod tailing;
 mod tiering;
-mod without_the_right;
+mod unauthorized_requests;
+mod unreliable_network;
 
 /// The end of the names of scenarios in which nodes use the AWS SDK. They need the feature `sdk`.
 pub const OVER_SDK: &str = "-sdk";
@@ -50,7 +50,7 @@ pub const BESIDE_ROCKS: &str = "-rocks";
 /// A scenario in the list.
 #[derive(Clone, Copy)]
 pub struct Entry {
-    /// Its name: stable, as corpus files refer to it.
+    /// Its name. Corpus files refer to it, so a renamed scenario needs a row in [`SCENARIO_NAMES`](crate::names::SCENARIO_NAMES).
     pub name: &'static str,
     /// What it tests, in one sentence.
     pub about: &'static str,
@@ -77,99 +77,99 @@ macro_rules! scenarios {
 }
 
 scenarios! {
-    "between-locks" = between_locks::between_locks,
-        "tasks lose their core where they take a lock, and others run between two locks";
-    "fair-weather" = |_| fair_weather::fair_weather(), "no faults";
+    "lock-interleaving" = lock_interleaving::lock_interleaving,
+        "tasks are suspended at lock acquisitions, to expose races between them";
+    "no-faults" = |_| no_faults::no_faults(), "ten kinds of clients, without faults";
     "leader-churn" = |_| leader_churn::leader_churn(), "leaders change while clients write and read";
     "power-loss-one" = |_| power_loss::power_loss_one(),
-        "one machine after the other loses power, and its unsynced data";
+        "single machines lose power and their unsynced data";
     "power-loss-all" = |_| power_loss::power_loss_all(), "all machines lose power at once";
     "minority-partition" = |_| minority_partition::minority_partition(), "a partition with clients on both sides";
     "asymmetric-partition" = |_| asymmetric_partition::asymmetric_partition(),
-        "one node receives from the others, but they don't receive from it; or the reverse";
-    "rough-network" = |_| rough_network::rough_network(),
-        "slow links, lost answers, reset connections, frozen processes";
+        "one node can receive but not send, or the reverse";
+    "unreliable-network" = |_| unreliable_network::unreliable_network(),
+        "slow links, lost responses, connection resets and suspended processes";
     "slow-disk" = |_| disks::slow_disk(), "slow disks and indexes";
-    "failing-disk" = |_| disks::failing_disk(), "failed syncs, full disks, bits that flip on reads";
-    "full-disks" = |_| disks::full_disks(), "disks fill up during writes, and get free space again";
-    "worn-disks" = |_| disks::worn_disks(),
-        "bit rot, misplaced writes, lost disks, few operations a second; a majority of the disks is intact";
+    "failing-disk" = |_| disks::failing_disk(), "failed syncs, full disks and bit flips on reads";
+    "full-disks" = |_| disks::full_disks(), "disks fill up during writes, and space is freed again";
+    "disk-corruption" = |_| disks::disk_corruption(),
+        "bit rot, misdirected writes, lost disks and IOPS limits; a majority of the disks stays intact";
     "corrupt-records" = |_| disks::corrupt_records(),
         "different records are corrupted on all nodes, and repaired from the other replicas";
-    "beyond-repair" = |_| disks::beyond_repair(),
-        "a majority of the disks is damaged: the loss is reported, and no reader is shown a shorter stream";
-    "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one after the other under load";
+    "majority-disk-corruption" = |_| disks::majority_disk_corruption(),
+        "a majority of the disks is corrupted: the loss must be reported, and no stream appear truncated";
+    "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one at a time under load";
     "rolling-upgrade" = |_| rolling_upgrade::rolling_upgrade(),
-        "a cluster of an earlier version is upgraded node by node, with both versions side by side";
-    "snapshot-catch-up" = snapshot_catch_up::snapshot_catch_up, "a follower was away until it needs a snapshot";
-    "clock-chaos" = |_| clock_chaos::clock_chaos(), "wall clocks are wrong, drift and jump";
-    "expiry-in-time" = |_| expiry::expiry_in_time(),
-        "streams with a TTL, while leaders change and clocks are a little wrong";
+        "a cluster is upgraded one node at a time, running mixed versions";
+    "snapshot-catch-up" = snapshot_catch_up::snapshot_catch_up, "a follower falls behind the purged log, and needs a Raft snapshot";
+    "clock-chaos" = |_| clock_chaos::clock_chaos(), "clock skew, drift and jumps";
+    "expiry-with-bounded-skew" = |_| expiry::expiry_with_bounded_skew(),
+        "stream expiry during leader changes, with bounded clock skew";
     "expiry-under-clock-chaos" = |_| expiry::expiry_under_clock_chaos(),
-        "streams expire while clocks are off by any amount, and none returns";
-    "streams-forget" = |_| retention::streams_forget(),
-        "retention by size and age, while leaders change and clocks are a little wrong";
+        "stream expiry with unbounded clock skew; no expired stream may reappear";
+    "retention" = |_| retention::retention_policies(),
+        "retention by size and age during leader changes, with bounded clock skew";
     "journal-compaction" = retention::journal_compaction,
-        "journals are compacted while machines lose power and followers need snapshots";
-    "forgotten-votes" = |_| elections::forgotten_votes(), "power fails during an election";
+        "journal compaction during power losses and Raft snapshot transfers";
+    "election-power-loss" = |_| elections::election_power_loss(), "power loss during an election";
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
-        "nodes restart while an isolated leader may still answer reads";
-    "deposed-leader" = |_| elections::deposed_leader(), "power fails just after a replaced leader has returned";
-    "faults-meet" = faults_meet::faults_meet, "two or three faults meet on one node, such as a slow link and a freeze";
-    "limits-are-reached" = |_| limits::limits_are_reached(),
-        "more readers, bodies and connections come than nodes have room for";
-    "without-the-right" = |_| without_the_right::without_the_right(),
-        "nodes have access rules, and some requests come without the right token";
+        "followers restart while an isolated leader holds a read lease";
+    "deposed-leader" = |_| elections::deposed_leader(), "power loss just after a deposed leader has rejoined";
+    "combined-faults" = combined_faults::combined_faults, "two or three simultaneous faults on one node, such as a slow link and a suspended process";
+    "overload" = |_| overload::overload(),
+        "readers, request bodies and connections exceed the limits of the nodes";
+    "unauthorized-requests" = |_| unauthorized_requests::unauthorized_requests(),
+        "requests with a missing or insufficient token";
     "access-control" = |_| access_control::access_control(),
         "tenants with restricted, expiring and revoked tokens and full quotas, while leaders change";
-    "buckets-race" = |_| buckets_race::buckets_race(), "buckets are deleted while clients create streams in them";
-    "snapshots-race-trims" = snapshots_race_trims::snapshots_race_trims,
+    "bucket-deletion-race" = |_| bucket_deletion_race::bucket_deletion_race(), "buckets are deleted while clients create streams in them";
+    "snapshot-trim-race" = snapshot_trim_race::snapshot_trim_race,
         "stream snapshots are published, read and replaced while streams are appended to, trimmed and recreated";
-    "closes-race-appends" = |_| closes_race::closes_race_appends(),
+    "close-append-race" = |_| close_append_race::close_append_race(),
         "streams are closed while clients append and wait at the tail";
     "tailing-readers" = |_| tailing::tailing_readers(), "live readers, while leaders change and nodes fail";
-    "seldom-news" = |_| tailing::seldom_news(), "live readers of quiet streams receive the rare appends";
-    "news-in-a-snapshot" = |_| tailing::news_in_a_snapshot(),
-        "live readers at a follower receive the appends that reach it only within a snapshot";
-    "recreate-under-tail" = |_| tailing::recreate_under_tail(),
+    "idle-stream-tailing" = |_| tailing::idle_stream_tailing(), "live readers of mostly idle streams must receive every append";
+    "tailing-across-raft-snapshot" = |_| tailing::tailing_across_raft_snapshot(),
+        "live readers on a follower must receive appends that arrive in a Raft snapshot";
+    "recreation-while-tailing" = |_| tailing::recreation_while_tailing(),
         "streams are deleted and recreated while readers wait at their tails";
-    "old-bytes-move" = tiering::old_bytes_move,
+    "tiering" = tiering::tiering,
         "tiering to an object store that is slow, unavailable or corrupt, while leaders change";
-    "words-come-late" = tiering::words_come_late,
-        "leaders freeze during an upload until the next leader has uploaded the same bytes";
-    "all-is-lost" = tiering::all_is_lost,
-        "all nodes are lost with their disks, and the cluster is restored from the object store";
-    "brought-back-by-two" = tiering::brought_back_by_two,
-        "all nodes are lost, and two operators restore the cluster at the same time: one is refused";
-    "lost-in-the-storm" = tiering::lost_in_the_storm,
+    "stale-leader-upload" = tiering::stale_leader_upload,
+        "a leader is suspended during an upload until its successor has uploaded the same data";
+    "cluster-restore" = tiering::cluster_restore,
+        "all nodes and disks are lost, and the cluster is restored from the object store";
+    "concurrent-restores" = tiering::concurrent_restores,
+        "two operators restore a lost cluster concurrently; one must be rejected";
+    "cluster-loss-under-load" = tiering::cluster_loss_under_load,
         "all nodes are lost under load, and the cluster is restored to an earlier state";
     #[cfg(feature = "sdk")]
-    "old-bytes-move-sdk" = |rng| over_sdk::over_sdk("old-bytes-move-sdk", tiering::old_bytes_move(rng)),
-        "old-bytes-move with the AWS SDK and a simulated S3";
+    "tiering-sdk" = |rng| over_sdk::over_sdk("tiering-sdk", tiering::tiering(rng)),
+        "tiering with the AWS SDK and a simulated S3";
     #[cfg(feature = "sdk")]
-    "all-is-lost-sdk" = |rng| over_sdk::over_sdk("all-is-lost-sdk", tiering::all_is_lost(rng)),
-        "all-is-lost with the AWS SDK and a simulated S3";
+    "cluster-restore-sdk" = |rng| over_sdk::over_sdk("cluster-restore-sdk", tiering::cluster_restore(rng)),
+        "cluster-restore with the AWS SDK and a simulated S3";
     #[cfg(feature = "sdk")]
-    "lost-in-the-storm-sdk" = |rng| over_sdk::over_sdk("lost-in-the-storm-sdk", tiering::lost_in_the_storm(rng)),
-        "lost-in-the-storm with the AWS SDK and a simulated S3";
-    "options-meet" = options::options_meet,
-        "streams with any options, each with a user who knows every answer";
-    "years-pass" = |_| options::years_pass(), "all clocks go ahead by minutes, days and years, and long lifetimes end";
-    "steady-minute" = |_| steady_minute::steady_minute(),
-        "an ordinary minute of five hundred calls: what `bench` measures";
+    "cluster-loss-under-load-sdk" = |rng| over_sdk::over_sdk("cluster-loss-under-load-sdk", tiering::cluster_loss_under_load(rng)),
+        "cluster-loss-under-load with the AWS SDK and a simulated S3";
+    "stream-options" = stream_options::stream_options,
+        "streams with random options, checked against the single-client model";
+    "long-term-expiry" = |_| stream_options::long_term_expiry(), "all clocks advance by minutes, days and years, so that long TTLs expire";
+    "steady-state" = |_| steady_state::steady_state(),
+        "one minute of moderate load with occasional faults; the default of `bench`";
     "swarm" = swarm::swarm, "nodes, groups, clients, faults and settings, all sampled from the seed";
     "forks-under-partitions" = |_| forks_under_partitions::forks_under_partitions(),
         "streams and forks are forked while leaders are partitioned and nodes crash";
-    "members-come-and-go" = |_| members::members_come_and_go(),
-        "lost disks are replaced, and nodes leave and join again, while leaders change";
-    "operators-at-work" = |_| members::operators_at_work(),
+    "membership-churn" = |_| members::membership_churn(),
+        "lost disks are replaced, and nodes leave and rejoin, while leaders change";
+    "admin-operations" = |_| members::admin_operations(),
         "nodes are drained, restarted, moved and replaced, and operations cancelled, while machines fail";
     "few-large-entries" = |_| members::few_large_entries(),
-        "a lost disk is replaced while few entries hold all data, and the network is slow";
+        "a lost disk is replaced over a slow network while a few log entries hold all data";
     "lifecycle" = lifecycle::lifecycle,
-        "one node with tiered data is grown, shrunk, restored and recovered, with crashes, corruption and mistakes";
-    "older-copy" = older_copy::older_copy,
-        "a machine returns with an older copy of its disk: the loss is reported, and one history served";
+        "a single node with tiered data is scaled out and in, restored and recovered, with crashes, corruption and operator mistakes";
+    "disk-rollback" = disk_rollback::disk_rollback,
+        "a node restarts from an older copy of its disk: the loss must be reported, and only one history served";
 }
 
 /// The command that has a scenario.
@@ -184,9 +184,10 @@ pub fn command(name: &str) -> &'static str {
     }
 }
 
-/// A scenario by its name, with the random numbers of this seed.
+/// A scenario by its current or original name, with the random numbers of this seed.
 #[must_use]
 pub fn by_name(name: &str, seed: u64) -> Option<Scenario> {
+    let name = crate::names::current_scenario(name);
     let rng = RngSource::from_seed(seed).fork("scenario");
     #[cfg(feature = "rocks")]
     if let Some(entry) = ALL.iter().find(|entry| entry.beside_rocks == name) {
@@ -198,7 +199,7 @@ pub fn by_name(name: &str, seed: u64) -> Option<Scenario> {
 
 #[cfg(test)]
 mod tests {
-    use jepsen::checker::every_client_answered::GRACE_NS;
+    use jepsen::checker::availability_after_recovery::GRACE_NS;
 
     use super::*;
 

@@ -10,7 +10,7 @@ use rand::RngExt;
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn streams_forget() -> Scenario {
+pub(super) fn retention_policies() -> Scenario {
     let clocks = faults([
         "clock-skew leader-of-0 by 100ms",
         "clock-skew leader-of-1 by -100ms",
@@ -31,7 +31,7 @@ pub(super) fn streams_forget() -> Scenario {
             inject_and_heal(outages, 1000..4000, 500..3000),
         ],
         clock_error: Some(millis(100)),
-        ..Scenario::new("streams-forget")
+        ..Scenario::new("retention")
     }
 }
 

@@ -3,8 +3,8 @@
 //! The critical fault is a crash while the snapshot is received: an incomplete one must not count.
 
 use jepsen::workload::{
-    Workload, appenders, closers, fenced_producers, forkers, producers, readers, recreators, retention, snapshotters,
-    sole_users, tailers,
+    Workload, appenders, closers, fenced_producers, forkers, model_clients, producers, readers, recreators, retention,
+    snapshotters, tailers,
 };
 use net::rng::RngSource;
 use rand::RngExt;
@@ -59,7 +59,7 @@ pub(super) fn snapshot_catch_up(source: &RngSource) -> Scenario {
     };
     // Every kind of row must arrive, and readers that wait must learn of it.
     if rng.random_bool(0.5) {
-        let others = [sole_users(2), retention(1), snapshotters(1), forkers(1), tailers(2)];
+        let others = [model_clients(2), retention(1), snapshotters(1), forkers(1), tailers(2)];
         scenario.clients.extend(others);
         // Forks must be abandoned within the run.
         scenario.shape.config.http.request_deadline = millis(3000);

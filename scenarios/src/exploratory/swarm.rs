@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use jepsen::checker::every_client_answered::GRACE_NS;
+use jepsen::checker::availability_after_recovery::GRACE_NS;
 use jepsen::workload::{Workload, WorkloadKind};
 use net::rng::{RngSource, RngStream};
 use node::config::{GROUPS_DEFAULT, OnSnapshot};
@@ -119,7 +119,7 @@ fn special_clients(scenario: &mut Scenario, source: &RngSource) {
         ("forkers", WorkloadKind::Forkers, 4),
         ("bucketeers", WorkloadKind::BucketChurn, 3),
         ("keepers", WorkloadKind::Retention, 4),
-        ("sole users", WorkloadKind::SoleUsers, 4),
+        ("sole users", WorkloadKind::ModelClients, 4),
     ];
     for (name, kind, max) in kinds {
         let rng = &mut source.stream(&format!("swarm: {name}"));

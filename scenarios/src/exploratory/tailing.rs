@@ -3,7 +3,7 @@
 //! A reader checks for new data and then waits; what arrives in between must still wake it. And a name is not a stream: a reader of a
 //! deleted stream must see nothing of the one recreated under its name.
 
-use jepsen::checker::readers_keep_up;
+use jepsen::checker::live_read_freshness;
 use jepsen::workload::{appenders, closers, local_readers, recreators, tailers};
 use sim::cluster::Shape;
 
@@ -28,7 +28,7 @@ pub(super) fn tailing_readers() -> Scenario {
 }
 
 /// Streams are quiet for long. In a busy stream, a reader that missed a change is woken by the next one; here it keeps waiting.
-pub(super) fn seldom_news() -> Scenario {
+pub(super) fn idle_stream_tailing() -> Scenario {
     let leaders = faults(["isolate leader-of-0", "crash leader-of-1"]);
     let mut scenario = Scenario {
         clients: vec![
@@ -38,7 +38,7 @@ pub(super) fn seldom_news() -> Scenario {
         nemeses: vec![inject_and_heal(leaders, 500..1500, 300..1000)],
         fault_phase: millis(4000),
         recovery_phase: millis(30_000),
-        ..Scenario::new("seldom-news")
+        ..Scenario::new("idle-stream-tailing")
     };
     // Longer than a change may take to arrive: a reader that missed one is still waiting then.
     scenario.shape.config.http.long_poll_timeout = millis(4000);
@@ -46,7 +46,7 @@ pub(super) fn seldom_news() -> Scenario {
 }
 
 /// Readers wait at an isolated follower, which gets the rare appends to their streams only within a snapshot.
-pub(super) fn news_in_a_snapshot() -> Scenario {
+pub(super) fn tailing_across_raft_snapshot() -> Scenario {
     let mut scenario = Scenario {
         shape: Shape::of(3, 1),
         clients: vec![
@@ -62,9 +62,9 @@ pub(super) fn news_in_a_snapshot() -> Scenario {
             1500..3000,
             600..1500,
         )],
-        ..Scenario::new("news-in-a-snapshot")
+        ..Scenario::new("tailing-across-raft-snapshot")
     };
-    scenario.properties.push(readers_keep_up::PROPERTY);
+    scenario.properties.push(live_read_freshness::PROPERTY);
     let config = &mut scenario.shape.config;
     (config.raft.snapshot_entries, config.raft.keep_entries) = (10, 5);
     // Nothing else wakes a reader.
@@ -73,13 +73,13 @@ pub(super) fn news_in_a_snapshot() -> Scenario {
 }
 
 /// Streams are deleted and recreated while readers wait at their tails.
-pub(super) fn recreate_under_tail() -> Scenario {
+pub(super) fn recreation_while_tailing() -> Scenario {
     let outages = faults(["isolate leader-of-0", "crash anyone", "freeze anyone"]);
     Scenario {
         // One of each content type.
         streams: 3,
         clients: vec![recreators(5), tailers(6), appenders(1)],
         nemeses: vec![inject_and_heal(outages, 1000..5000, 300..2000)],
-        ..Scenario::new("recreate-under-tail")
+        ..Scenario::new("recreation-while-tailing")
     }
 }

@@ -4,7 +4,7 @@
 //! Critical moments: a leader that is deposed during an upload; a put whose answer is lost; a power loss between the upload and its log
 //! entry; garbage collection during a read; a snapshot of index rows that refer to objects.
 
-use jepsen::checker::forks_begin_as_they_were;
+use jepsen::checker::fork_prefix_integrity;
 use jepsen::workload::{
     Workload, WorkloadKind, appenders, forkers, producers, readers, recreating_snapshotters, recreators, retention,
     snapshotters, tailers,
@@ -17,7 +17,7 @@ use sim::fault::Fault;
 use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
 use crate::scenario::{Loss, Scenario};
 
-pub(super) fn old_bytes_move(source: &RngSource) -> Scenario {
+pub(super) fn tiering(source: &RngSource) -> Scenario {
     let rng = &mut source.stream("old bytes");
     let outages = faults([
         "isolate leader-of-0",
@@ -46,7 +46,7 @@ pub(super) fn old_bytes_move(source: &RngSource) -> Scenario {
             inject_and_heal(outages, 500..4000, 300..3000),
             inject_and_heal(object_store_faults(rng), 200..3000, 300..4000),
         ],
-        ..Scenario::new("old-bytes-move")
+        ..Scenario::new("tiering")
     };
     scenario.shape = scenario.shape.with_cold();
     if rng.random_bool(0.5) {
@@ -61,7 +61,7 @@ pub(super) fn old_bytes_move(source: &RngSource) -> Scenario {
 
 /// A leader is frozen or isolated during an upload, for longer than an unreferenced object is kept. The next leader uploads the same
 /// bytes and collects the first object; then the log entry of the first leader arrives after all.
-pub(super) fn words_come_late(source: &RngSource) -> Scenario {
+pub(super) fn stale_leader_upload(source: &RngSource) -> Scenario {
     let rng = &mut source.stream("late words");
     let leaders = faults([
         "freeze leader-of-0",
@@ -78,7 +78,7 @@ pub(super) fn words_come_late(source: &RngSource) -> Scenario {
             Box::new(Schedule::new([(millis(0), slow)])),
             inject_and_heal(leaders, 500..2500, 2000..5000),
         ],
-        ..Scenario::new("words-come-late")
+        ..Scenario::new("stale-leader-upload")
     };
     scenario.shape = scenario.shape.with_cold();
     let cold = &mut scenario.shape.config.cold;
@@ -88,30 +88,30 @@ pub(super) fn words_come_late(source: &RngSource) -> Scenario {
 }
 
 /// After a shorter fault phase, all nodes are lost with their disks. Everything acknowledged and backed up must be restored, to the byte.
-pub(super) fn all_is_lost(source: &RngSource) -> Scenario {
+pub(super) fn cluster_restore(source: &RngSource) -> Scenario {
     Scenario {
-        name: "all-is-lost",
+        name: "cluster-restore",
         fault_phase: millis(8000),
         loss: Some(Loss::AllNodes),
-        ..old_bytes_move(source)
+        ..tiering(source)
     }
 }
 
 /// The same with two operators who restore the cluster at the same time: one of them must be refused.
-pub(super) fn brought_back_by_two(source: &RngSource) -> Scenario {
+pub(super) fn concurrent_restores(source: &RngSource) -> Scenario {
     Scenario {
-        name: "brought-back-by-two",
+        name: "concurrent-restores",
         fault_phase: millis(3000),
         loss: Some(Loss::AllNodesAndTwoRestores),
-        ..old_bytes_move(source)
+        ..tiering(source)
     }
 }
 
 /// All nodes are lost under load. The last acknowledged writes are gone, so the clients' history can't be checked; but every group must
 /// return to its state after some committed entry, and refer to no collected object. Groups return to different moments: what connects
 /// two of them, forks above all, must be consistent again, and no fork may show what its source got in place of lost data.
-pub(super) fn lost_in_the_storm(source: &RngSource) -> Scenario {
-    let mut scenario = old_bytes_move(source);
+pub(super) fn cluster_loss_under_load(source: &RngSource) -> Scenario {
+    let mut scenario = tiering(source);
     scenario
         .clients
         .retain(|workload| workload.kind != WorkloadKind::Forkers);
@@ -128,10 +128,10 @@ pub(super) fn lost_in_the_storm(source: &RngSource) -> Scenario {
         cold.sweep_every = millis(rng.random_range(100..400));
     }
     Scenario {
-        name: "lost-in-the-storm",
+        name: "cluster-loss-under-load",
         fault_phase: millis(8000),
         loss: Some(Loss::AllNodesUnderLoad),
-        properties: vec![forks_begin_as_they_were::PROPERTY],
+        properties: vec![fork_prefix_integrity::PROPERTY],
         ..scenario
     }
 }

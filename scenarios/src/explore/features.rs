@@ -9,6 +9,7 @@ use jepsen::history::{Ending, Event, Op};
 use sim::cluster::SpanKind;
 use sim::fault::Fault;
 
+use crate::names::DESCRIPTIONS;
 use crate::run::Run;
 
 /// How long after its injection a fault is thought to matter.
@@ -48,7 +49,7 @@ pub enum Role {
 
 impl fmt::Display for Feature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.event)?;
+        f.write_str(DESCRIPTIONS.current(&self.event))?;
         match &self.during {
             None => Ok(()),
             Some((fault, Role::Leader)) => write!(f, ", {fault} of a leader"),
@@ -136,10 +137,10 @@ fn name_of(call: &Event) -> String {
     };
     match &call.ending {
         Ending::Done(_) => format!("{kind} done"),
-        Ending::Open | Ending::Unknown(_) => format!("{kind} without an answer"),
+        Ending::Open | Ending::Unknown(_) => format!("{kind} without a response"),
         Ending::Refused(refusal) => {
             let refusal = format!("{refusal:?}");
-            format!("{kind} refused: {}", refusal.split(' ').next().unwrap_or_default())
+            format!("{kind} rejected: {}", refusal.split(' ').next().unwrap_or_default())
         }
     }
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use jepsen::checker::something_happened;
+use jepsen::checker::minimum_activity;
 use jepsen::verdict::CheckResult;
 use net::rng::{RngSource, RngStream};
 use rand::RngExt;
@@ -54,7 +54,7 @@ const KEPT_MAX: usize = 8;
 #[must_use]
 pub fn failure_of(run: &Run) -> Option<&CheckResult> {
     let mut results = run.results.iter();
-    results.find(|result| result.law != something_happened::PROPERTY.name && run.violates(&result.law))
+    results.find(|result| result.law != minimum_activity::PROPERTY.name && run.violates(&result.law))
 }
 
 /// A run that is kept for one of its events.

@@ -5,8 +5,8 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `ledger-is-intact` | a stream holds every record that was acknowledged or read, in order, unless a rollback may lose it |
-//! | `etag-identifies-bytes` | responses to the same request with the same `ETag` have the same body, also across a rollback |
+//! | `ledger-integrity` | a stream holds every record that was acknowledged or read, in order, unless a rollback may lose it |
+//! | `etag-uniqueness` | responses to the same request with the same `ETag` have the same body, also across a rollback |
 
 mod model;
 
@@ -24,8 +24,8 @@ use sim::cluster::Cluster;
 use crate::transport::SimTransport;
 use model::StreamModel;
 
-const INTACT: &str = "ledger-is-intact";
-const ETAG: &str = "etag-identifies-bytes";
+const INTACT: &str = "ledger-integrity";
+const ETAG: &str = "etag-uniqueness";
 
 /// The length of the records of each stream. It is fixed, so that after a rollback other bytes get the same offsets.
 const RECORD_LENS: [usize; 3] = [16, 200, EXTERNAL_BODY];
@@ -102,7 +102,7 @@ impl Ledger {
         }
         self.cluster.sleep(TIERED_WITHIN).await;
         is_done &= self.succeeds(0, Method::DELETE, DELETED, Bytes::new()).await;
-        let failure = || ("comes-up", format!("a write to {DELETED} failed"));
+        let failure = || ("cluster-startup", format!("a write to {DELETED} failed"));
         is_done.then_some(()).ok_or_else(failure)
     }
 
@@ -174,7 +174,7 @@ impl Ledger {
             return Ok(false);
         }
         let bound = self.cluster.applied_bound(self.group(stream));
-        let records = parse(stream, &bytes).ok_or_else(|| "it holds bytes that were never sent".to_owned());
+        let records = parse(stream, &bytes).ok_or_else(|| "the stream contains bytes that no client sent".to_owned());
         let checked = records.and_then(|records| self.streams[stream].read(records, bound));
         checked.map_err(|reason| (INTACT, format!("{} on n{}: {reason}", name(stream), node + 1)))?;
         Ok(true)

@@ -46,7 +46,10 @@ impl StreamModel {
             return Err(format!("record {unsent} was never sent"));
         }
         if !records.starts_with(&self.prefix) {
-            return Err(format!("it began with {:?}, and now holds {records:?}", self.prefix));
+            return Err(format!(
+                "the stream began with {:?}, but now contains {records:?}",
+                self.prefix
+            ));
         }
         for record in &records {
             self.stored.entry(*record).or_insert(bound);

@@ -94,7 +94,7 @@ impl Nemesis for MeetingFaults {
     }
 
     fn describe(&self) -> String {
-        "two or three faults that meet on one node".into()
+        "two or three simultaneous faults on one node".into()
     }
 }
 

@@ -152,7 +152,7 @@ impl Nemesis for Procedures {
     }
 
     fn describe(&self) -> String {
-        "an operator's procedures and mistakes, one after the other".into()
+        "a sequence of operator procedures and mistakes".into()
     }
 }
 

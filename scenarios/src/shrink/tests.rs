@@ -113,7 +113,7 @@ fn idle_clients_are_left_out_and_the_others_move_up() {
         .map(group)
         .into(),
         turns: vec![(2, 7), (5, 1), (5, 4), (6, 2)],
-        ..Parameters::of(&by_name("fair-weather", 1).expect("it is in the list"))
+        ..Parameters::of(&by_name("no-faults", 1).expect("it is in the list"))
     };
     let fewer = without_idle_clients(&parameters);
     let left = ["1 readers every 1..2ms", "2 appenders every 1..2ms"].map(group);
@@ -158,10 +158,10 @@ fn a_simulated_failure_is_minimised_to_the_fault_that_causes_it() {
         groups: 1,
         fault_phase_ms: 2500,
         recovery_phase_ms: 200,
-        ..Parameters::of(&by_name("fair-weather", 1).expect("it is in the list"))
+        ..Parameters::of(&by_name("no-faults", 1).expect("it is in the list"))
     };
     let failure = Failure {
-        scenario: "fair-weather".into(),
+        scenario: "no-faults".into(),
         parameters: Some(small),
         ..failure(1, &faults)
     };

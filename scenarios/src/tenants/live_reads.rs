@@ -1,4 +1,4 @@
-//! `live-read-ends-with-authorization`: a reader's authorization ends during a live read, and then a marker is appended.
+//! `live-read-authorization`: a reader's authorization ends during a live read, and then a marker is appended.
 
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 //! | property | meaning |
 //! |---|---|
 //! | `permissions-enforced` | a request succeeds exactly if its token permits it: exact names, templates, forks and trims |
-//! | `live-read-ends-with-authorization` | a live read returns no data that is appended after its token has expired or was revoked |
-//! | `quota-rejects-only-growth` | a full quota rejects new data, but no duplicate, and no append that retention offsets |
+//! | `live-read-authorization` | a live read returns no data that is appended after its token has expired or was revoked |
+//! | `quota-accuracy` | a full quota rejects new data, but no duplicate, and no append that retention offsets |
 
 mod live_reads;
 mod permissions;
@@ -55,8 +55,8 @@ impl Check {
     fn property(self) -> &'static str {
         match self {
             Self::Permissions => "permissions-enforced",
-            Self::LiveRead => "live-read-ends-with-authorization",
-            Self::Quota => "quota-rejects-only-growth",
+            Self::LiveRead => "live-read-authorization",
+            Self::Quota => "quota-accuracy",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `quota-rejects-only-growth`: a producer that fills a quota, and a stream whose retention is as large as its quota.
+//! `quota-accuracy`: a producer that fills a quota, and a stream whose retention is as large as its quota.
 
 use bytes::Bytes;
 use http::{Response, StatusCode};

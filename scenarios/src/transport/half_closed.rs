@@ -55,13 +55,13 @@ pub(super) async fn call(
             .to_bytes();
         driver.abort();
         if size.exact().is_some_and(|exact| exact != body.len() as u64) {
-            return Err(sent("the response is cut off".into()));
+            return Err(sent("truncated response".into()));
         }
         Ok(Response::from_parts(head, body))
     };
     rt::timeout(deadline, exchange)
         .await
-        .unwrap_or_else(|_| Err(sent("no answer in time".into())))
+        .unwrap_or_else(|_| Err(sent("timed out".into())))
 }
 
 /// Closes the sending side once the head and so many bytes of a body are written.

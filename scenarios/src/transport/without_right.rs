@@ -32,7 +32,7 @@ impl SimTransport {
             && !is_refusal(&response)
         {
             let status = response.status().as_u16();
-            self.granted_without_right(format!("{asked} with the token {token:?} was answered {status}"));
+            self.granted_without_right(format!("{asked} with the token {token:?} returned {status}"));
         }
     }
 }

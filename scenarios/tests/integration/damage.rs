@@ -27,7 +27,7 @@ fn a_disk_that_lies_about_syncs_is_detected() {
     for seed in 0..3 {
         let violated = violated_by_lies(1000, seed);
         assert!(
-            violated.iter().any(|property| property == "committed-is-on-a-majority"),
+            violated.iter().any(|property| property == "commit-durability"),
             "seed {seed}: {violated:?}"
         );
     }
@@ -41,7 +41,7 @@ fn a_disk_that_lies_about_syncs_is_detected() {
     assert!(seen_by_clients, "in none of the seeds");
 }
 
-/// The docs show `cargo sim run fair-weather --faults scenarios/canary.toml` as an example of a failure.
+/// The docs show `cargo sim run no-faults --faults scenarios/canary.toml` as an example of a failure.
 #[test]
 fn the_example_of_a_failure_fails() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("canary.toml");
@@ -51,7 +51,7 @@ fn the_example_of_a_failure_fails() {
         run.first_failure().map(|failure| failure.law.clone()),
         Some(canary.violated)
     );
-    let (shrink, report) = ("cargo sim shrink fair-weather --seed 7", page::report(&run));
+    let (shrink, report) = ("cargo sim shrink no-faults --seed 7", page::report(&run));
     assert!(report.contains(shrink), "{report}");
 }
 

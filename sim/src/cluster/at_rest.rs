@@ -30,7 +30,7 @@ impl Cluster {
         self.members().find_map(|machine| {
             let leftover = match machine.node()?.groups().leftover() {
                 Ok(leftover) => leftover?,
-                Err(error) => format!("the index can't be read: {error}"),
+                Err(error) => format!("cannot read the index: {error}"),
             };
             Some(format!("n{}: {leftover}", machine.id))
         })

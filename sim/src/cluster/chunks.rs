@@ -11,7 +11,7 @@ use rand::RngExt;
 use super::Cluster;
 use super::machine::Machine;
 use crate::engine::HostId;
-use crate::invariant::{Violation, chunks_are_readable};
+use crate::invariant::{Violation, chunk_readability};
 
 /// Identifies the same bytes on all replicas: group, incarnation of the stream, and end offset.
 type ChunkId = (u32, u64, Offset);
@@ -93,7 +93,7 @@ impl Cluster {
         let offset = at.offset + self.rng().random_range(0..len);
         let bit = self.rng().random_range(0..8);
         machine.disk.rot(&segment_path(at.segment), offset, bit);
-        let line = format_args!("n{}: the chunk {id:?} is corrupt", machine.id);
+        let line = format_args!("n{}: corrupted chunk {id:?}", machine.id);
         self.engine().tell(HostId::WORLD, 0xc022, line);
         let corruption = &mut self.state().corruption;
         corruption.chunks.insert(id);
@@ -146,6 +146,6 @@ impl Cluster {
         failures.retain(|id, (chunk, _)| referred.get(id) == Some(chunk));
         let unreadable = failures.into_iter();
         let unreadable = unreadable.map(|((group, incarnation, end), (_, error))| (group, incarnation, end.0, error));
-        chunks_are_readable(machine.id, unreadable)
+        chunk_readability(machine.id, unreadable)
     }
 }

@@ -13,9 +13,7 @@ use storage::cold::ColdStore;
 use super::Cluster;
 use super::machine::Machine;
 use crate::cold::ColdFaults;
-use crate::invariant::{
-    OfGroup, Referring, Violation, cold_keeps_what_is_referred_to, incomplete_backup, unowned_object,
-};
+use crate::invariant::{OfGroup, Referring, Violation, incomplete_backup, object_reference_integrity, unowned_object};
 
 /// How nodes access the cold store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -137,7 +135,7 @@ impl Cluster {
             let applied = (0..groups.count()).map(|group| groups.applied(group).map(|id| id.index));
             let records = self.has_backup();
             let not_backed_up = || incomplete_backup(cluster, &applied.collect::<Vec<_>>(), &stored);
-            let wrong = cold_keeps_what_is_referred_to(cluster, &referred.collect::<Vec<_>>(), &stored)
+            let wrong = object_reference_integrity(cluster, &referred.collect::<Vec<_>>(), &stored)
                 .or_else(|| records.then(not_backed_up).flatten())?;
             Some(format!("n{}: {wrong}", machine.id))
         })
@@ -173,10 +171,10 @@ impl Cluster {
         if self.has_backup()
             && let Some(key) = unowned_object(&stored)
         {
-            return Err(Violation {
-                invariant: "cold-says-whose-it-is",
-                because: format!("{key} exists, and there is no ownership claim"),
-            });
+            return Err(Violation::new(
+                "object-store-ownership",
+                format!("{key} exists without an ownership claim"),
+            ));
         }
         let ns = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         let (at_ns, grace) = (self.0.control.now_ns(), self.0.shape.config.cold.grace);

@@ -91,7 +91,7 @@ impl Cluster {
         self.kill(id, Down::PowerLoss);
         if machine.restore_copy() {
             self.state().has_forgotten = true;
-            let line = format_args!("n{id} has forgotten what it acknowledged since its disk was copied");
+            let line = format_args!("the disk of n{id} is rolled back to its last copy");
             self.engine().tell(HostId::WORLD, u64::from(id), line);
         }
     }

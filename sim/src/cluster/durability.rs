@@ -11,7 +11,7 @@ use super::Cluster;
 use super::exemptions::Exemption;
 use super::machine::Machine;
 use super::watch::place;
-use crate::invariant::{Durable, Violation, committed_is_on_a_majority, flushed_is_durable};
+use crate::invariant::{Durable, Violation, commit_durability, flush_durability};
 
 /// What is committed in a group.
 struct Committed {
@@ -52,7 +52,7 @@ impl Committed {
         let (index, term) = self.entry;
         self.voters.iter().try_for_each(|voters| {
             let disks: Vec<_> = voters.iter().map(disk).collect();
-            committed_is_on_a_majority(group, index, term, &disks)
+            commit_durability(group, index, term, &disks)
         })
     }
 }
@@ -73,7 +73,7 @@ impl Cluster {
         let group = status.group;
         let row = self.machine(id).index.durable_row(&Key::Applied { group }.encode());
         let durable = row.and_then(|row| applied_index(&row).ok());
-        flushed_is_durable(id, group, status.flushed.map(|entry| entry.index), durable)
+        flush_durability(id, group, status.flushed.map(|entry| entry.index), durable)
     }
 
     /// Looks for committed entries on the disks; reads only as many disks as are needed for a majority.

@@ -33,8 +33,8 @@ impl Exemption {
             Self::ExitWithoutSpaceToRecall => "node exited without the space to recall cold data",
             Self::QuarantineOutsideProcedure => "quarantine outside of a procedure not checked",
             Self::DamageWithoutRedundancy => "disk damage not injected for lack of redundancy",
-            Self::AnswersAfterRollback => "every-client-answered not checked after a rollback",
-            Self::UnreadAppendsBeforeRollback => "acknowledged-appends-stay inconclusive before a rollback",
+            Self::AnswersAfterRollback => "availability-after-recovery not checked after a rollback",
+            Self::UnreadAppendsBeforeRollback => "append-durability inconclusive before a rollback",
         }
     }
 }

@@ -14,7 +14,7 @@ mod target;
 use std::str::FromStr;
 
 pub use crate::compat::fault::*;
-pub use table::{Fault, KINDS};
+pub use table::{DESCRIPTIONS, Fault, KINDS};
 pub use target::Target;
 
 /// What else the table says of a fault.
@@ -65,7 +65,7 @@ impl Fault {
 
 /// A text that is no fault, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not a fault: {why}")]
+#[error("invalid fault `{text}`: {why}")]
 pub struct ParseFaultError {
     text: String,
     why: String,

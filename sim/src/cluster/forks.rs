@@ -1,7 +1,7 @@
 //! Leaks of forks, on any node.
 
 use super::Cluster;
-use crate::invariant::forks_leak_nothing;
+use crate::invariant::no_fork_leaks;
 
 impl Cluster {
     /// State that failed forks have left on running nodes, and that is still to be cleaned up.
@@ -10,8 +10,8 @@ impl Cluster {
         self.0.machines.iter().find_map(|machine| {
             let node = machine.node()?;
             let left = match node.groups().cross_group_state() {
-                Ok(cross_group_state) => forks_leak_nothing(&cross_group_state)?,
-                Err(error) => format!("it cannot be read: {error}"),
+                Ok(cross_group_state) => no_fork_leaks(&cross_group_state)?,
+                Err(error) => format!("cannot read the fork state: {error}"),
             };
             Some(format!("n{}: {left}", machine.id))
         })

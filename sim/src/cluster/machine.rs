@@ -245,7 +245,7 @@ impl Cluster {
                 return;
             }
             self.kill(id, Down::Crash);
-            control.tell(machine.host, 0xe17, format_args!("stopped by itself: {ending}"));
+            control.tell(machine.host, 0xe17, format_args!("exits: {ending}"));
             // A node that was removed ends.
             let is_rejoining = self.is_rejoining(id);
             if matches!(ending, Ending::Failed(_)) && !is_rejoining && !self.may_end(id) {

@@ -7,7 +7,7 @@ use super::Cluster;
 use super::exemptions::Exemption;
 use super::machine::Machine;
 use super::watch::place;
-use crate::invariant::{Violation, enough_copies, intact_copies_are_kept, only_members_count};
+use crate::invariant::{Violation, catch_up_before_promotion, match_index_accuracy, quarantine_safety};
 
 impl Cluster {
     /// The machine gets an empty disk.
@@ -65,9 +65,7 @@ impl Cluster {
         let holders = others.filter_map(|machine| self.member_on(machine)).collect();
         let voters = self.state().voters.clone();
         let mut groups = voters.iter();
-        if let Err(violation) =
-            groups.try_for_each(|(group, voters)| intact_copies_are_kept(id, *group, voters, &holders))
-        {
+        if let Err(violation) = groups.try_for_each(|(group, voters)| quarantine_safety(id, *group, voters, &holders)) {
             self.record_violation(violation);
         }
     }
@@ -85,7 +83,7 @@ impl Cluster {
             let misplaced = groups.find(|status| !status.voters.contains(&member) || status.voters.len() != count)?;
             let (group, voters) = (misplaced.group, misplaced.voters);
             Some(format!(
-                "group {group}: its voters are {voters:?}, as n{} has it, which is n{member}",
+                "group {group} has unexpected voters {voters:?} on n{}, which is member {member}",
                 machine.id
             ))
         })
@@ -118,13 +116,13 @@ impl Cluster {
             && seen.voters.contains(&member)
         {
             let log_end = log.last_log.map_or(0, |last| last.index);
-            enough_copies(group, member, log_end, before.get(&group).copied().unwrap_or_default())?;
+            catch_up_before_promotion(group, member, log_end, before.get(&group).copied().unwrap_or_default())?;
         }
         let acknowledged = leader.groups().acknowledged(group, member).map(place);
         match acknowledged {
             Some((index, term)) if log.purged.is_none_or(|purged| purged.index < index) => {
                 let found = other.groups().log_entry(group, index).map(|found| found.term);
-                only_members_count(group, member, (index, term), found)
+                match_index_accuracy(group, member, (index, term), found)
             }
             _ => Ok(()),
         }

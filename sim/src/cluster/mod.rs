@@ -57,9 +57,7 @@ use crate::disk::SimulatedDisk;
 use crate::engine::{Control, HostId};
 use crate::environment::EngineHandle;
 use crate::events::EventSink;
-use crate::invariant::{
-    AtMostOneCluster, ColdStaysForTheGrace, Invariants, LeasesArePromised, OneLogPerReplicaId, Violation,
-};
+use crate::invariant::{AtMostOneCluster, Invariants, LeaseSafety, ObjectGracePeriod, OneLogPerReplicaId, Violation};
 use crate::net::{Net, NetOptions};
 use crate::thread_bound::ThreadBound;
 pub use at_rest::Transfers;
@@ -206,7 +204,7 @@ struct Inner {
 #[derive(Default)]
 struct State {
     invariants: Invariants,
-    swept: ColdStaysForTheGrace,
+    swept: ObjectGracePeriod,
     names: cold::Names,
     /// The first violated invariant, and when, in simulated nanoseconds.
     broken: Option<(u64, Violation)>,
@@ -248,7 +246,7 @@ struct State {
     /// The tasks that overload nodes.
     overloads: Vec<net::rt::JoinHandle<()>>,
     directories: OneLogPerReplicaId,
-    leases: LeasesArePromised,
+    leases: LeaseSafety,
     /// Whether any number of nodes may be damaged.
     may_damage_all: bool,
     /// Whether a node came back with an older copy of its disk: committed entries may be forgotten, and histories

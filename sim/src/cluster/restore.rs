@@ -86,7 +86,7 @@ impl Cluster {
                     return Ok(());
                 }
                 Ok(Err(failed)) => error = failed.to_string(),
-                Err(_) => error = "its machine died".into(),
+                Err(_) => error = "the machine crashed".into(),
             }
             self.0.control.sleep(Duration::from_millis(500)).await;
         }
@@ -123,7 +123,7 @@ impl Cluster {
         match preparing.await {
             Ok(Ok(found)) => Ok(found.generation),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("its machine died".into()),
+            Err(_) => Err("the machine crashed".into()),
         }
     }
 

@@ -23,7 +23,7 @@ impl Cluster {
             .iter()
             .any(|(key, value)| matches!(Key::decode(key), Ok(Key::Chunk { .. })) && is_cold(value))
         {
-            let words = format_args!("the index of n{id} is not downgraded: layout 1 has no cold store");
+            let words = format_args!("the index of n{id} is not downgraded: layout 1 cannot reference objects");
             return self.0.control.tell(HostId::WORLD, 0x01d, words);
         }
         let mut batch = Batch::default();

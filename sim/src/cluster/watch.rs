@@ -289,7 +289,7 @@ impl Cluster {
                     if mark.is_none_or(|mark| at < *mark) {
                         let (id, group) = (machine.id, status.group);
                         return Some(format!(
-                            "group {group}: n{id} has applied up to entry {at}, and another up to {} before",
+                            "group {group}: n{id} has applied up to entry {at}, but another replica had already applied entry {}",
                             mark.map_or("none".to_owned(), ToString::to_string)
                         ));
                     }
@@ -347,7 +347,7 @@ impl Cluster {
         }
         for machine in self.members() {
             let Some(node) = machine.node() else {
-                return Some(format!("n{} does not run", machine.id));
+                return Some(format!("n{} is not running", machine.id));
             };
             if node.groups().status().len() < self.0.shape.groups as usize {
                 return Some(format!("n{} has not started all groups", machine.id));

@@ -89,7 +89,7 @@ impl State {
         if bytes > 0 {
             self.events.record(
                 word,
-                format_args!("disk takes {bytes} bytes at {offset} of {}{cut}", file.path),
+                format_args!("disk writes {bytes} bytes at {offset} of {}{cut}", file.path),
             );
         }
         result
@@ -150,7 +150,7 @@ impl State {
                 pending.change.apply(&mut file.cached);
             }
         }
-        let seen = if evicted { "gone" } else { "still seen" };
+        let seen = if evicted { "gone" } else { "still readable" };
         self.events.record(
             !upto,
             format_args!("disk sync of {path} fails, {} writes {seen}", pending.len()),
@@ -195,7 +195,7 @@ impl State {
         let also = if twice { "also " } else { "" };
         self.events.record(
             instead,
-            format_args!("disk writes what belongs at {offset} of {path} {also}to {instead}"),
+            format_args!("disk misdirects the write at {offset} of {path} {also}to {instead}"),
         );
         Ok((!twice).then_some(number))
     }
@@ -212,7 +212,7 @@ impl State {
             self.events.record(
                 !upto,
                 format_args!(
-                    "disk sync of folder {folder:?} fails, {} of {count} names left",
+                    "disk sync of directory {folder:?} fails, {} of {count} entries remain",
                     left.len()
                 ),
             );
@@ -220,7 +220,7 @@ impl State {
             Err(io::Error::other("the disk could not sync the folder"))
         } else {
             self.events
-                .record(upto, format_args!("disk syncs folder {folder:?}: {count} names"));
+                .record(upto, format_args!("disk syncs directory {folder:?}: {count} entries"));
             for pending in &pending {
                 pending.change.apply(&mut self.store.durable_names);
             }

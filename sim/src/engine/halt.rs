@@ -38,8 +38,8 @@ impl fmt::Display for Halt {
         let (secs, millis) = (self.at_ns / 1_000_000_000, self.at_ns / 1_000_000 % 1_000);
         write!(f, "seed {}, at {secs}.{millis:03} s: ", self.seed)?;
         match &self.why {
-            HaltReason::Deadlock => write!(f, "nothing can run and nothing is due")?,
-            HaltReason::Steps(steps) => write!(f, "{steps} steps were not enough")?,
+            HaltReason::Deadlock => write!(f, "deadlock: no task is runnable and no timer is pending")?,
+            HaltReason::Steps(steps) => write!(f, "exceeded the limit of {steps} steps")?,
             HaltReason::Panic { host, task, message } => return write!(f, "{host}/{task} panicked: {message}"),
         }
         if !self.running.is_empty() {

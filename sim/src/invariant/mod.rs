@@ -1,63 +1,62 @@
-//! Invariants between replicas, which must hold at every moment, one a file. A node is observed whenever its state has
-//! changed. The properties of Raft are those of the dissertation, figure 3.2.
+//! Invariants of the replicas, one per file. A node is observed whenever its state has changed. Figures and lemmas are those of the
+//! Raft dissertation.
 //!
-//! | property | source | file |
-//! |---|---|---|
-//! | Election Safety: at most one leader in a term | fig. 3.2 | [`one_leader_per_term`] |
-//! | Log Matching and Leader Completeness, seen at the commit: an index is committed with one term only | fig. 3.2 | [`committed_never_changes`] |
-//! | terms grow along a log, which reaches what is committed | lemma A.2 | [`log_terms_grow`] |
-//! | State Machine Safety: the same applied index, the same digest | fig. 3.2 | [`same_applied_same_digest`] |
-//! | term, vote and, within one life of a process, commit and applied index never go back | ch. 3.8 | [`nothing_goes_back`] |
-//! | refused and crashed forks leave nothing behind, at the end | `docs/concepts.md` | [`forks_leak_nothing`]
-//! |
-//! | every object in the cold store is referred to, and every reference has its object, at the end |
-//! `docs/internals/testing.md` | [`cold_keeps_what_is_referred_to`] |
-//! | an ownership claim is there before the first object | `docs/backup.md` | [`unowned_object`] |
-//! | unreferenced objects stay in the cold store for the grace period | `docs/internals/testing.md` |
-//! [`cold_stays_for_the_grace`] |
-//! | committed entries are on the synced disks of a majority of each set of voters | `docs/internals/testing.md` |
-//! [`committed_is_on_a_majority`] |
-//! | what a node counts as flushed survives every crash | the log below it is purged | [`flushed_is_durable`] |
-//! | a leader answers reads only while a majority has promised it no other vote | `docs/concepts.md` | [`leases_are_promised`] |
-//! | a member has one data directory for ever | Raft assumes it | [`one_log_per_replica_id`] |
-//! | what a leader counts as stored by a member is in that member's log | Raft assumes it | [`only_members_count`] |
-//! | a member that replaces another has caught up before it votes | `docs/clusters.md` | [`enough_copies`] |
-//! | every replica can read every byte that it refers to | `docs/clusters.md` | [`chunks_are_readable`] |
-//! | at most one cluster is bootstrapped | `docs/internals/membership.md` | [`at_most_one_cluster`] |
-//! | a directory is quarantined only while a quorum has its data | `docs/internals/membership.md` | [`intact_copies_are_kept`] |
+//! | invariant | meaning |
+//! |---|---|
+//! | [`one_leader_per_term`] | Election Safety (fig. 3.2) |
+//! | [`commit_immutability`] | Log Matching and Leader Completeness (fig. 3.2): an index is committed with only one term |
+//! | [`log_term_monotonicity`] | terms never decrease along a log, and the log contains the commit index (lemma A.2) |
+//! | [`state_machine_safety`] | State Machine Safety (fig. 3.2): equal applied indexes have equal digests |
+//! | [`raft_state_monotonicity`] | term and vote never regress; nor do the commit and applied indexes between restarts |
+//! | [`mod@commit_durability`] | committed entries are on the synced disks of a majority of each voter set |
+//! | [`mod@flush_durability`] | what a node considers flushed survives every crash |
+//! | [`lease_safety`] | a leader serves reads only while a majority has promised to vote for no other node |
+//! | [`one_log_per_replica_id`] | a member always has the same data directory |
+//! | [`mod@match_index_accuracy`] | an entry that a leader considers replicated to a member is in that member's log |
+//! | [`mod@catch_up_before_promotion`] | a replacement has caught up before it votes |
+//! | [`mod@chunk_readability`] | every replica can read every byte that its index references |
+//! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
+//! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
+//! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
+//! | [`mod@object_reference_integrity`] | every object is referenced, and every referenced object exists, at the end of a run |
+//! | [`unowned_object`] | an ownership claim precedes the first object |
+//! | [`object_grace_period`] | unreferenced objects are kept for the grace period |
 
 pub mod at_most_one_cluster;
-pub mod chunks_are_readable;
-pub mod cold_keeps_what_is_referred_to;
-pub mod cold_stays_for_the_grace;
-pub mod committed_is_on_a_majority;
-pub mod committed_never_changes;
-pub mod enough_copies;
-pub mod flushed_is_durable;
-pub mod forks_leak_nothing;
-pub mod intact_copies_are_kept;
-pub mod leases_are_promised;
-pub mod log_terms_grow;
-pub mod nothing_goes_back;
+pub mod catch_up_before_promotion;
+pub mod chunk_readability;
+pub mod commit_durability;
+pub mod commit_immutability;
+pub mod flush_durability;
+pub mod lease_safety;
+pub mod log_term_monotonicity;
+pub mod match_index_accuracy;
+mod names;
+pub mod no_fork_leaks;
+pub mod object_grace_period;
+pub mod object_reference_integrity;
 pub mod one_leader_per_term;
 pub mod one_log_per_replica_id;
-pub mod only_members_count;
-pub mod same_applied_same_digest;
+pub mod quarantine_safety;
+pub mod raft_state_monotonicity;
+pub mod state_machine_safety;
 
 use std::collections::BTreeMap;
 
+pub use crate::compat::invariant::*;
 pub use at_most_one_cluster::AtMostOneCluster;
-pub use chunks_are_readable::{chunks_are_readable, objects_are_reachable};
-pub use cold_keeps_what_is_referred_to::{cold_keeps_what_is_referred_to, incomplete_backup, unowned_object};
-pub use cold_stays_for_the_grace::{ColdStaysForTheGrace, OfGroup, Referring};
-pub use committed_is_on_a_majority::{Durable, committed_is_on_a_majority};
-pub use enough_copies::enough_copies;
-pub use flushed_is_durable::flushed_is_durable;
-pub use forks_leak_nothing::forks_leak_nothing;
-pub use intact_copies_are_kept::intact_copies_are_kept;
-pub use leases_are_promised::{Confirmed, LeasesArePromised};
+pub use catch_up_before_promotion::catch_up_before_promotion;
+pub use chunk_readability::{chunk_readability, objects_are_reachable};
+pub use commit_durability::{Durable, commit_durability};
+pub use flush_durability::flush_durability;
+pub use lease_safety::{Confirmed, LeaseSafety};
+pub use match_index_accuracy::match_index_accuracy;
+pub use names::RENAMED;
+pub use no_fork_leaks::no_fork_leaks;
+pub use object_grace_period::{ObjectGracePeriod, OfGroup, Referring};
+pub use object_reference_integrity::{incomplete_backup, object_reference_integrity, unowned_object};
 pub use one_log_per_replica_id::OneLogPerReplicaId;
-pub use only_members_count::only_members_count;
+pub use quarantine_safety::quarantine_safety;
 
 /// A vote on a synced disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -102,17 +101,28 @@ pub struct Observation {
 
 /// An invariant does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{invariant}: {because}")]
+#[error("{}: {because}", self.name())]
 pub struct Violation {
-    /// The property, as its file is called.
+    /// The original name of the invariant; [`Violation::name`] is the current one.
     pub invariant: &'static str,
     /// What was observed.
     pub because: String,
 }
 
 impl Violation {
-    fn of<T>(invariant: &'static str, because: String) -> Result<T, Self> {
-        Err(Self { invariant, because })
+    pub(crate) fn new(name: &'static str, because: String) -> Self {
+        let (_, invariant) = names::names_of(name);
+        Self { invariant, because }
+    }
+
+    fn of<T>(name: &'static str, because: String) -> Result<T, Self> {
+        Err(Self::new(name, because))
+    }
+
+    /// The current name of the invariant.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        names::names_of(self.invariant).0
     }
 }
 
@@ -144,10 +154,10 @@ impl Default for Invariants {
         Self {
             watched: vec![
                 Box::<one_leader_per_term::OneLeaderPerTerm>::default(),
-                Box::<committed_never_changes::CommittedNeverChanges>::default(),
-                Box::<log_terms_grow::LogTermsGrow>::default(),
-                Box::<same_applied_same_digest::SameAppliedSameDigest>::default(),
-                Box::<nothing_goes_back::NothingGoesBack>::default(),
+                Box::<commit_immutability::CommitImmutability>::default(),
+                Box::<log_term_monotonicity::LogTermMonotonicity>::default(),
+                Box::<state_machine_safety::StateMachineSafety>::default(),
+                Box::<raft_state_monotonicity::RaftStateMonotonicity>::default(),
             ],
             last: BTreeMap::new(),
             observations: 0,

@@ -22,7 +22,7 @@ impl Invariant for OneLeaderPerTerm {
         Violation::of(
             "one-leader-per-term",
             format!(
-                "group {} term {} is led by n{first} and by n{}",
+                "group {} has two leaders in term {}: n{first} and n{}",
                 seen.group, seen.term, seen.node
             ),
         )

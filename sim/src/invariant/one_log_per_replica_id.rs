@@ -22,7 +22,7 @@ impl OneLogPerReplicaId {
         }
         Violation::of(
             "one-log-per-replica-id",
-            format!("n{member} votes with another data directory than before"),
+            format!("the data directory of voter n{member} has changed"),
         )
     }
 

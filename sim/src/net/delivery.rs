@@ -118,7 +118,7 @@ impl Inner {
         self.control.tell(
             tcp.sides[side].host,
             key.pack() ^ 0xe44,
-            format_args!("a connection breaks: {kind}"),
+            format_args!("connection fails: {kind}"),
         );
     }
 

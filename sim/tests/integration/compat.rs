@@ -149,6 +149,17 @@ fn earlier_names_of_storage_and_clocks_work() {
 }
 
 #[test]
+fn earlier_names_of_invariants_work() {
+    use sim::invariant::committed_is_on_a_majority::Durable;
+    use sim::invariant::log_terms_grow::LogTermsGrow;
+    use sim::invariant::{Invariant, Observation, committed_is_on_a_majority};
+
+    let violation = committed_is_on_a_majority(0, 1, 1, &[Durable::default()]).expect_err("no disk has the entry");
+    assert_eq!(violation.invariant, "committed-is-on-a-majority");
+    assert_eq!(LogTermsGrow.observe(&Observation::default()), Ok(()));
+}
+
+#[test]
 fn earlier_names_of_faults_work() {
     let mut slow = Fault::SlowDisk {
         whom: Whom::Nodes(vec![1]),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use anyhow::Result;
 use clap::Args;
 use scenarios::runner::run;
 
@@ -13,10 +14,10 @@ const WARM_UP: u64 = 5;
 
 #[derive(Args)]
 pub(crate) struct Bench {
-    /// The scenario
-    #[arg(default_value = "steady-minute")]
+    /// Scenario name (see `list`)
+    #[arg(default_value = "steady-state")]
     name: String,
-    /// How many seeds, from 0
+    /// Number of seeds, starting at 0
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
 }
@@ -35,7 +36,7 @@ struct Sums {
 ///
 /// # Errors
 /// When there is no such scenario.
-pub(crate) fn bench(bench: &Bench) -> Result<bool, String> {
+pub(crate) fn bench(bench: &Bench) -> Result<bool> {
     let Bench { name, seeds } = bench;
     run_seeds(name, WARM_UP)?;
     let (memory, from, started) = (resident_mib(), cpu_time(), Instant::now());
@@ -47,12 +48,12 @@ pub(crate) fn bench(bench: &Bench) -> Result<bool, String> {
     };
     let (spent, count) = (spent.as_secs_f64(), *seeds as f64);
     println!(
-        "  {name}: {seeds} seeds in {spent:.1} s of {clock}: {:.1} seeds a second, {:.2} million steps a second",
+        "  {name}: {seeds} seeds in {spent:.1} s of {clock}: {:.1} seeds/s, {:.2} million steps/s",
         count / spent,
         sums.steps as f64 / spent / 1e6,
     );
     println!(
-        "  a seed: {:.0} s simulated, {} calls, {} faults, {} steps, {:.1} ms",
+        "  per seed: {:.0} s simulated, {} requests, {} faults, {} steps, {:.1} ms",
         sums.lasted.as_secs_f64() / count,
         sums.calls / seeds,
         sums.faults / seeds,
@@ -64,14 +65,14 @@ pub(crate) fn bench(bench: &Bench) -> Result<bool, String> {
     }
     if sums.failed > 0 {
         println!(
-            "  {} seeds fail; to see which: `cargo sim sweep {name} --seeds 0..{seeds}`",
+            "  {} seeds failed; list them with `cargo sim sweep {name} --seeds 0..{seeds}`",
             sums.failed
         );
     }
     Ok(sums.failed == 0)
 }
 
-fn run_seeds(name: &str, seeds: u64) -> Result<Sums, String> {
+fn run_seeds(name: &str, seeds: u64) -> Result<Sums> {
     let mut sums = Sums::default();
     for seed in 0..seeds {
         let run = run(input::scenario(name, seed)?, seed, None);

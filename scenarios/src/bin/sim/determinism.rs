@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use anyhow::{Context, Result, bail, ensure};
 use scenarios::engine::EngineKind;
 
 use super::input;
@@ -11,7 +12,7 @@ use super::input;
 ///
 /// # Errors
 /// When they can't be compared.
-pub(crate) fn check(engine: EngineKind, name: &str, seed: u64) -> Result<bool, String> {
+pub(crate) fn check(engine: EngineKind, name: &str, seed: u64) -> Result<bool> {
     input::scenario(name, seed)?;
     let start = || {
         Command::new(std::env::current_exe()?)
@@ -21,11 +22,11 @@ pub(crate) fn check(engine: EngineKind, name: &str, seed: u64) -> Result<bool, S
             .stderr(Stdio::null())
             .spawn()
     };
-    let start = || start().map_err(|error| format!("no process can be started: {error}"));
+    let start = || start().context("cannot start a process");
     let (mut one, mut other) = (start()?, start()?);
     let lines = |child: &mut Child| {
-        let out = child.stdout.take().ok_or("the traces cannot be read")?;
-        Ok::<_, String>(BufReader::new(out).lines().map_while(Result::ok))
+        let out = child.stdout.take().context("cannot read the trace")?;
+        anyhow::Ok(BufReader::new(out).lines().map_while(Result::ok))
     };
     let (mut ones, mut others) = (lines(&mut one)?, lines(&mut other)?);
     let (mut same, mut events) = (0_u64, 0_u64);
@@ -45,19 +46,19 @@ pub(crate) fn check(engine: EngineKind, name: &str, seed: u64) -> Result<bool, S
             let _ = child.kill();
             let _ = child.wait();
         }
-        println!("  {name}, seed {seed}: identical for {same} lines, then\n    {line}\n    {against}");
+        println!("  {name}, seed {seed}: the traces diverge after {same} lines:\n    {line}\n    {against}");
         return Ok(false);
     }
     // Two processes that panic alike, or print nothing, have identical traces, too.
     for child in [&mut one, &mut other] {
-        match child.wait().map(|status| status.code()) {
-            Ok(Some(0 | 1)) => {}
-            Ok(code) => return Err(format!("{name}, seed {seed}: a process ended with {code:?}")),
-            Err(error) => return Err(format!("a process cannot be waited for: {error}")),
-        }
+        let status = child.wait().context("cannot wait for a process")?;
+        ensure!(
+            matches!(status.code(), Some(0 | 1)),
+            "{name}, seed {seed}: a process failed ({status})"
+        );
     }
     if events == 0 {
-        return Err(format!("{name}, seed {seed}: no event in {same} lines"));
+        bail!("{name}, seed {seed}: the trace has {same} lines, but no events");
     }
     println!("  {name}, seed {seed}: two identical traces of {same} lines");
     Ok(true)

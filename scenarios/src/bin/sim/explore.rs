@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use jepsen::verdict::Verdict;
 use scenarios::corpus::Failure;
 use scenarios::explore::{BATCH, Explorer, Reached, SCENARIO, failure_of};
+use scenarios::names::{DESCRIPTIONS, PROPERTY_NAMES};
 use scenarios::runner::run;
 
 use super::input::commit;
@@ -20,25 +22,25 @@ const FOLDER: &str = "target/explore";
 
 #[derive(Args)]
 pub(crate) struct Explore {
-    /// How long to search. Without it, `--runs` counts
+    /// Time limit of the search; required without `--runs`
     #[arg(long, required_unless_present = "runs")]
     minutes: Option<f64>,
-    /// How many runs at most
+    /// Maximum number of runs
     #[arg(long)]
     runs: Option<u64>,
-    /// The same seed, corpus and code give the same search
+    /// Seed of the search, which is deterministic for a given corpus and build
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// A folder of runs that reached something new: the search begins with them, and adds others. So it can be continued
+    /// Directory of runs that reached new coverage. The search resumes from them, and adds new ones
     #[arg(long)]
     corpus: Option<PathBuf>,
     /// Stop at the first failure
     #[arg(long)]
     until_failure: bool,
-    /// Draw each run anew, to see what the guidance is worth
+    /// Sample every run at random, as a baseline for the guided search
     #[arg(long)]
     blind: bool,
-    /// How many runs in parallel
+    /// Number of parallel runs
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
     jobs: u32,
 }
@@ -50,7 +52,7 @@ type Outcome = Result<Reached, (String, String)>;
 ///
 /// # Errors
 /// When a file can't be read or written.
-pub(crate) fn explore(arguments: &Explore) -> Result<bool, String> {
+pub(crate) fn explore(arguments: &Explore) -> Result<bool> {
     let began = Instant::now();
     let lasts = arguments
         .minutes
@@ -117,36 +119,37 @@ fn execute(records: &[Failure], jobs: u32) -> Vec<Outcome> {
 fn one(record: &Failure) -> Outcome {
     let run = run(record.by_faults().expect("there is a swarm"), record.rng(), None);
     match failure_of(&run).map(|failure| (&failure.law, &failure.verdict)) {
-        Some((property, Verdict::Broken { because, .. })) => Err((property.clone(), because.clone())),
+        Some((property, Verdict::Broken { because, .. })) => {
+            Err((PROPERTY_NAMES.current(property).to_owned(), because.clone()))
+        }
         _ => Ok(Reached::by(&run)),
     }
 }
 
-fn read(folder: &Path) -> Result<Vec<Failure>, String> {
-    let named = |error: std::io::Error| format!("{}: {error}", folder.display());
-    fs::create_dir_all(folder).map_err(named)?;
-    let entries = fs::read_dir(folder).map_err(named)?;
+fn read(folder: &Path) -> Result<Vec<Failure>> {
+    let named = || format!("cannot read {}", folder.display());
+    fs::create_dir_all(folder).with_context(named)?;
+    let entries = fs::read_dir(folder).with_context(named)?;
     let mut paths: Vec<PathBuf> = entries
         .map(|entry| entry.map(|entry| entry.path()))
         .collect::<Result<_, _>>()
-        .map_err(named)?;
+        .with_context(named)?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     paths.sort();
     let read = |path: &PathBuf| {
-        let record = Failure::read(path).map_err(|error| error.to_string())?;
+        let record = Failure::read(path)?;
         let is_possible = record.parameters.as_ref().is_some_and(|it| it.is_possible());
-        match is_possible && record.scenario == SCENARIO {
-            true => Ok(record),
-            false => Err(format!(
-                "{}: no run of the {SCENARIO} with settings that nodes accept",
-                path.display()
-            )),
-        }
+        ensure!(
+            is_possible && record.scenario == SCENARIO,
+            "{}: expected a `{SCENARIO}` run with valid parameters",
+            path.display()
+        );
+        Ok(record)
     };
     paths.iter().map(read).collect()
 }
 
-fn write(record: &Failure, folder: &Path, name: &str) -> Result<PathBuf, String> {
+fn write(record: &Failure, folder: &Path, name: &str) -> Result<PathBuf> {
     let path = folder.join(format!("{name}.toml"));
     let record = Failure {
         commit: commit(),
@@ -154,20 +157,20 @@ fn write(record: &Failure, folder: &Path, name: &str) -> Result<PathBuf, String>
     };
     fs::create_dir_all(folder)
         .and_then(|()| record.write(Some(&path)))
-        .map_err(|error| format!("{}: {error}", path.display()))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 fn report(explorer: &Explorer, runs: u64, took: Duration, failures: usize) {
     let reached = explorer.reached();
     let (alone, pairs): (Vec<_>, Vec<_>) = reached.iter().partition(|(feature, _)| feature.during.is_none());
     println!(
-        "  {runs} runs in {:.0} s, {:.1} a second: {} events and {} pairs of an event and a fault, {failures} failures",
+        "  {runs} runs in {:.0} s, {:.1} runs/s: {} events, {} event-fault pairs, {failures} failures",
         took.as_secs_f64(),
         runs as f64 / took.as_secs_f64().max(0.001),
         alone.len(),
         pairs.len(),
     );
-    println!("  reached");
+    println!("  events reached");
     for (feature, runs) in &alone {
         println!("  {runs:>7}  {feature}");
     }
@@ -179,6 +182,7 @@ fn report(explorer: &Explorer, runs: u64, took: Duration, failures: usize) {
     }
     let never: Vec<&str> = scenarios::rare_event_names()
         .filter(|name| !reached.keys().any(|feature| feature.event == *name))
+        .map(|name| DESCRIPTIONS.current(name))
         .collect();
     println!(
         "  never    {}",

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use anyhow::{Context, Result, ensure};
 use scenarios::corpus::Failure;
 use scenarios::engine::EngineKind;
 use scenarios::exploratory;
+use scenarios::names::current_scenario;
 use scenarios::run::without_option;
 use scenarios::scenario::{SIMULATION_SETTINGS, Scenario};
 use sim::fault::KINDS;
@@ -15,7 +17,7 @@ use super::list;
 /// Kinds of faults and simulation settings that are left out.
 #[derive(clap::Args, Clone, Default)]
 pub(crate) struct Without {
-    /// Never inject these kinds of faults, see `list`; all others stay as they are
+    /// Skip these kinds of faults (see `list`); all other faults are unchanged
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = kind)]
     without: Vec<String>,
 }
@@ -38,15 +40,15 @@ fn kind(text: &str) -> Result<String, String> {
         return Ok(text.into());
     }
     let (kinds, settings) = (KINDS.join(", "), SIMULATION_SETTINGS.join(", "));
-    Err(format!("the kinds are: {kinds}, {settings}"))
+    Err(format!("expected one of: {kinds}, {settings}"))
 }
 
 /// A scenario by its name.
 ///
 /// # Errors
 /// When there is none of this name.
-pub(crate) fn scenario(name: &str, seed: u64) -> Result<Scenario, String> {
-    exploratory::by_name(name, seed).ok_or_else(|| list::no_such_scenario(name))
+pub(crate) fn scenario(name: &str, seed: u64) -> Result<Scenario> {
+    exploratory::by_name(name, seed).with_context(|| list::no_such_scenario(name))
 }
 
 /// A scenario and its seeds.
@@ -65,7 +67,7 @@ impl Input {
     ///
     /// # Errors
     /// When there is no such scenario, or the file can't be read or belongs to another one.
-    pub(crate) fn new(name: &str, seed: Option<u64>, faults: Option<PathBuf>) -> Result<Self, String> {
+    pub(crate) fn new(name: &str, seed: Option<u64>, faults: Option<PathBuf>) -> Result<Self> {
         let Some(path) = faults else {
             let seed = seed.unwrap_or(1);
             return Ok(Self {
@@ -76,15 +78,14 @@ impl Input {
             });
         };
         let file = path.display();
-        let failure = Failure::read(&path).map_err(|error| format!("{file} cannot be read: {error}"))?;
+        let failure = Failure::read(&path).with_context(|| format!("cannot read {file}"))?;
         // With RocksDB it is the same scenario.
-        let plain = name.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(name);
-        if ![name, plain].contains(&&*failure.scenario) {
-            return Err(format!(
-                "the faults in {file} are of `{}`, not of `{name}`",
-                failure.scenario
-            ));
-        }
+        let (current, recorded) = (current_scenario(name), current_scenario(&failure.scenario));
+        let plain = current.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(&current);
+        ensure!(
+            recorded == current || recorded == plain,
+            "{file} was recorded for scenario `{recorded}`, not `{current}`"
+        );
         let seed = seed.unwrap_or(failure.seed);
         let failure = Failure {
             scenario: name.into(),
@@ -94,7 +95,7 @@ impl Input {
             ..failure
         };
         Ok(Self {
-            scenario: failure.by_faults().ok_or_else(|| list::no_such_scenario(name))?,
+            scenario: failure.by_faults().with_context(|| list::no_such_scenario(name))?,
             seed,
             rng: failure.rng(),
             faults: Some(path),

@@ -1,24 +1,43 @@
 //! The lists of scenarios, clients and faults.
 
+use std::fmt::Display;
+
 use jepsen::workload::WorkloadKind;
 use scenarios::exploratory::{ALL, BESIDE_ROCKS, OVER_SDK, command};
+use scenarios::names::{PROPERTY_NAMES, SCENARIO_NAMES};
 use scenarios::scenario::SIMULATION_SETTINGS;
-use sim::fault::KINDS;
-
-use super::wrap;
+use sim::fault::{DESCRIPTIONS, KINDS};
 
 /// Prints all of them.
 pub(crate) fn list() {
-    let scenarios = ALL.iter().map(|entry| (entry.name, entry.about));
-    table("Scenarios, for `run`, `report` and `sweep`", scenarios.collect());
-    let clients = WorkloadKind::ALL.map(|kind| (kind.name(), kind.description()));
-    table("Clients", clients.to_vec());
-    println!("Faults, for `--without`");
-    let faults: Vec<&str> = KINDS.into_iter().chain(SIMULATION_SETTINGS).collect();
-    print!("{}", wrap::for_terminal(&format!("  {}\n", faults.join(", "))));
+    table(
+        "Scenarios, for `run`, `report` and `sweep`",
+        ALL.iter().map(|entry| (entry.name, entry.about)),
+    );
+    table("Clients", WorkloadKind::ALL.map(|kind| (kind, kind.description())));
+    let (faults, repairs): (Vec<_>, Vec<_>) = DESCRIPTIONS.iter().copied().partition(|(kind, _)| KINDS.contains(kind));
+    table("Faults, for `--without` and fault files", faults);
+    table("Repairs, for fault files", repairs);
+    println!("Simulation settings, for `--without`");
+    println!("  {}", SIMULATION_SETTINGS.join(", "));
 }
 
-fn table(title: &str, lines: Vec<(&str, &str)>) {
+/// Prints the current name for each original one.
+pub(crate) fn aliases() {
+    let reversed = |(current, original)| (original, current);
+    table("Scenarios", SCENARIO_NAMES.rows().map(reversed));
+    table("Properties", PROPERTY_NAMES.rows().map(reversed));
+    let kinds = WorkloadKind::ALL
+        .into_iter()
+        .filter(|kind| kind.name() != kind.to_string());
+    table("Clients", kinds.map(|kind| (kind.name(), kind)));
+}
+
+fn table(title: &str, lines: impl IntoIterator<Item = (impl Display, impl Display)>) {
+    let lines: Vec<_> = lines
+        .into_iter()
+        .map(|(name, about)| (name.to_string(), about))
+        .collect();
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     println!("{title}");
     for (name, about) in lines {
@@ -37,14 +56,14 @@ pub(crate) fn no_such_scenario(name: &str) -> String {
     let nearest = names.max_by(|(one, _), (other, _)| one.total_cmp(other));
     let suggestion = nearest
         .filter(|(similarity, _)| *similarity > SIMILAR)
-        .map_or(String::new(), |(_, nearest)| format!(" Do you mean `{nearest}`?"));
+        .map_or(String::new(), |(_, nearest)| format!(" Did you mean `{nearest}`?"));
     let suffix = [BESIDE_ROCKS, OVER_SDK]
         .into_iter()
         .find(|suffix| name.ends_with(suffix));
     let program = suffix.map_or(String::new(), |suffix| {
-        format!(" Names that end with `{suffix}` are for `{}`.", command(name))
+        format!(" Scenarios with the suffix `{suffix}` require `{}`.", command(name))
     });
-    format!("there is no scenario `{name}`.{suggestion}{program} `cargo sim list` lists all")
+    format!("unknown scenario `{name}`.{suggestion}{program} See `cargo sim list`")
 }
 
 #[cfg(test)]
@@ -53,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_similar_name_is_suggested() {
-        assert!(no_such_scenario("swarn").contains("Do you mean `swarm`?"));
+        assert!(no_such_scenario("swarn").contains("Did you mean `swarm`?"));
         assert!(no_such_scenario("leaderchurn").contains("`leader-churn`"));
         assert!(!no_such_scenario("bread").contains("mean"));
         assert!(no_such_scenario("leader-churn-rocks").contains("cargo sim-rocks"));

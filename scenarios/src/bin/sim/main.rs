@@ -22,11 +22,13 @@ use std::panic;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 
+use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand};
 use input::{Without, commit};
 use output::Output;
 use scenarios::corpus::Failure;
 use scenarios::engine::{EngineKind, ONLY_AS_A_TEST};
+use scenarios::page;
 
 /// A tenth of a run's time would go to the system's allocator.
 #[global_allocator]
@@ -35,12 +37,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(
     name = "sim",
-    about = "Real nodes in a deterministic simulation: run scenarios, sweep seeds, minimise and record failures",
+    about = "Deterministic simulator for Holdfast: run scenarios, sweep seeds, minimise and record failures",
     after_help = EXAMPLES,
     arg_required_else_help = true
 )]
 struct Arguments {
-    /// The engine that runs the simulation: `default`, or `turmoil` or `madsim` in a program that was built with it
+    /// Simulation engine: `default`, or `turmoil` or `madsim` if the binary was built with it
     #[arg(long, global = true, value_name = "ENGINE", default_value = "default")]
     engine: EngineKind,
     #[command(subcommand)]
@@ -48,95 +50,99 @@ struct Arguments {
 }
 
 const EXAMPLES: &str = "\
-From a seed to a test:
-  cargo sim list                            scenarios, clients and faults
-  cargo sim sweep --fresh 200               new seeds with each commit; a table at the end
-  cargo sim explore --minutes 30            search on, guided by what runs reach
-  cargo sim run swarm --seed 9              one seed: faults, calls by outcome, properties
+Examples:
+  cargo sim list                            list scenarios, clients and faults
+  cargo sim sweep --fresh 200               run 200 seeds that are derived from the current commit
+  cargo sim explore --minutes 30            run a coverage-guided search
+  cargo sim run swarm --seed 9              run one seed
   cargo sim run swarm --seed 9 --without power-loss,clock-jump
-                                            the same without some kinds of faults
+                                            run it without some kinds of faults
   cargo sim report swarm --seed 9 --out page.html
-                                            the report page: nodes, clients and faults over time
-  cargo sim shrink swarm --seed 9           the smallest run that still fails, as a file and as a test
-  cargo sim run fair-weather --faults scenarios/canary.toml
-                                            a failure to look at: disks that lie about syncs, which no node can detect
+                                            write its timeline
+  cargo sim shrink swarm --seed 9           minimise a failing seed
+  cargo sim run no-faults --faults scenarios/canary.toml
+                                            show an example failure: disks that ignore syncs
 
-The same seed and the same code give the same run, to the byte.";
+A property holds, is violated or is inconclusive. Every run is reproducible from its seed and commit.";
 
 /// The old names of commands and options are accepted as hidden aliases.
 #[derive(Subcommand)]
 enum Command {
     /// List scenarios, clients and faults
-    List,
-    /// Run one scenario with one seed; the exit code says whether every property holds
+    List {
+        /// List the former names of scenarios, properties and clients, which remain accepted
+        #[arg(long)]
+        aliases: bool,
+    },
+    /// Run one seed of a scenario. Exits with 0 if the run passed, and 1 if it failed
     Run {
-        /// The scenario, see `list`
+        /// Scenario name (see `list`)
         name: String,
-        /// The seed. Default 1; with `--faults`, the one in the file
+        /// Seed [default: 1, or the seed in the `--faults` file]
         #[arg(long)]
         seed: Option<u64>,
-        /// Print a line for every event of the simulation
+        /// Print every simulation event, including the logs of the nodes
         #[arg(long)]
         trace: bool,
         /// Print one JSON object instead of text
         #[arg(long)]
         json: bool,
-        /// Print the parameters, rare events and the hash of the run, too; a failure has them always
+        /// Print the parameters, rare events, exemptions and trace hash even if the run passed
         #[arg(long)]
         details: bool,
-        /// Write the clients' history to this file: a JSON line per call, or, for `.edn`, the operations of Jepsen
+        /// Write the client history to this file, as JSON lines, or in Jepsen's format if the name ends in `.edn`
         #[arg(long)]
         history: Option<PathBuf>,
-        /// Inject the faults of this corpus file instead of the scenario's nemeses
+        /// Inject the faults listed in this file instead of those of the scenario
         #[arg(long, alias = "blows")]
         faults: Option<PathBuf>,
         #[command(flatten)]
         without: Without,
     },
-    /// Run many seeds of one scenario, or of all, in separate processes
+    /// Run many seeds of one scenario, or of all scenarios, in worker processes
     Sweep(sweep::Sweep),
-    /// Measure how many seeds a core runs in a second, and whether memory use is stable
+    /// Measure single-core throughput and memory use
     Bench(bench::Bench),
-    /// Search for failures: runs of the swarm that reach something new are kept, varied and combined
+    /// Search for failures by mutating swarm runs that reached new coverage
     Explore(explore::Explore),
-    /// Run one seed and write its report page: nodes, clients and faults over time, for a browser
+    /// Run one seed and write an HTML timeline of its nodes, clients and faults
     #[command(alias = "show")]
     Report {
-        /// The scenario, see `list`
+        /// Scenario name (see `list`)
         name: String,
-        /// The seed
+        /// Seed of the run
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// The file of the page; default: in target/reports
+        /// Output file [default: target/reports/NAME-SEED.html]
         #[arg(long)]
         out: Option<PathBuf>,
         #[command(flatten)]
         without: Without,
     },
-    /// Minimise a failing seed: the fewest faults, clients and calls that violate the same property, as a corpus file and as a test
+    /// Minimise the faults, clients and requests of a failing seed, and output a corpus file and a test
     Shrink(shrink::Shrink),
     /// Run one seed in two processes and compare the traces, which must be identical
     #[command(alias = "twice")]
     CheckDeterminism {
-        /// The scenario, see `list`
+        /// Scenario name (see `list`)
         name: String,
-        /// The seed
+        /// Seed of the run
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
     /// Run one seed and record its failure in the corpus, which every test run replays
     #[command(alias = "keep")]
     AddToCorpus {
-        /// The scenario, see `list`
+        /// Scenario name (see `list`)
         name: String,
-        /// The seed
+        /// Seed of the run
         #[arg(long)]
         seed: u64,
-        /// The cause, in one sentence
+        /// Root cause, in one sentence
         #[arg(long, default_value = "")]
         cause: String,
     },
-    /// A process of a sweep: reads seeds from stdin, writes a JSON line for each
+    /// Worker process of a sweep: reads seeds from stdin, writes a JSON line for each
     #[command(hide = true)]
     Work {
         #[command(flatten)]
@@ -159,26 +165,30 @@ fn exit_with_reader() {
 fn main() -> ExitCode {
     exit_with_reader();
     let Arguments { engine, command } = Arguments::parse();
-    execute(engine, command).unwrap_or_else(|why| {
-        eprintln!("sim: {why}");
+    execute(engine, command).unwrap_or_else(|error| {
+        eprintln!("sim: {error:#}");
         ExitCode::from(2)
     })
 }
 
 /// # Errors
 /// Why nothing could be run.
-fn execute(engine: EngineKind, command: Command) -> Result<ExitCode, String> {
+fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
     if let Command::Run { name, .. }
     | Command::Report { name, .. }
     | Command::CheckDeterminism { name, .. }
     | Command::Shrink(shrink::Shrink { name, .. }) = &command
         && let Some(why) = engine.refuses(name)
     {
-        return Err(format!("{name} can't run under {}: {why}", engine.name()));
+        bail!("cannot run {name} with {}: {why}", engine.name());
     }
     let passes = match command {
-        Command::List => {
-            list::list();
+        Command::List { aliases } => {
+            if aliases {
+                list::aliases()
+            } else {
+                list::list()
+            }
             true
         }
         Command::Run {
@@ -198,21 +208,19 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode, String> {
                 json,
                 details,
                 replay: input.replay_command(engine, &name, &without),
-                page: None,
+                page: Some(page::default_path(&name, input.rng)),
             };
             let run = output.run(without.of(input.scenario), input.rng)?;
             if let Some(path) = history {
                 fs::write(&path, run.history.for_file(&path))
-                    .map_err(|error| format!("the history cannot be written to {}: {error}", path.display()))?;
+                    .with_context(|| format!("cannot write the history to {}", path.display()))?;
             }
             run.passes()
         }
         Command::Sweep(sweep) => sweep::sweep(engine, &sweep)?,
-        Command::Explore(_) if engine != EngineKind::Default => {
-            return Err("only the default engine is searched".into());
-        }
+        Command::Explore(_) if engine != EngineKind::Default => bail!("`explore` requires the default engine"),
         Command::Explore(explore) => explore::explore(&explore)?,
-        Command::Bench(_) if engine != EngineKind::Default => return Err("only the default engine is measured".into()),
+        Command::Bench(_) if engine != EngineKind::Default => bail!("`bench` requires the default engine"),
         Command::Bench(bench) => bench::bench(&bench)?,
         Command::Report {
             name,
@@ -221,18 +229,18 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode, String> {
             without,
         } => {
             let output = Output {
-                page: out,
+                page: out.or_else(|| Some(page::default_path(&name, seed))),
                 ..Output::under(engine)
             };
             output.run(without.of(input::scenario(&name, seed)?), seed)?.passes()
         }
         Command::CheckDeterminism { name, seed } => determinism::check(engine, &name, seed)?,
         Command::AddToCorpus { .. } if engine != EngineKind::Default => {
-            return Err(format!("record it {ONLY_AS_A_TEST}"));
+            bail!("record this failure {ONLY_AS_A_TEST}");
         }
         Command::AddToCorpus { name, seed, cause } => {
             let run = Output::under(engine).run(input::scenario(&name, seed)?, seed)?;
-            let failure = Failure::of(&run, commit()).ok_or("every property holds: there is no failure to record")?;
+            let failure = Failure::of(&run, commit()).context("the run passed, so there is no failure to record")?;
             write_failure(&Failure { cause, ..failure }, None)?;
             true
         }
@@ -242,10 +250,8 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode, String> {
     Ok(if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn write_failure(failure: &Failure, path: Option<&Path>) -> Result<PathBuf, String> {
-    let path = failure
-        .write(path)
-        .map_err(|error| format!("the failure cannot be written: {error}"))?;
-    println!("  written {}", path.display());
+fn write_failure(failure: &Failure, path: Option<&Path>) -> Result<PathBuf> {
+    let path = failure.write(path).context("cannot write the failure")?;
+    println!("  wrote   {}", path.display());
     Ok(path)
 }

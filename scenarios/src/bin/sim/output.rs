@@ -4,8 +4,10 @@ use std::io::{BufWriter, stdout};
 use std::path::PathBuf;
 use std::time::Instant;
 
-use jepsen::report::{Tally, to_json, to_text};
+use anyhow::{Context, Result};
+use jepsen::report::{Tally, to_json_with};
 use scenarios::engine::EngineKind;
+use scenarios::names::{DESCRIPTIONS, PROPERTY_NAMES, original_scenario};
 use scenarios::run::Run;
 use scenarios::runner::run_under;
 use scenarios::scenario::Scenario;
@@ -45,7 +47,7 @@ impl Output {
     ///
     /// # Errors
     /// When the report page can't be written.
-    pub(crate) fn run(self, scenario: Scenario, seed: u64) -> Result<Run, String> {
+    pub(crate) fn run(self, scenario: Scenario, seed: u64) -> Result<Run> {
         let trace = self
             .trace
             .then(|| Box::new(TraceWriter::new(BufWriter::new(stdout()))) as Box<dyn Trace>);
@@ -61,14 +63,14 @@ impl Output {
             (String::new(), String::new())
         } else {
             let took = format!(" in {:.2} s", started.elapsed().as_secs_f64());
-            let path =
-                page::write(&run, self.page).map_err(|error| format!("the report cannot be written: {error}"))?;
+            let path = page::write(&run, self.page).context("cannot write the report page")?;
             (took, format!("report  {}", path.display()))
         };
         let mut text = format!(
-            "  {}, seed {}: {:.0} s simulated{took}, {}, {} injected\n",
+            "  {}, seed {} {}: {:.0} s simulated{took}, {}, {} injected\n",
             run.name,
             run.seed,
+            if run.passes() { "passed" } else { "failed" },
             run.lasted.as_secs_f64(),
             count_of(run.parameters.nodes, "node"),
             count_of(run.harmful_faults() as u64, "fault"),
@@ -76,7 +78,7 @@ impl Output {
         let (info, passes) = (run.circumstances(), run.passes());
         let is_detailed = self.details || !passes;
         text += &match is_detailed {
-            true => details(&run) + &to_text(&run.history, &run.results, &info),
+            true => details(&run) + &run.report(),
             false => summary(&run),
         };
         // The text of a failure has the command already.
@@ -104,20 +106,22 @@ fn summary(run: &Run) -> String {
     } = Tally::of(&run.history);
     let (writes, reads) = (writes_done + writes_refused + writes_unknown, reads_done + reads_failed);
     // Properties that no call of the run concerns hold trivially: the report lists them apart.
-    let report = to_text(&run.history, &run.results, &run.circumstances());
+    let report = run.report();
     let holding = report.lines().find_map(|line| line.trim_start().strip_prefix("holds "));
     let holding = holding.map_or(run.results.len(), |names| names.split(" · ").count());
     format!(
-        "  writes {writes}: {writes_done} acknowledged, {writes_refused} refused, {writes_unknown} unknown    \
-         reads {reads}: {reads_done} answered\n  all {holding} properties hold\n"
+        "  writes {writes}: {writes_done} acknowledged, {writes_refused} rejected, {writes_unknown} indeterminate    \
+         reads {reads}: {reads_done} succeeded\n  all {holding} properties hold\n"
     )
 }
 
 /// What the seed decided, and what the run met.
 fn details(run: &Run) -> String {
-    let mut text = format!("{}\n  met        {}\n", run.describe_scenario(), run.coverage);
+    let mut text = format!("{}\n  coverage   {}\n", run.describe_scenario(), run.coverage);
     let rare = run.rare_events.iter().filter(|(_, times)| **times > 0);
-    let rare: Vec<String> = rare.map(|(what, times)| format!("{times} × {what}")).collect();
+    let rare: Vec<String> = rare
+        .map(|(what, times)| format!("{times} × {}", DESCRIPTIONS.current(what)))
+        .collect();
     if !rare.is_empty() {
         text += &format!("  rare       {}\n", rare.join("\n             "));
     }
@@ -125,19 +129,19 @@ fn details(run: &Run) -> String {
         text += &format!("  exempt     {times} × {}\n", exemption.name());
     }
     for (why, times) in &run.unsupported {
-        text += &format!("  {times} faults were left out: {why}\n");
+        text += &format!("  skipped    {times} × {}\n", DESCRIPTIONS.current(why));
     }
     for reason in &run.exit_reasons {
-        text += &format!("  ended      {reason}\n");
+        text += &format!("  exited     {reason}\n");
     }
     text
 }
 
 /// A run as one JSON object: its identity, and the report. The keys are stable.
 fn as_json(run: &Run) -> Value {
-    let report = to_json(&run.history, &run.results, &run.circumstances());
+    let report = to_json_with(&run.history, &run.results, &run.circumstances(), PROPERTY_NAMES);
     let mut all = json!({
-        "scenario": run.name,
+        "scenario": original_scenario(run.name), "scenario_name": run.name,
         "seed": run.seed,
         "passes": run.passes(),
         "hash": format!("{:016x}", run.hash),
@@ -145,6 +149,8 @@ fn as_json(run: &Run) -> Value {
         "roll": run.parameters,
         "strikes": run.nemeses,
     });
+    let clients = run.parameters.clients.iter();
+    all["roll"]["clients"] = clients.map(|group| format!("{group:#}")).collect();
     if let (Some(all), Ok(Value::Object(report))) = (all.as_object_mut(), serde_json::from_str(&report)) {
         all.extend(report);
     }
@@ -156,8 +162,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn existing_json_keys_keep_the_original_names() {
+        let mut scenario = scenarios::exploratory::by_name("no-faults", 1).expect("it is in the list");
+        scenario.fault_phase = std::time::Duration::from_millis(500);
+        let json = as_json(&run_under(EngineKind::Default, scenario, 1, None));
+        assert_eq!(
+            [&json["scenario"], &json["scenario_name"]],
+            ["fair-weather", "no-faults"]
+        );
+        assert!(
+            json["roll"]["clients"].to_string().contains("2 zombies every"),
+            "{json}"
+        );
+        let mut results = json["judgements"].as_array().expect("it has results").iter();
+        assert!(results.any(|result| result["law"] == "becomes-whole" && result["property"] == "convergence"));
+    }
+
+    #[test]
     fn a_summary_counts_only_properties_that_the_run_exercised() {
-        let scenario = scenarios::exploratory::by_name("fair-weather", 1).expect("it is in the list");
+        let scenario = scenarios::exploratory::by_name("no-faults", 1).expect("it is in the list");
         let run = run_under(EngineKind::Default, scenario, 1, None);
         let summary = summary(&run);
         let count = summary

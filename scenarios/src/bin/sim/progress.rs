@@ -6,6 +6,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, Result};
+
 use super::worker::SeedResult;
 
 pub(crate) struct ProgressFile {
@@ -18,22 +20,22 @@ impl ProgressFile {
     ///
     /// # Errors
     /// When it can't be read or written, is no progress file, or is that of a sweep with other `options`.
-    pub(crate) fn open(path: &Path, options: &str, earlier: impl FnMut(SeedResult)) -> Result<Self, String> {
+    pub(crate) fn open(path: &Path, options: &str, earlier: impl FnMut(SeedResult)) -> Result<Self> {
         let head = format!("{}\n", serde_json::json!({ "sweep": options }));
         let opened = File::options().read(true).append(true).create(true).open(path);
         let file = opened.and_then(|file| read(&file, &head, earlier).map(|()| file));
         Ok(Self {
-            file: file.map_err(|error| format!("{}: {error}", path.display()))?,
+            file: file.with_context(|| format!("cannot resume from {}", path.display()))?,
             path: path.to_owned(),
         })
     }
 
     /// # Errors
     /// When the file can't be written.
-    pub(crate) fn append(&mut self, result: &SeedResult) -> Result<(), String> {
+    pub(crate) fn append(&mut self, result: &SeedResult) -> Result<()> {
         let line = serde_json::to_string(result).map_err(io::Error::other);
         line.and_then(|line| self.file.write_all((line + "\n").as_bytes()))
-            .map_err(|error| format!("{}: {error}", self.path.display()))
+            .with_context(|| format!("cannot write {}", self.path.display()))
     }
 }
 
@@ -44,7 +46,10 @@ fn read(mut file: &File, head: &str, mut earlier: impl FnMut(SeedResult)) -> io:
         return file.write_all(head.as_bytes());
     }
     if line != head {
-        let why = format!("this sweep can only resume a file that begins with {}", head.trim_end());
+        let why = format!(
+            "it belongs to a different sweep; expected a file that begins with {}",
+            head.trim_end()
+        );
         return Err(io::Error::other(why));
     }
     for number in 2.. {
@@ -71,7 +76,7 @@ mod tests {
         }
     }
 
-    fn seeds_in(path: &Path, options: &str) -> Result<Vec<u64>, String> {
+    fn seeds_in(path: &Path, options: &str) -> Result<Vec<u64>> {
         let mut seeds = Vec::new();
         ProgressFile::open(path, options, |result| seeds.push(result.seed))?;
         Ok(seeds)
@@ -86,7 +91,7 @@ mod tests {
         progress.file.write_all(b"{\"name\":\"sw").unwrap();
         let mut progress = ProgressFile::open(&path, "default", drop).unwrap();
         progress.append(&result(9)).unwrap();
-        assert_eq!(seeds_in(&path, "default"), Ok(vec![7, 9]));
+        assert_eq!(seeds_in(&path, "default").unwrap(), [7, 9]);
     }
 
     #[test]
@@ -94,9 +99,21 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("progress");
         seeds_in(&path, "default").unwrap();
-        assert!(seeds_in(&path, "turmoil").unwrap_err().contains("turmoil"));
+        assert!(
+            seeds_in(&path, "turmoil")
+                .unwrap_err()
+                .root_cause()
+                .to_string()
+                .contains("turmoil")
+        );
         std::fs::write(&path, "notes").unwrap();
-        assert!(seeds_in(&path, "default").unwrap_err().contains("begins with"));
+        assert!(
+            seeds_in(&path, "default")
+                .unwrap_err()
+                .root_cause()
+                .to_string()
+                .contains("begins with")
+        );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "notes");
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use scenarios::corpus::Failure;
@@ -19,24 +20,24 @@ use super::output::Output;
 
 #[derive(Args)]
 pub(crate) struct Shrink {
-    /// The scenario, see `list`
+    /// Scenario name (see `list`)
     pub(crate) name: String,
-    /// The failing seed. Default 1; with `--faults`, the one in the file
+    /// Failing seed [default: 1, or the seed in the `--faults` file]
     #[arg(long)]
     seed: Option<u64>,
-    /// Begin with the faults of this file instead of the scenario's nemeses
+    /// Start from the faults listed in this file instead of those of the scenario
     #[arg(long, requires = "out", alias = "blows")]
     faults: Option<PathBuf>,
-    /// How many runs in parallel
+    /// Number of parallel runs
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// How many runs in all
+    /// Maximum number of runs
     #[arg(long, default_value_t = Limits::default().runs)]
     runs: usize,
-    /// How many seeds of the simulation each candidate is tried with: a race seldom happens twice in the same way
+    /// Number of simulation seeds to try for each candidate, since races depend on the schedule
     #[arg(long, default_value_t = Limits::default().rng)]
     rng: u64,
-    /// Where to write the file; default: the corpus, which only the default engine replays
+    /// Output file [default: a file in the corpus; required with other engines]
     #[arg(long)]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -47,11 +48,11 @@ pub(crate) struct Shrink {
 ///
 /// # Errors
 /// When there is no failure, it can't be reproduced, or a file can't be written.
-pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool, String> {
+pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool> {
     let Shrink { name, without, .. } = arguments;
     let is_default = engine == EngineKind::Default;
     if !is_default && arguments.out.is_none() {
-        return Err("say where to write the file, --out FILE: the corpus is replayed by the default engine".into());
+        bail!("--out FILE is required, because only the default engine replays the corpus");
     }
     let input = Input::new(name, arguments.seed, arguments.faults.clone())?;
     let replay_command = input.replay_command(engine, name, without);
@@ -61,7 +62,7 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool, Str
         ..Output::under(engine)
     };
     let failed = output.run(without.of(input.scenario), rng)?;
-    let failure = Failure::of(&failed, commit()).ok_or("every property holds: there is no failure to minimise")?;
+    let failure = Failure::of(&failed, commit()).context("the run passed, so there is no failure to minimise")?;
     // The run knows only the seed of the simulation.
     let failure = Failure {
         seed,
@@ -70,9 +71,7 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool, Str
     };
     if !violates(&failed, &failure.violated) {
         let property = &failure.violated;
-        return Err(format!(
-            "the result of {property} is unknown: only a violation is minimised"
-        ));
+        bail!("{property} is inconclusive; only violations can be minimised");
     }
     let steps_max = failed.steps.saturating_mul(4).max(1_000_000);
     drop(failed);
@@ -93,17 +92,17 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool, Str
             }
             (None, without) => format!("`{command} run {name} --seed {seed}{without}` reproduces it"),
         };
-        return Err(format!(
-            "the same faults at the same times do not violate {} with other seeds of the simulation. {instead}; more --rng may help",
+        bail!(
+            "replaying the recorded faults did not violate {}. {instead}; a higher --rng may help",
             failure.violated
-        ));
+        );
     };
 
     println!("\n  before    {before}\n  minimised {}", size(&smallest));
     let more = if is_minimal {
         ""
     } else {
-        "; more --runs may find a smaller one"
+        "; a higher --runs may reduce it further"
     };
     println!("  {runs} runs in {:.0} s{more}\n", started.elapsed().as_secs_f64());
     let path = super::write_failure(&smallest, arguments.out.as_deref())?;
@@ -121,7 +120,7 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool, Str
     let fails_by_default = |scenario| violates(&run(scenario, smallest.rng(), None), &smallest.violated);
     if !is_default && !smallest.by_faults().is_some_and(fails_by_default) {
         let engine = engine.name();
-        println!("\n  Only {engine} reproduces it, so there is no test to paste: those run under the default engine.");
+        println!("\n  No test was generated: tests use the default engine, and only {engine} reproduces this failure.");
     } else if let Some(source) = replay::source(&smallest) {
         println!("\nuse scenarios::replay::Replay;\n\n{source}");
     }
@@ -137,7 +136,7 @@ fn search(engine: EngineKind, arguments: &Shrink, failure: &Failure, steps_max: 
     let still_fails = |failure: &Failure| {
         let run = failure.by_faults().map(|mut scenario| {
             // A candidate in an endless loop must not take longer than all others.
-            if failure.violated != RUNS_TO_THE_END {
+            if failure.violated != RUN_COMPLETION {
                 scenario.engine.steps_max = steps_max;
             }
             run_under(engine, scenario, failure.rng(), None)
@@ -151,7 +150,7 @@ fn search(engine: EngineKind, arguments: &Shrink, failure: &Failure, steps_max: 
         // In a file a line now and then is of more use than a bar.
         if !io::stderr().is_terminal() && reported.get().elapsed() >= Duration::from_secs(10) {
             reported.set(Instant::now());
-            eprintln!("  {} runs, without {}: {size}", progress.runs, progress.without);
+            eprintln!("  {} runs, reduced {}: {size}", progress.runs, progress.without);
         }
         bar.set_message(size);
     };
@@ -165,14 +164,14 @@ fn search(engine: EngineKind, arguments: &Shrink, failure: &Failure, steps_max: 
     shrunk
 }
 
-const RUNS_TO_THE_END: &str = "runs-to-the-end";
+const RUN_COMPLETION: &str = "run-completion";
 
 /// Properties of the end of a run. One that ends early violates them, too, which is another failure.
-const OF_THE_END: [&str; 2] = ["every-client-answered", "something-happened"];
+const OF_THE_END: [&str; 2] = ["availability-after-recovery", "minimum-activity"];
 
 /// Whether a run violates this property, whichever others it violates.
 fn violates(run: &Run, property: &str) -> bool {
-    run.violates(property) && !(OF_THE_END.contains(&property) && run.violates(RUNS_TO_THE_END))
+    run.violates(property) && !(OF_THE_END.contains(&property) && run.violates(RUN_COMPLETION))
 }
 
 /// The size of a failure in words.
@@ -184,7 +183,7 @@ fn size(failure: &Failure) -> String {
     let clients: u32 = parameters.clients.iter().map(|group| group.0.clients).sum();
     let calls = match (parameters.turns.len(), parameters.calls) {
         (0, 0) => String::new(),
-        (0, calls) => format!(" with {} each", count_of(calls, "call")),
+        (0, calls) => format!(" with {} each", count_of(calls, "request")),
         (turns, _) => format!(" with {}", count_of(turns as u64, "turn")),
     };
     format!(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jepsen::report::Tally;
+use scenarios::names::DESCRIPTIONS;
 use serde::{Deserialize, Serialize};
 use sim::fault::KINDS;
 
@@ -43,6 +44,8 @@ impl Calls {
 /// Sums of one scenario.
 #[derive(Clone, Debug, Default, Serialize)]
 struct ScenarioSum {
+    /// The current name; the key of the map is the original one.
+    scenario_name: String,
     seeds: usize,
     failed: usize,
     calls: usize,
@@ -86,6 +89,7 @@ struct Mean {
 impl Summary {
     pub(crate) fn add(&mut self, result: &SeedResult) {
         let sum = self.scenarios.entry(result.name.clone()).or_default();
+        sum.scenario_name.clone_from(&result.scenario_name);
         sum.seeds += 1;
         sum.failed += usize::from(result.failed.is_some());
         sum.calls += result.calls;
@@ -118,7 +122,7 @@ impl Summary {
         let met = self.rare_events.values().filter(|times| **times > 0).count();
         let all = self.rare_events.len();
         format!(
-            "{}\n  rare     {met} of {all} rare events happened",
+            "{}\n  rare     {met} of {all} rare events reached",
             self.faults_and_calls()
         )
     }
@@ -139,8 +143,8 @@ impl Summary {
             .map(|(kind, times)| (kind.clone(), *times))
             .partition(|(kind, _)| KINDS.contains(&kind.as_str()));
         format!(
-            "  injected {}\n  healed   {}\n  writes   {writes_done} acknowledged, {writes_refused} refused, {writes_unknown} unknown\n  \
-             reads    {reads_done} answered, {reads_failed} failed",
+            "  injected {}\n  healed   {}\n  writes   {writes_done} acknowledged, {writes_refused} rejected, {writes_unknown} indeterminate\n  \
+             reads    {reads_done} succeeded, {reads_failed} failed",
             by_frequency(&faults, " ", ", "),
             by_frequency(&repairs, " ", ", ")
         )
@@ -149,12 +153,25 @@ impl Summary {
     /// Prints the table at the end. So many seeds had run `earlier`, before the time that was `spent`.
     pub(crate) fn print(&self, spent: Duration, earlier: usize) {
         println!(
-            "  {:<24} {:>7} {:>7} {:>9} {:>9} {:>8} {:>7} {:>9} {:>7} {:>9} {:>7}",
-            "", "seeds", "failed", "calls", "written", "unknown", "faults", "snapshots", "flips", "heal s", "s/seed"
+            "  {:<34} {:>7} {:>7} {:>9} {:>9} {:>9} {:>7} {:>9} {:>7} {:>9} {:>7}",
+            "",
+            "seeds",
+            "failed",
+            "requests",
+            "written",
+            "indeterm.",
+            "faults",
+            "snapshots",
+            "flips",
+            "recover s",
+            "s/seed"
         );
-        for (name, sum) in &self.scenarios {
+        let mut sums: Vec<&ScenarioSum> = self.scenarios.values().collect();
+        sums.sort_by_key(|sum| &sum.scenario_name);
+        for sum in sums {
             println!(
-                "  {name:<24} {:>7} {:>7} {:>9} {:>9} {:>8} {:>7} {:>9} {:>7} {:>9.1} {:>7.2}",
+                "  {:<34} {:>7} {:>7} {:>9} {:>9} {:>9} {:>7} {:>9} {:>7} {:>9.1} {:>7.2}",
+                sum.scenario_name,
                 sum.seeds,
                 sum.failed,
                 sum.calls,
@@ -170,7 +187,7 @@ impl Summary {
         println!("{}", self.faults_and_calls());
         println!("  rare     {}", by_frequency(&self.rare_events, " × ", "\n           "));
         let never = self.rare_events.iter().filter(|(_, times)| **times == 0);
-        let never: Vec<&str> = never.map(|(what, _)| what.as_str()).collect();
+        let never: Vec<&str> = never.map(|(what, _)| DESCRIPTIONS.current(what)).collect();
         if !never.is_empty() {
             println!("  never    {}", never.join("\n           "));
         }
@@ -178,27 +195,27 @@ impl Summary {
             println!("  exempt   {}", by_frequency(&self.exemptions, " × ", "\n           "));
         }
         for (why, times) in &self.unsupported {
-            println!("  {times} faults were left out: {why}");
+            println!("  skipped  {times} × {}", DESCRIPTIONS.current(why));
         }
         // The first runs pay for what all share.
         let memory = self.memory.iter().filter(|(digits, _)| **digits > 0);
         let memory = memory.map(|(digits, mean)| {
             let (from, mib) = (10_u64.pow(*digits), mean.sum / mean.count.max(1) as f64);
-            format!("{mib:.0} MiB from its seed {from} on")
+            format!("{mib:.0} MiB after {from} seeds")
         });
         let memory: Vec<String> = memory.collect();
         if !memory.is_empty() {
-            println!("  memory of a process: {}", memory.join(", "));
+            println!("  memory per worker: {}", memory.join(", "));
         }
         let seeds: usize = self.scenarios.values().map(|sum| sum.seeds).sum();
         let lasted: f64 = self.scenarios.values().map(|sum| sum.lasted_s).sum();
         let spent = spent.as_secs_f64();
         let resumed = match earlier {
             0 => String::new(),
-            _ => format!("; {} of the seeds ran now,", seeds - earlier),
+            _ => format!("; {} run since resuming,", seeds - earlier),
         };
         println!(
-            "  {seeds} seeds, {:.1} hours simulated{resumed} in {spent:.0} s, {:.1} seeds a second",
+            "  {seeds} seeds, {:.1} hours simulated{resumed} in {spent:.0} s, {:.1} seeds/s",
             lasted / 3600.0,
             (seeds - earlier) as f64 / spent.max(0.001)
         );
@@ -209,9 +226,12 @@ impl Summary {
 fn by_frequency(times: &BTreeMap<String, u64>, of: &str, separator: &str) -> String {
     let mut times: Vec<(&String, &u64)> = times.iter().filter(|(_, times)| **times > 0).collect();
     times.sort_by_key(|(_, count)| Reverse(**count));
-    let words: Vec<String> = times.iter().map(|(what, count)| format!("{count}{of}{what}")).collect();
+    let words: Vec<String> = times
+        .iter()
+        .map(|(what, count)| format!("{count}{of}{}", DESCRIPTIONS.current(what)))
+        .collect();
     if words.is_empty() {
-        "nothing".into()
+        "none".into()
     } else {
         words.join(separator)
     }

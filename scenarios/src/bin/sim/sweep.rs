@@ -10,11 +10,13 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use anyhow::{Result, bail};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use scenarios::client_group::parse_range;
 use scenarios::engine::EngineKind;
-use scenarios::exploratory;
+use scenarios::names::original_scenario;
+use scenarios::{exploratory, page};
 use serde::Serialize;
 use sim::fault::KINDS;
 
@@ -31,30 +33,30 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 pub(crate) struct Sweep {
-    /// The scenario; default: all
+    /// Scenario name [default: all scenarios]
     name: Option<String>,
-    /// The seeds, as A..B (B not included)
+    /// Range of seeds, as A..B (excluding B)
     #[arg(long, value_parser = seeds, required_unless_present = "fresh", conflicts_with = "fresh")]
     seeds: Option<Range<u64>>,
-    /// So many seeds from a number that depends on the commit: new ones with each commit, and the same ones until then
+    /// Run this many seeds, starting at a number derived from the current commit
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     fresh: Option<u64>,
-    /// How many processes
+    /// Number of worker processes
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// Print a JSON line per seed, and one with the sums
+    /// Print one JSON line per seed, and a final one with the totals
     #[arg(long)]
     json: bool,
-    /// Start no other seed after a failure
+    /// Stop after the first failed seed
     #[arg(long, alias = "until-broken")]
     until_failure: bool,
-    /// Keep the results in this file, and don't run the seeds that are in it again: for long sweeps, in parts
+    /// Append the results to this file, and skip the seeds that it already contains
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
-    /// How many seconds one seed may take
+    /// Time limit for one seed, in seconds
     #[arg(long, alias = "patience", default_value_t = 120)]
     timeout: u64,
-    /// Only the seeds that inject one of these kinds of faults, see `list`
+    /// Run only the seeds that inject one of these kinds of faults (see `list`)
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(KINDS), hide_possible_values = true)]
     with: Vec<String>,
     #[command(flatten)]
@@ -64,7 +66,7 @@ pub(crate) struct Sweep {
 fn seeds(text: &str) -> Result<Range<u64>, String> {
     parse_range(text)
         .filter(|range: &Range<u64>| range.start < range.end)
-        .ok_or_else(|| "write seeds as A..B, where B is not included: 0..100, or 7..8 for seed 7 alone".into())
+        .ok_or_else(|| "expected a non-empty range A..B that excludes B, such as 0..100, or 7..8 for seed 7".into())
 }
 
 /// Seeds from the first digits of the commit: new ones with every change, and the same for everyone who investigates it.
@@ -79,20 +81,20 @@ fn fresh(count: u64) -> Range<u64> {
     from..from + count
 }
 
-/// The scenarios to run.
-fn names(engine: EngineKind, name: Option<&str>) -> Result<Vec<String>, String> {
+/// The scenarios to run, by their original names, which identify them in results and progress files.
+fn names(engine: EngineKind, name: Option<&str>) -> Result<Vec<String>> {
     if let Some(name) = name {
         input::scenario(name, 0)?;
         return match engine.refuses(name) {
-            Some(why) => Err(format!("{name} can't run under {}: {why}", engine.name())),
-            None => Ok(vec![name.to_owned()]),
+            Some(why) => bail!("cannot run {name} with {}: {why}", engine.name()),
+            None => Ok(vec![original_scenario(name)]),
         };
     }
     let beside_rocks = exploratory::ALL.iter().map(|entry| entry.beside_rocks);
     let names = exploratory::ALL.iter().map(|entry| entry.name);
     let names = names.chain(beside_rocks.filter(|_| cfg!(feature = "rocks")));
     let names = names.filter(|name| engine.refuses(name).is_none());
-    Ok(names.map(str::to_owned).collect())
+    Ok(names.map(original_scenario).collect())
 }
 
 /// Whether a seed injects one of these kinds of faults.
@@ -159,7 +161,7 @@ impl Results {
 ///
 /// # Errors
 /// When there is no such scenario, the engine can't run it, or the file of `--resume` can't be used.
-pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
+pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
     let names = names(engine, sweep.name.as_deref())?;
     let seeds = match (&sweep.seeds, sweep.fresh) {
         (Some(seeds), _) => seeds.clone(),
@@ -175,7 +177,7 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
             && names.contains(&result.name)
             && done.insert((result.name.clone(), result.seed))
         {
-            results.add(engine, sweep, result);
+            results.add(engine, sweep, result.with_current_names());
         }
     };
     let options = format!("--engine {}{}", engine.name(), sweep.without.option());
@@ -189,7 +191,7 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
         .filter(|(name, seed)| sweep.with.is_empty() || injects(name, *seed, &sweep.with))
         .collect();
     if tasks.is_empty() && done.is_empty() {
-        return Err("none of these seeds injects such a fault".into());
+        bail!("no seed in this range injects a fault of the `--with` kinds");
     }
     let all = tasks.len();
     let bar = match sweep.json {
@@ -237,10 +239,14 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool, String> {
 }
 
 fn print_failure(engine: EngineKind, without: &Without, result: &SeedResult, failed: &Failed) {
-    let SeedResult { name, seed, .. } = result;
-    let word = if failed.violated { "VIOLATED" } else { "UNKNOWN" };
+    let SeedResult {
+        scenario_name: name,
+        seed,
+        ..
+    } = result;
+    let word = if failed.violated { "violated" } else { "inconclusive" };
     println!(
-        "  {word} {} in {name}, seed {seed}: {}",
+        "  {name}, seed {seed} failed\n  {word} {}: {}",
         failed.property, failed.because
     );
     if let Some(scenario) = &result.scenario {
@@ -262,18 +268,19 @@ fn write_page(engine: EngineKind, without: &Without, result: &SeedResult) {
     if result.hash.is_empty() {
         return;
     }
-    let output = std::env::current_exe().and_then(|program| {
+    let path = page::default_path(&result.scenario_name, result.seed);
+    let status = std::env::current_exe().and_then(|program| {
         Command::new(program)
-            .args(["--engine", engine.name(), "report", &result.name, "--seed"])
+            .args(["--engine", engine.name(), "report", &result.scenario_name, "--seed"])
             .arg(result.seed.to_string())
             .args(without.option().split_whitespace())
+            .stdout(Stdio::null())
             .stderr(Stdio::null())
-            .output()
+            .status()
     });
-    let output = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    let output = output.unwrap_or_default();
-    if let Some(path) = output.lines().find(|line| line.contains(".html")) {
-        println!("{path}");
+    // The exit code of a failed run.
+    if status.is_ok_and(|status| status.code() == Some(1)) {
+        println!("  report  {}", path.display());
     }
 }
 
@@ -289,17 +296,21 @@ struct JsonSummary<'a> {
 struct FirstFailure<'a> {
     seed: u64,
     law: &'a str,
+    property: &'a str,
     broken: bool,
     name: &'a str,
+    scenario_name: &'a str,
 }
 
 fn print_json(summary: &Summary, first: Option<&SeedResult>) {
     let first = first.and_then(|result| Some((result, result.failed.as_ref()?)));
     let first_broken = first.map(|(result, failed)| FirstFailure {
         seed: result.seed,
-        law: &failed.property,
+        law: &failed.original_name,
+        property: &failed.property,
         broken: failed.violated,
         name: &result.name,
+        scenario_name: &result.scenario_name,
     });
     let summary = JsonSummary { first_broken, summary };
     println!("{}", serde_json::to_string(&summary).unwrap_or_default());

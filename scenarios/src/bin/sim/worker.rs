@@ -10,9 +10,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow};
 use jepsen::report::Tally;
 use jepsen::verdict::{CheckResult, Verdict};
 use scenarios::engine::EngineKind;
+use scenarios::names::{PROPERTY_NAMES, current_scenario};
 use scenarios::run::{Coverage, describe};
 use scenarios::runner::run_under;
 use serde::{Deserialize, Serialize};
@@ -24,9 +26,12 @@ use super::summary::Calls;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Failed {
     #[serde(rename = "law")]
+    pub(crate) original_name: String,
+    /// The current name.
+    #[serde(default)]
     pub(crate) property: String,
     pub(crate) because: String,
-    /// Whether it is violated; else its result is unknown.
+    /// Whether it is violated; else it is inconclusive.
     #[serde(rename = "broken")]
     pub(crate) violated: bool,
 }
@@ -39,7 +44,8 @@ impl Failed {
             Verdict::Holds => (false, String::new()),
         };
         Self {
-            property: result.law.clone(),
+            original_name: PROPERTY_NAMES.original(&result.law).into(),
+            property: String::new(),
             because,
             violated,
         }
@@ -49,7 +55,11 @@ impl Failed {
 /// The result of one seed. Programs read its JSON form, so the keys are stable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SeedResult {
+    /// The original name of the scenario.
     pub(crate) name: String,
+    /// Its current name.
+    #[serde(default)]
+    pub(crate) scenario_name: String,
     pub(crate) seed: u64,
     /// The first property that does not hold.
     #[serde(rename = "fails")]
@@ -87,6 +97,17 @@ pub(crate) struct SeedResult {
     pub(crate) hash: String,
 }
 
+impl SeedResult {
+    /// Derives the current names from the original ones, which are all that workers and older progress files provide.
+    pub(crate) fn with_current_names(mut self) -> Self {
+        self.scenario_name = current_scenario(&self.name);
+        if let Some(failed) = &mut self.failed {
+            failed.property = PROPERTY_NAMES.current(&failed.original_name).into();
+        }
+        self
+    }
+}
+
 /// A process that runs seeds.
 pub(crate) struct Process {
     child: Child,
@@ -118,15 +139,15 @@ impl Process {
 
     /// # Errors
     /// Why it will never answer again.
-    fn run(&mut self, name: &str, seed: u64, timeout: Duration) -> Result<SeedResult, String> {
+    fn run(&mut self, name: &str, seed: u64, timeout: Duration) -> Result<SeedResult> {
         writeln!(self.orders, "{name} {seed}")
             .and_then(|()| self.orders.flush())
-            .map_err(|error| error.to_string())?;
+            .context("cannot write to the worker process")?;
         let answer = self.answers.recv_timeout(timeout).map_err(|error| match error {
-            RecvTimeoutError::Timeout => format!("no end after {timeout:?}"),
-            RecvTimeoutError::Disconnected => "the process died: run the seed alone to see why".into(),
+            RecvTimeoutError::Timeout => anyhow!("the run did not finish within {timeout:?}"),
+            RecvTimeoutError::Disconnected => anyhow!("the worker process crashed; replay the seed to see the error"),
         })?;
-        serde_json::from_str(&answer).map_err(|error| format!("{error}: {answer}"))
+        serde_json::from_str(&answer).with_context(|| format!("invalid result `{answer}`"))
     }
 }
 
@@ -151,19 +172,20 @@ impl Worker {
         let process = self.process.take();
         let process = process.map_or_else(|| Process::start(self.engine, &self.without), Ok);
         let result = process
-            .map_err(|error| format!("no process can be started: {error}"))
+            .context("cannot start a worker process")
             .and_then(|mut process| {
                 let result = process.run(name, seed, self.timeout)?;
                 // Without a result it is dropped, which kills it.
                 self.process = Some(process);
                 Ok(result)
             });
-        result.unwrap_or_else(|because| SeedResult {
+        let result = result.unwrap_or_else(|error| SeedResult {
             name: name.into(),
             seed,
             failed: Some(Failed {
-                property: "runs-to-the-end".into(),
-                because,
+                original_name: PROPERTY_NAMES.original("run-completion").into(),
+                property: String::new(),
+                because: format!("{error:#}"),
                 violated: true,
             }),
             scenario: input::scenario(name, seed)
@@ -171,7 +193,8 @@ impl Worker {
                 .map(|scenario| describe(&self.without.of(scenario))),
             spent_s: self.timeout.as_secs_f64(),
             ..SeedResult::default()
-        })
+        });
+        result.with_current_names()
     }
 }
 
@@ -179,12 +202,12 @@ impl Worker {
 ///
 /// # Errors
 /// When a line is malformed or names no scenario.
-pub(crate) fn work(engine: EngineKind, without: &Without) -> Result<bool, String> {
+pub(crate) fn work(engine: EngineKind, without: &Without) -> Result<bool> {
     for (nth, order) in (1..).zip(io::stdin().lines().map_while(Result::ok)) {
         let (name, seed) = order
             .split_once(' ')
             .and_then(|(name, seed)| Some((name, seed.parse::<u64>().ok()?)))
-            .ok_or("a line is NAME SEED")?;
+            .context("expected a line of the form NAME SEED")?;
         let scenario = without.of(input::scenario(name, seed)?);
         let started = Instant::now();
         let run = run_under(engine, scenario, seed, None);
@@ -195,6 +218,7 @@ pub(crate) fn work(engine: EngineKind, without: &Without) -> Result<bool, String
         let unsupported = run.unsupported.iter();
         let result = SeedResult {
             name: name.into(),
+            scenario_name: String::new(),
             seed,
             failed: run.first_failure().map(Failed::of),
             scenario: (!run.passes()).then(|| run.describe_scenario()),

@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_wrapped_and_short_ones_stay() {
-        let properties = ["acknowledged-appends-stay"; 6].join(" · ");
+        let properties = ["append-durability"; 6].join(" · ");
         let text = format!("  cluster    3 nodes\n  holds   {properties}\n");
         let wrapped = wrap(&text, 80);
         assert!(wrapped.starts_with("  cluster    3 nodes\n  holds   ack"));

@@ -2,7 +2,7 @@
 
 macro_rules! faults {
     (|$cluster:ident| $(
-        $(#[$doc:meta])*
+        $(#[doc = $doc:literal])+
         $variant:ident $(($whom:ident: $target:ty))? $({
             $($(#[$field_doc:meta])* $field:ident: $type:ty = $form:literal,)+
         })? = $word:literal, healed by $repairs:ident $(, $property:ident)* => $inject:expr;
@@ -11,11 +11,14 @@ macro_rules! faults {
         #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(into = "String", try_from = "String")]
         pub enum Fault {
-            $($(#[$doc])* $variant $(($target))? $({ $($(#[$field_doc])* $field: $type,)+ })?,)*
+            $($(#[doc = $doc])+ $variant $(($target))? $({ $($(#[$field_doc])* $field: $type,)+ })?,)*
         }
 
         /// The words of all faults, and what else they are.
         const ROWS: &[(&str, &[Property])] = &[$(($word, &[$(Property::$property),*])),*];
+
+        /// The word and the description of every fault and repair.
+        pub const DESCRIPTIONS: &[(&str, &str)] = &[$(($word, concat!($($doc),+).trim_ascii())),*];
 
         impl Fault {
             /// The first word of its textual form.
@@ -50,17 +53,17 @@ macro_rules! faults {
 
             pub(super) fn parse(words: &[&str]) -> Result<Self, String> {
                 let Some((word, mut words)) = words.split_first() else {
-                    return Err("it is empty".into());
+                    return Err("expected a fault kind".into());
                 };
                 let fault = match *word {
                     $($word => Self::$variant $((<$target>::read("{}", &mut words)?))? $({
                         $($field: <$type>::read($form, &mut words)?,)+
                     })?,)*
-                    _ => return Err(format!("there are: {}", KINDS.join(", "))),
+                    _ => return Err(format!("unknown kind; expected one of: {}", KINDS.join(", "))),
                 };
                 match words {
                     [] => Ok(fault),
-                    [first, ..] => Err(format!("`{first}` has no meaning there")),
+                    [first, ..] => Err(format!("unexpected `{first}`")),
                 }
             }
         }

@@ -48,35 +48,34 @@ fn probability(ppm: u32) -> f64 {
 faults! { |cluster|
     // Processes and machines.
 
-    /// The process is killed. Its disk keeps what the operating system holds, synced or not.
+    /// The process is killed. Unsynced data stays in the page cache.
     Crash(whom: Target) = "crash", healed by RESTART => cluster.each(whom, |it| cluster.kill(it.id, Down::Crash));
 
-    /// The machine loses power: unsynced changes are lost in any way that the trait `Disk` allows, the last write torn.
+    /// The machine loses power: unsynced writes may be lost, reordered or torn.
     PowerLoss(whom: Target) = "power-loss", healed by RESTART
         => cluster.each(whom, |it| cluster.kill(it.id, Down::PowerLoss));
 
-    /// The node gets SIGTERM: it hands over its groups, drains and stops.
+    /// The node receives SIGTERM, transfers leadership, drains and exits.
     Stop(whom: Target) = "stop", healed by RESTART => cluster.each(whom, |it| cluster.stop(it.id));
 
-    /// The process is suspended: it takes no step, and its connections stay open.
+    /// The process is suspended; its connections stay open.
     Freeze(whom: Target) = "freeze", healed by THAW => cluster.each(whom, |it| cluster.engine().freeze(it.host));
 
-    /// The node stops, and finds its index as an earlier version would have left it: an upgrade. A node that has run an earlier version
-    /// until now starts with today's.
+    /// The node is upgraded: it restarts as the current version, with the index layout of an earlier one.
     OldIndex(whom: Target) = "old-index", healed by RESTART => cluster.each(whom, |it| cluster.downgrade_index(it.id));
 
     // The network.
 
-    /// Partitioned from all other nodes; clients still reach it.
+    /// The node is partitioned from all other nodes; clients still reach it.
     Isolate(whom: Target) = "isolate", healed by NETWORK => cluster.cut(whom, &cluster.node_hosts());
 
-    /// Partitioned from all other nodes and from clients.
+    /// The node is partitioned from all other nodes and from clients.
     CutOff(whom: Target) = "cut-off", healed by NETWORK => cluster.cut(whom, &cluster.all_hosts());
 
-    /// A partition between these nodes and the rest; clients reach both sides.
+    /// The nodes are partitioned from the rest; clients reach both sides.
     Split(whom: Target) = "split", healed by NETWORK => cluster.split(whom);
 
-    /// Packets are lost in one direction only.
+    /// Packets are dropped in one direction.
     OneWay {
         /// The senders.
         from: Target = "{}",
@@ -84,7 +83,7 @@ faults! { |cluster|
         to: Target = "to {}",
     } = "one-way", healed by NETWORK => cluster.each_pair(from, to, |from, to| cluster.links().cut_one_way(from, to));
 
-    /// Packets are held back in one direction, and arrive in order once the network is healed.
+    /// Packets are held in one direction, and delivered in order when the network is healed.
     Clog {
         /// The senders.
         from: Target = "{}",
@@ -92,7 +91,7 @@ faults! { |cluster|
         to: Target = "to {}",
     } = "clog", healed by NETWORK => cluster.each_pair(from, to, |from, to| cluster.links().clog(from, to));
 
-    /// Links to nodes and clients get slower, in both directions.
+    /// Latency and jitter increase in both directions.
     SlowLink {
         /// The nodes at one end of the links.
         whom: Target = "{}",
@@ -107,7 +106,7 @@ faults! { |cluster|
         link.jitter += *jitter;
     });
 
-    /// Links to nodes and clients lose packets and reset connections at random.
+    /// Links drop packets and reset connections at random.
     LossyLink {
         /// The nodes at one end of the links.
         whom: Target = "{}",
@@ -119,7 +118,7 @@ faults! { |cluster|
         (link.loss, link.reset) = (probability(*loss_ppm), probability(*reset_ppm));
     });
 
-    /// Links to nodes and clients have a limited bandwidth; packets queue.
+    /// Links have limited bandwidth, and packets queue.
     NarrowLink {
         /// The nodes at one end of the links.
         whom: Target = "{}",
@@ -133,7 +132,7 @@ faults! { |cluster|
         cluster.clients().iter().for_each(|client| cluster.links().cut_one_way(it.host, *client));
     });
 
-    /// Connections are established for some time before the program accepts them.
+    /// Established connections are accepted after a delay.
     SlowAccept {
         /// The nodes that accept.
         whom: Target = "{}",
@@ -141,7 +140,7 @@ faults! { |cluster|
         by: Duration = "by {}",
     } = "slow-accept", healed by NETWORK => cluster.each(whom, |it| cluster.links().accept_late(it.host, *by));
 
-    /// More readers, request bodies and connections come than small limits allow.
+    /// Readers, request bodies and connections exceed the node's limits.
     Overload(whom: Target) = "overload", healed by NETWORK => cluster.each(whom, |it| cluster.overload(it));
 
     /// Every open connection is reset.
@@ -170,7 +169,7 @@ faults! { |cluster|
         (faults.slow.stall_chance, faults.slow.stall) = (probability(*ppm), *by);
     }));
 
-    /// Reads fail at random. The index is on the same disk, but most of what it reads is in memory.
+    /// Disk reads fail at random; index reads, which are mostly cached, less often.
     FailRead {
         /// The nodes.
         whom: Target = "{}",
@@ -181,7 +180,7 @@ faults! { |cluster|
         it.index.change(|faults| faults.fail_read_chance = probability(*ppm) / 1e3);
     });
 
-    /// Writes fail at random, after a part of them took effect.
+    /// Disk writes fail at random, after a partial write.
     FailWrite {
         /// The nodes.
         whom: Target = "{}",
@@ -203,13 +202,13 @@ faults! { |cluster|
         after: u32 = "after {}",
     } = "die-in-operation", healed by DISK => cluster.each(whom, |it| cluster.lose_power_in_operation(it.id, *after));
 
-    /// Writes fail for lack of space, and so do flushes of the index, which is on the same disk.
+    /// Writes and index flushes fail with a full disk.
     FullDisk(whom: Target) = "full-disk", healed by DISK, MayStopNode => cluster.each(whom, |it| {
         it.disk.fill(0);
         it.index.change(|faults| faults.is_disk_full = true);
     });
 
-    /// Other files take the free space of the disk, except for so much.
+    /// Other files fill the disk, up to a given amount of free space.
     FillDisk {
         /// The nodes.
         whom: Target = "{}",
@@ -227,18 +226,18 @@ faults! { |cluster|
         faults.fail_sync = if *once { FailSync::Once } else { FailSync::ForGood };
     }));
 
-    /// The next read of written data returns it with one bit flipped. The stored data stays intact.
+    /// The next read returns a flipped bit; the stored data stays intact.
     FlipBitOnRead(whom: Target) = "flip-bit-on-read", healed by DISK, MayStopNode
         => cluster.each(whom, |it| it.disk.change(|faults| faults.flip_next = true));
 
-    /// One bit of the stored journal flips for good.
+    /// One bit of the stored journal flips permanently.
     RotBit(whom: Target) = "rot-bit", healed by DISK, DamagesData
         => cluster.each(whom, |it| drop(it.disk.rot_somewhere(JOURNAL)));
 
-    /// One bit of a record flips for good, which all other members hold intact. Any number of nodes may be hit, each in another record.
+    /// One bit flips permanently in a record that all other members hold intact; on any number of nodes, in different records.
     CorruptRecord(whom: Target) = "corrupt-record", healed by NOTHING => cluster.each(whom, |it| cluster.corrupt_record(it));
 
-    /// One of the next writes to the journal is misdirected: it lands at another offset of the file.
+    /// A journal write is misdirected to another offset of the file.
     AstrayWrite {
         /// The nodes.
         whom: Target = "{}",
@@ -249,24 +248,23 @@ faults! { |cluster|
         it.disk.change(|faults| faults.astray = Some(astray));
     });
 
-    /// The machine is lost with its disk, and replaced by one with an empty disk.
+    /// The machine is replaced by one with an empty disk, without operator action.
     LoseDisk(whom: Target) = "lose-disk", healed by DISK, DamagesData => cluster.each(whom, |it| {
         cluster.lose_disk(it);
     });
 
-    /// The disk is copied, for a later [`Fault::OlderDisk`]. Nothing else happens.
+    /// The disk is copied, for a later `older-disk`.
     CopyDisk(whom: Target) = "copy-disk", healed by NOTHING => cluster.each(whom, |it| it.copy_disk());
 
-    /// The machine loses power, and comes back with the last copy of its disk: votes and acknowledged entries since then are forgotten. If
-    /// a majority forgets, two histories diverge, which the nodes must report. Without a copy it is a mere power loss.
+    /// The machine loses power, and restarts with the last copy of its disk, if any: later votes and entries are lost.
     OlderDisk(whom: Target) = "older-disk", healed by RESTART, MayStopNode
         => cluster.each(whom, |it| cluster.restore_disk_copy(it));
 
-    /// Syncs report success, but nothing becomes durable. No node can detect that; the checkers must.
+    /// Syncs succeed without persisting anything. No node can detect this; the checkers must.
     LyingSync(whom: Target) = "lying-sync", healed by DISK, MayStopNode
         => cluster.each(whom, |it| it.disk.change(|faults| faults.lying_sync = true));
 
-    /// The disk does a limited number of operations a second.
+    /// The disk has an IOPS limit.
     LimitDisk {
         /// The nodes.
         whom: Target = "{}",
@@ -275,7 +273,7 @@ faults! { |cluster|
     } = "limit-disk", healed by DISK
         => cluster.each(whom, |it| it.disk.change(|faults| faults.per_second = Some(*per_second)));
 
-    /// Flushes of the index take longer, so a crash loses more of it.
+    /// Index flushes take longer, so a crash loses more of the index.
     SlowIndexFlush {
         /// The nodes.
         whom: Target = "{}",
@@ -285,29 +283,29 @@ faults! { |cluster|
 
     // Members.
 
-    /// As `lose-disk`, but an operator lets the empty disk take the lost one's place in the cluster.
+    /// The disk is lost, and an operator replaces the member.
     ReplaceDisk(whom: Target) = "replace-disk", healed by DISK, DamagesData => cluster.each(whom, |it| cluster.replace_disk(it));
 
-    /// A machine loses power, and a bit of its journal flips. Its node repairs that, or is rebuilt from its peers.
+    /// The machine loses power, and a journal bit flips. The node repairs it, or is rebuilt from its peers.
     DamageJournal(whom: Target) = "damage-journal", healed by DISK, DamagesData => cluster.each(whom, |it| {
         cluster.refill_after(it, || drop(it.disk.rot_somewhere(JOURNAL)));
     });
 
-    /// A machine loses power, and its index. If its log was purged, its node quarantines the directory, and is rebuilt from its peers.
+    /// The machine loses power and its index. If the log was purged, the node is rebuilt from its peers.
     LoseIndex(whom: Target) = "lose-index", healed by DISK, DamagesData
         => cluster.each(whom, |it| cluster.refill_after(it, || it.index.wipe()));
 
-    /// An operator removes the node from the cluster. When it has left, it comes back with an empty disk, and asks to join.
+    /// An operator removes the node, which then rejoins with an empty disk.
     LeaveAndRejoin(whom: Target) = "leave-and-rejoin", healed by NOTHING => cluster.each(whom, |it| cluster.leave_and_rejoin(it));
 
-    /// An operator drains the node, so that it neither votes nor leads, and activates it again.
+    /// An operator drains the node, and activates it again.
     DrainAndActivate(whom: Target) = "drain-and-activate", healed by NOTHING
         => cluster.each(whom, |it| cluster.drain_and_activate(it));
 
-    /// An operator restarts all nodes, one after the other.
+    /// An operator requests a rolling restart.
     RestartInTurn = "restart-in-turn", healed by NOTHING => cluster.restart_in_turn();
 
-    /// An operator cancels the operation that is under way, if there is one.
+    /// An operator cancels the operation in progress, if any.
     CancelOperation = "cancel-operation", healed by NOTHING => cluster.cancel_operation();
 
     /// The node restarts at another address.
@@ -323,7 +321,7 @@ faults! { |cluster|
         without_routes: bool = "without-routes",
     } = "grow", healed by NOTHING, Procedure => cluster.queue("grow the cluster", cluster.clone().grow(*nodes, *without_routes));
 
-    /// A node is removed, and its machine becomes spare.
+    /// An operator removes a node, and its machine becomes spare.
     Shrink {
         /// The node.
         whom: Target = "{}",
@@ -340,15 +338,15 @@ faults! { |cluster|
     } = "replace-node", healed by NOTHING, Procedure
         => cluster.queue("replace a node", cluster.clone().replace_node(whom.clone(), *without_routes));
 
-    /// A node loses its index, or any bit of its journal flips. It is repaired, or rebuilt from its peers.
+    /// A node loses its index, or any journal bit flips. It is repaired, or rebuilt from its peers.
     RebuildNode(whom: Target) = "rebuild-node", healed by NOTHING, Procedure
         => cluster.queue("rebuild a node", cluster.clone().rebuild_node(whom.clone()));
 
-    /// All nodes restart with other settings, and some at another address.
+    /// All nodes restart with different settings, some at a new address.
     Reconfigure = "reconfigure", healed by NOTHING, Procedure
         => cluster.queue("change the configuration", cluster.clone().reconfigure());
 
-    /// A cluster without an S3 bucket gets one.
+    /// An S3 bucket is added to a cluster that had none.
     AddBucket = "add-bucket", healed by NOTHING, Procedure => cluster.queue("add an S3 bucket", cluster.clone().add_bucket());
 
     /// All nodes are lost, and the cluster is restored from its backup. The latest writes may be lost.
@@ -357,11 +355,11 @@ faults! { |cluster|
         nodes: u32 = "to {}",
     } = "restore", healed by NOTHING, Procedure => cluster.queue("restore the cluster", cluster.clone().restore(*nodes));
 
-    /// All other nodes are lost, and this one is recovered by force. The latest writes may be lost.
+    /// All other nodes are lost, and the cluster is recovered from this one. The latest writes may be lost.
     ForceRecovery(whom: Target) = "force-recovery", healed by NOTHING, Procedure
         => cluster.queue("force a recovery", cluster.clone().force_recovery(whom.clone()));
 
-    /// A node is started with a wrong configuration, which must fail and change nothing.
+    /// A node is started with a wrong configuration; it must exit without changing its files.
     Misconfigure(whom: Target) = "misconfigure", healed by NOTHING, Procedure
         => cluster.queue("start a misconfigured node", cluster.clone().misconfigure(whom.clone()));
 
@@ -369,11 +367,11 @@ faults! { |cluster|
     CloneNode(whom: Target) = "clone-node", healed by NOTHING, Procedure
         => cluster.queue("start a clone", cluster.clone().clone_node(whom.clone()));
 
-    /// The data directory that left the cluster last is started again, and must exit.
+    /// The data directory of the last removed member is started again, and must exit.
     StartFormerMember = "start-former-member", healed by NOTHING, Procedure
         => cluster.queue("start a former member", cluster.clone().start_former_member());
 
-    /// A node is killed as soon as the status is healthy. The others must accept writes.
+    /// A node is killed as soon as the cluster status is healthy. The others must accept writes.
     KillWhenHealthy(whom: Target) = "kill-when-healthy", healed by NOTHING, Procedure => cluster.kill_when_healthy(whom);
 
     /// A leader reaches only one follower, which belongs to a connected quorum. That quorum must accept writes.
@@ -385,7 +383,7 @@ faults! { |cluster|
 
     // Clocks.
 
-    /// The wall clock is set off the true time.
+    /// The wall clock has a fixed offset.
     ClockSkew {
         /// The nodes.
         whom: Target = "{}",
@@ -393,7 +391,7 @@ faults! { |cluster|
         by_ms: i64 = "by {}ms",
     } = "clock-skew", healed by CLOCK => cluster.each(whom, |it| it.clock.skew(*by_ms));
 
-    /// The clocks run too fast or too slow. Both clocks of a machine share one quartz, but the monotonic one drifts by 1 % at most.
+    /// The clocks run fast or slow; the monotonic clock by at most 1 %.
     ClockDrift {
         /// The nodes.
         whom: Target = "{}",
@@ -404,7 +402,7 @@ faults! { |cluster|
         cluster.engine().set_drift(it.host, (*ppm).clamp(-10_000, 10_000));
     });
 
-    /// The wall clock jumps from what it shows.
+    /// The wall clock jumps forward or back.
     ClockJump {
         /// The nodes.
         whom: Target = "{}",
@@ -414,16 +412,16 @@ faults! { |cluster|
 
     // The cold store.
 
-    /// The cold store doesn't answer.
+    /// The object store is unreachable.
     ColdOut = "cold-out", healed by COLD_STORE => cluster.change_cold(|faults| faults.out = true);
 
-    /// Calls to the cold store take longer.
+    /// Object store requests take longer.
     SlowCold {
         /// Added to every call.
         by: Duration = "by {}",
     } = "slow-cold", healed by COLD_STORE => cluster.change_cold(|faults| faults.slow = *by);
 
-    /// Calls to the cold store fail, some of them after they took effect.
+    /// Object store requests fail, some after taking effect.
     ColdFails {
         /// Without effect, of a million.
         before_ppm: u32 = "before {}ppm",
@@ -434,7 +432,7 @@ faults! { |cluster|
         faults.fail_after_chance = probability(*after_ppm);
     });
 
-    /// Reads of the cold store return data with one bit flipped. The stored objects stay intact.
+    /// Object store reads return a flipped bit; the stored objects stay intact.
     ColdLies {
         /// Of a million.
         ppm: u32 = "{}ppm",
@@ -442,24 +440,24 @@ faults! { |cluster|
 
     // Repairs.
 
-    /// Starts the nodes that don't run.
+    /// Stopped nodes are started.
     Restart(whom: Target) = "restart", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.boot(it.id));
 
-    /// Frozen processes go on.
+    /// Suspended processes resume.
     Thaw(whom: Target) = "thaw", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.engine().thaw(it.host));
 
-    /// Every network fault ends.
+    /// All network faults end.
     Heal = "heal", healed by NOTHING, Repair => cluster.repair_network();
 
-    /// Every fault of the disk ends. Lost and damaged data stays so.
+    /// All disk faults end. Lost and corrupt data is not restored.
     MendDisk(whom: Target) = "mend-disk", healed by NOTHING, Repair => cluster.each(whom, |it| it.repair_disk());
 
-    /// Clocks show the true time, and keep it.
+    /// Clocks are reset to the true time.
     MendClock(whom: Target) = "mend-clock", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.repair_clock(it));
 
-    /// Every fault of the cold store ends.
+    /// All object store faults end.
     MendCold = "mend-cold", healed by NOTHING, Repair => cluster.repair_cold();
 
-    /// Every fault ends, and every node runs.
+    /// All faults end, and all nodes are started.
     Mend = "mend", healed by NOTHING, Repair => cluster.repair_all();
 }

@@ -76,7 +76,8 @@ impl FromStr for Target {
         };
         target.ok_or_else(|| ParseFaultError {
             text: text.into(),
-            why: "a target is n1, n1,n3, leader-of-0, follower-of-0, anyone, a-minority or everyone".into(),
+            why: "expected a target such as n1, n1,n3, leader-of-0, follower-of-0, anyone, a-minority or everyone"
+                .into(),
         })
     }
 }

@@ -31,7 +31,7 @@ const RECONNECTS_WITHIN: Duration = Duration::from_secs(2);
 const JOINT_WITHIN: Duration = Duration::from_secs(5);
 const JOINT_POLL: Duration = Duration::from_millis(10);
 
-const QUORUM_MAKES_PROGRESS: &str = "connected-quorum-makes-progress";
+const QUORUM_LIVENESS: &str = "quorum-liveness";
 
 impl Cluster {
     /// The operator kills a node as soon as the status is healthy, also in the middle of another procedure.
@@ -41,7 +41,7 @@ impl Cluster {
         self.queue("kill a node of a healthy cluster", async move {
             cluster.kill_if_healthy().await;
             let unused = cluster.state().lifecycle.kill_when_healthy.take();
-            require(unused.is_none(), "the status tolerates no failure")
+            require(unused.is_none(), "the status reports no failure tolerance")
         });
     }
 
@@ -62,7 +62,7 @@ impl Cluster {
             self.machine(victim).state().is_held = true;
             self.kill(victim, Down::PowerLoss);
             let failure = format!("the status was healthy, and n{victim} was killed");
-            self.expect_writes("healthy-status-tolerates-a-failure", &failure, &self.deployed())
+            self.expect_writes("health-status-accuracy", &failure, &self.deployed())
                 .await;
             self.release(victim);
         }
@@ -100,7 +100,7 @@ impl Cluster {
 
     /// The leader of group 0 keeps its link to one follower only, and all voters stop that the others do not need for a quorum.
     pub(crate) async fn strand_leader(self) -> Outcome {
-        require(self.voters().len() >= VOTERS, "no quorum would be left")?;
+        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
         self.quiesce().await;
         let leader = self.leaders()[0].ok_or(Skipped("group 0 has no leader"))?;
         let mut quorum = self.voters();
@@ -113,14 +113,14 @@ impl Cluster {
         // Until then the leader may not have noticed.
         self.sleep(self.0.shape.config.raft.election_min).await;
         let failure = format!("the leader n{leader} reaches only n{}", quorum[0]);
-        self.expect_writes(QUORUM_MAKES_PROGRESS, &failure, &quorum).await;
+        self.expect_writes(QUORUM_LIVENESS, &failure, &quorum).await;
         self.repair_all();
         Ok(())
     }
 
     /// A voter is removed. A leader fails when only that voter has received the entry that ends the joint configuration.
     pub(crate) async fn interrupt_removal(self, target: Target) -> Outcome {
-        require(self.deployed().len() > VOTERS, "no quorum would be left")?;
+        require(self.deployed().len() > VOTERS, "it would lose quorum")?;
         self.quiesce().await;
         // A learner that has just restarted is not connected yet. It would not be promoted, and two voters tolerate no failure.
         self.sleep(RECONNECTS_WITHIN).await;
@@ -138,8 +138,7 @@ impl Cluster {
             self.sleep(self.0.shape.config.raft.heartbeat * 2).await;
             self.kill(leader, Down::PowerLoss);
             let failure = format!("the leader n{leader} failed during the removal of n{leaving}");
-            self.expect_writes(QUORUM_MAKES_PROGRESS, &failure, &self.deployed())
-                .await;
+            self.expect_writes(QUORUM_LIVENESS, &failure, &self.deployed()).await;
             self.repair_all();
         }
         self.resume_faults();
@@ -165,7 +164,7 @@ impl Cluster {
 
     /// Cuts the links of a node to all others but one.
     fn cut_except(&self, id: u32, kept: u32) {
-        self.note(format_args!("leaves n{id} a link to n{kept} only"));
+        self.note(format_args!("partitions n{id} from all nodes except n{kept}"));
         let others = self.deployed().into_iter().filter(|other| ![id, kept].contains(other));
         others.for_each(|other| self.links().cut(self.machine(id).host, self.machine(other).host));
     }

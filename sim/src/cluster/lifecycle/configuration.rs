@@ -17,8 +17,8 @@ impl Cluster {
     /// Gives an S3 bucket to a cluster that had none.
     pub(crate) async fn add_bucket(self) -> Outcome {
         let backend = self.deployment().backend;
-        require(backend != ColdBackend::S3, "it has one")?;
-        require(self.0.shape.config.s3.bucket.is_some(), "there is none")?;
+        require(backend != ColdBackend::S3, "the cluster already has an S3 bucket")?;
+        require(self.0.shape.config.s3.bucket.is_some(), "no S3 bucket is configured")?;
         if backend == ColdBackend::Local {
             self.change_deployment(|deployment| deployment.backend = ColdBackend::None);
             self.restart_each(0.0).await;

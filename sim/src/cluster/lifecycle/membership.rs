@@ -12,7 +12,7 @@ impl Cluster {
         let members = self.deployed();
         let spare = (1..=self.0.shape.nodes).filter(|id| !members.contains(id));
         let joining: Vec<u32> = spare.take((nodes as usize).saturating_sub(members.len())).collect();
-        require(!joining.is_empty(), "it has as many nodes")?;
+        require(!joining.is_empty(), "the cluster already has that many nodes")?;
         let single = members.first().copied().filter(|_| members.len() == 1);
         if let Some(single) = single {
             self.shut_down(single).await;
@@ -40,7 +40,7 @@ impl Cluster {
     /// Removes a node. `is_lost`: its machine is gone before.
     pub(crate) async fn shrink(self, target: Target, is_lost: bool) -> Outcome {
         let members = self.deployed();
-        require(members.len() > 1, "it has one node")?;
+        require(members.len() > 1, "the cluster has only one node")?;
         let mut id = self.member_for(&target);
         if self.voters() == [id] {
             id = members.iter().copied().find(|other| *other != id).unwrap_or(id);
@@ -104,7 +104,7 @@ impl Cluster {
     async fn replace_directory(&self, id: u32) {
         self.release(id);
         while !self.has_joined(id) {
-            self.wait_for(format!("n{id} is not a member again")).await;
+            self.wait_for(format!("n{id} has not rejoined")).await;
             if self.open_operation().is_none() {
                 self.place_order(id, &Order::Replace { node: id.into() }).await;
             }

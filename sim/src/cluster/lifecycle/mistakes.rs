@@ -69,9 +69,15 @@ impl Cluster {
         let machine = self.machine(id);
         let before = machine.disk.copy();
         if !self.exits(machine, config).await {
-            self.report("wrong-configuration-is-rejected", format!("n{id} runs with it"));
+            self.report(
+                "misconfiguration-rejected",
+                format!("n{id} started with a configuration that contradicts its data directory"),
+            );
         } else if let Some(path) = machine.disk.first_change_since(&before) {
-            self.report("failed-startup-changes-nothing", format!("n{id} has changed `{path}`"));
+            self.report(
+                "startup-atomicity",
+                format!("n{id} failed to start, but modified `{path}`"),
+            );
         }
         self.release(id);
         Ok(())
@@ -112,11 +118,11 @@ impl Cluster {
     /// A copy of the directory of a running node is started on another machine.
     pub(crate) async fn clone_node(self, target: Target) -> Outcome {
         // The clone of a sole voter has a quorum by itself.
-        require(self.voters().len() > 1, "one node votes")?;
+        require(self.voters().len() > 1, "there is only one voter")?;
         let id = self.member_for(&target);
         self.quiesce().await;
         if !self.copy_exits(self.copy_directory(id)).await {
-            self.report("clone-is-rejected", format!("a clone of n{id} still runs"));
+            self.report("clone-fencing", format!("a clone of n{id} did not exit"));
         }
         Ok(())
     }
@@ -124,11 +130,11 @@ impl Cluster {
     /// The directory that was last removed, replaced or given up for lost is started again on another machine.
     pub(crate) async fn start_former_member(self) -> Outcome {
         let former = self.state().lifecycle.former_member.take();
-        let former = former.ok_or(Skipped("there is none"))?;
+        let former = former.ok_or(Skipped("no member was removed"))?;
         let id = former.config.server.node_id;
         self.quiesce().await;
         if !self.copy_exits(former).await {
-            self.report("former-member-is-fenced", format!("the former n{id} still runs"));
+            self.report("former-member-fencing", format!("the former member n{id} did not exit"));
         }
         Ok(())
     }
@@ -149,7 +155,7 @@ impl Cluster {
 
     /// Runs a node that no invariant observes and no init system restarts. Returns whether it fails to start, or exits.
     async fn exits(&self, machine: &Machine, config: Config) -> bool {
-        self.state().lifecycle.waiting_for = "a node that was started by mistake still runs".into();
+        self.state().lifecycle.waiting_for = "the node that was started by mistake has not exited".into();
         machine.state().incarnation += 1;
         self.engine().boot(machine.host);
         let environment = self.environment(machine, &config);
@@ -168,6 +174,6 @@ impl Cluster {
     }
 
     pub(super) fn report(&self, invariant: &'static str, because: String) {
-        self.record_violation(Violation { invariant, because });
+        self.record_violation(Violation::new(invariant, because));
     }
 }

@@ -82,14 +82,14 @@ impl Cluster {
             let _turn = cluster.0.procedure_turn.lock().await;
             cluster.state().lifecycle.current = name;
             cluster.settle().await;
-            cluster.note(format_args!("begins to {name}"));
+            cluster.note(format_args!("starts a procedure: {name}"));
             match procedure.await {
                 Ok(()) => {
                     cluster.settle().await;
-                    cluster.note(format_args!("has finished to {name}"));
+                    cluster.note(format_args!("completes a procedure: {name}"));
                     *cluster.state().lifecycle.completed.entry(name).or_default() += 1;
                 }
-                Err(Skipped(reason)) => cluster.note(format_args!("does not {name}: {reason}")),
+                Err(Skipped(reason)) => cluster.note(format_args!("skips a procedure ({name}): {reason}")),
             }
             cluster.end_procedure();
         });
@@ -123,7 +123,7 @@ impl Cluster {
             waiting_for,
             ..
         } = &self.state().lifecycle;
-        (*pending > 0).then(|| format!("the operator has yet to {current}: {waiting_for}"))
+        (*pending > 0).then(|| format!("the procedure \"{current}\" is unfinished: {waiting_for}"))
     }
 
     /// How often each procedure was completed.
@@ -160,7 +160,7 @@ impl Cluster {
         let mut nodes = Vec::new();
         for id in self.deployed() {
             let Some(node) = self.machine(id).node() else {
-                return Some(format!("n{id} does not run"));
+                return Some(format!("n{id} is not running"));
             };
             nodes.push((id, node));
         }
@@ -174,7 +174,9 @@ impl Cluster {
                 let group = status.group;
                 let (voters, all) = node.groups().applied_members(group);
                 if all != wanted || !matches!(&voters[..], [voters] if voters.len() >= voters_min) {
-                    return Some(format!("group {group} has the voters {voters:?} of {all:?} on n{id}"));
+                    return Some(format!(
+                        "group {group} has voters {voters:?} and members {all:?} on n{id}"
+                    ));
                 }
                 if status.leader.is_none() {
                     return Some(format!("group {group} has no leader on n{id}"));

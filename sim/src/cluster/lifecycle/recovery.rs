@@ -11,7 +11,7 @@ use rand::RngExt;
 
 use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
 use crate::engine::Down;
-use crate::invariant::{Violation, incomplete_backup};
+use crate::invariant::incomplete_backup;
 
 /// How long nodes with corrupt data run before the operator gives them up: long enough to be quarantined.
 const CORRUPT_NODES_RUN: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ impl Cluster {
 
     /// All nodes are lost under load, and the cluster is restored with so many.
     pub(crate) async fn restore(self, nodes: u32) -> Outcome {
-        require(self.has_backup(), "it has no backup")?;
+        require(self.has_backup(), "the cluster has no backup")?;
         self.wait_for_backup().await;
         let unsaved = Duration::from_millis(self.rng().random_range(0..1500));
         self.sleep(unsaved).await;
@@ -68,10 +68,7 @@ impl Cluster {
         });
         self.state().lifecycle.waiting_for = "the restore is not prepared".into();
         if let Err(error) = self.prepare_restore().await {
-            self.record_violation(Violation {
-                invariant: "comes-back",
-                because: format!("nothing can be restored: {error}"),
-            });
+            self.report("restore-completion", format!("the restore failed: {error}"));
         }
         self.record_rollback();
         self.deployed().into_iter().for_each(|id| self.release(id));
@@ -82,7 +79,7 @@ impl Cluster {
 
     /// All other nodes are lost under load, and this one becomes a cluster by itself.
     pub(crate) async fn force_recovery(self, target: Target) -> Outcome {
-        require(self.voters().len() > 1, "one node votes")?;
+        require(self.voters().len() > 1, "there is only one voter")?;
         let survivor = self.member_for(&target);
         let config = self.config(survivor);
         if self.chance(0.2) {
@@ -126,13 +123,13 @@ impl Cluster {
         let _report = self.prepare_recovery(id, &config, true).await;
         if self.prepare_recovery(id, &config, false).await.is_ok() {
             self.report(
-                "only-one-at-work",
-                format!("n{id} was recovered while other members ran"),
+                "single-active-cluster",
+                format!("n{id} was recovered while other members were running"),
             );
         } else if let Some(path) = disk.first_change_since(&before) {
             self.report(
-                "failed-startup-changes-nothing",
-                format!("a rejected recovery has changed `{path}` of n{id}"),
+                "startup-atomicity",
+                format!("a rejected recovery modified `{path}` on n{id}"),
             );
         }
         self.release(id);
@@ -191,7 +188,7 @@ impl Cluster {
         self.kill(id, Down::PowerLoss);
         match prepared {
             Ok(prepared) => prepared.map(drop).map_err(|error| error.to_string()),
-            Err(_) => Err("its machine went down".into()),
+            Err(_) => Err("the machine crashed".into()),
         }
     }
 

@@ -14,7 +14,7 @@ const OWNER: &str = "/owner/";
 /// The first problem found. `groups` holds the references of each group of one node, in order, and `stored` the names
 /// in the store.
 #[must_use]
-pub fn cold_keeps_what_is_referred_to(
+pub fn object_reference_integrity(
     cluster: u128,
     groups: &[BTreeMap<ObjectId, ObjectRow>],
     stored: &BTreeSet<String>,
@@ -24,22 +24,22 @@ pub fn cold_keeps_what_is_referred_to(
         for (object, row) in objects {
             let key = key_of(cluster, group, *object);
             if row.live == 0 {
-                return Some(format!("group {group} refers to no byte of {key}, but keeps it"));
+                return Some(format!("group {group} keeps {key}, which has no live bytes"));
             }
             if row.live > row.len {
                 return Some(format!(
-                    "group {group} refers to {} bytes of {key}, which never had more than {}",
+                    "group {group} references {} bytes of {key}, more than its size of {}",
                     row.live, row.len
                 ));
             }
             if row.live < row.len / 2 {
                 return Some(format!(
-                    "group {group} refers to {} bytes of {key}, which has {}, and it is not rewritten",
+                    "group {group} references only {} bytes of {key}, which has {}, but has not compacted it",
                     row.live, row.len
                 ));
             }
             if !stored.contains(&key) {
-                return Some(format!("group {group} refers to {key}, which is not there"));
+                return Some(format!("group {group} references {key}, which does not exist"));
             }
             referred.insert(key);
         }
@@ -53,7 +53,7 @@ pub fn cold_keeps_what_is_referred_to(
         .iter()
         .filter(|key| is_object(key))
         .find(|key| !referred.contains(*key))?;
-    Some(format!("nothing refers to {orphan}"))
+    Some(format!("{orphan} is unreferenced"))
 }
 
 /// An object in a store without an ownership claim, if there is one. At no time may there be any.
@@ -93,11 +93,8 @@ mod tests {
 
     #[test]
     fn an_object_with_a_reference_is_valid() {
-        assert_eq!(cold_keeps_what_is_referred_to(7, &group(5), &stored(&[OBJECT])), None);
-        assert_eq!(
-            cold_keeps_what_is_referred_to(7, &[BTreeMap::new()], &stored(&[])),
-            None
-        );
+        assert_eq!(object_reference_integrity(7, &group(5), &stored(&[OBJECT])), None);
+        assert_eq!(object_reference_integrity(7, &[BTreeMap::new()], &stored(&[])), None);
     }
 
     #[test]
@@ -131,13 +128,13 @@ mod tests {
     fn dangling_references_orphans_and_wrong_sizes_are_found() {
         let other = ObjectId { term: 2, sequence: 0 };
         for (groups, stored, what) in [
-            (group(5), stored(&[]), "is not there"),
-            (group(5), stored(&[OBJECT, other]), "nothing refers to"),
-            (group(0), stored(&[OBJECT]), "no byte"),
-            (group(4), stored(&[OBJECT]), "not rewritten"),
-            (group(11), stored(&[OBJECT]), "never had"),
+            (group(5), stored(&[]), "does not exist"),
+            (group(5), stored(&[OBJECT, other]), "is unreferenced"),
+            (group(0), stored(&[OBJECT]), "no live bytes"),
+            (group(4), stored(&[OBJECT]), "not compacted"),
+            (group(11), stored(&[OBJECT]), "more than its size"),
         ] {
-            let wrong = cold_keeps_what_is_referred_to(7, &groups, &stored).unwrap_or_default();
+            let wrong = object_reference_integrity(7, &groups, &stored).unwrap_or_default();
             assert!(wrong.contains(what), "{wrong}");
         }
     }

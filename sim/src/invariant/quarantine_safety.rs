@@ -10,15 +10,15 @@ use super::Violation;
 ///
 /// # Errors
 /// If they are no quorum of the voters of this group.
-pub fn intact_copies_are_kept(node: u32, group: u32, voters: &[u64], holders: &BTreeSet<u64>) -> Result<(), Violation> {
+pub fn quarantine_safety(node: u32, group: u32, voters: &[u64], holders: &BTreeSet<u64>) -> Result<(), Violation> {
     let holding = voters.iter().filter(|voter| holders.contains(voter)).count();
     if holding > voters.len() / 2 {
         return Ok(());
     }
     Violation::of(
-        "intact-copies-are-kept",
+        "quarantine-safety",
         format!(
-            "n{node} quarantined its directory, though only {holding} of the {} voters of group {group} have their data",
+            "n{node} quarantined its directory, although only {holding} of the {} voters of group {group} have their data",
             voters.len()
         ),
     )
@@ -31,7 +31,7 @@ mod tests {
     #[test]
     fn a_quarantine_needs_a_quorum_of_other_voters() {
         let check = |voters: &[u64], holders: &[u64]| {
-            intact_copies_are_kept(1, 0, voters, &holders.iter().copied().collect()).is_ok()
+            quarantine_safety(1, 0, voters, &holders.iter().copied().collect()).is_ok()
         };
         assert!(check(&[1, 2, 3], &[2, 3]));
         assert!(!check(&[1, 2, 3], &[3]));

@@ -11,7 +11,7 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::{Schedule, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn older_copy(rng: &RngSource) -> Scenario {
+pub(super) fn disk_rollback(rng: &RngSource) -> Scenario {
     let mut rng = rng.stream("older copy");
     let first = rng.random_range(0..3);
     let [set_back, away, last] = [0, 1, 2].map(|nth| Target::node(1 + (first + nth) % 3));
@@ -39,6 +39,6 @@ pub(super) fn older_copy(rng: &RngSource) -> Scenario {
         clients: vec![appenders(3), producers(1), readers(2)],
         nemeses: vec![Box::new(Schedule::new(faults))],
         fault_phase: returns + millis(4000),
-        ..Scenario::new("older-copy")
+        ..Scenario::new("disk-rollback")
     }
 }

@@ -27,7 +27,7 @@ pub struct Referring {
 
 /// The property. Times are simulated nanoseconds.
 #[derive(Debug, Default)]
-pub struct ColdStaysForTheGrace {
+pub struct ObjectGracePeriod {
     /// The highest entry that any replica was seen to have applied, by group.
     applied: BTreeMap<u32, u64>,
     /// The objects in the store.
@@ -51,7 +51,7 @@ enum Life {
     Dead,
 }
 
-impl ColdStaysForTheGrace {
+impl ObjectGracePeriod {
     /// Takes the references of replicas and the objects that exist, at one time. The last `slack_ns` of the grace
     /// period are not checked, as changes between two checks are not seen.
     ///
@@ -106,9 +106,9 @@ impl ColdStaysForTheGrace {
         match early {
             None => Ok(()),
             Some(((group, ObjectId { term, sequence }), Seen { last, .. })) => Violation::of(
-                "cold-stays-for-the-grace",
+                "object-grace-period",
                 format!(
-                    "object {term:x}-{sequence:x} of group {group} is gone {} ms after it was referred to, or put; the grace \
+                    "object {term:x}-{sequence:x} of group {group} was deleted {} ms after its upload or last reference; the grace \
                      period is {} ms",
                     (at_ns - last) / 1_000_000,
                     grace_ns / 1_000_000
@@ -151,7 +151,7 @@ mod tests {
     type Look<'a> = (u64, &'a [Referring], &'a [ObjectId]);
 
     fn verdict(looks: &[Look<'_>]) -> Option<String> {
-        let mut property = ColdStaysForTheGrace::default();
+        let mut property = ObjectGracePeriod::default();
         looks.iter().find_map(|(at_ms, replicas, there)| {
             let seen = property.observe(at_ms * MS, replicas, &stored(there), GRACE, SLACK);
             seen.err().map(|broken| broken.to_string())
@@ -184,7 +184,7 @@ mod tests {
         let referred: [Look<'_>; 2] = [(100, &[refers(1, &[A])], &[A]), (900, &[refers(2, &[])], &[])];
         let because = verdict(&referred).unwrap_or_default();
         assert!(
-            because.contains("object 1-a of group 3 is gone 800 ms after"),
+            because.contains("object 1-a of group 3 was deleted 800 ms after"),
             "{because}"
         );
         let orphan: [Look<'_>; 2] = [(100, &[refers(1, &[])], &[B]), (900, &[refers(1, &[])], &[])];
@@ -198,7 +198,7 @@ mod tests {
             (200, &[refers(2, &[]), refers(1, &[A])], &[A]),
             (1100, &[refers(1, &[A])], &[A]),
         ];
-        let mut property = ColdStaysForTheGrace::default();
+        let mut property = ObjectGracePeriod::default();
         for (at_ms, replicas, there) in looks {
             property
                 .observe(at_ms * MS, replicas, &stored(there), GRACE, SLACK)
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn after_the_loss_of_all_nodes_checks_start_anew() {
-        let mut property = ColdStaysForTheGrace::default();
+        let mut property = ObjectGracePeriod::default();
         property
             .observe(100 * MS, &[refers(9, &[A])], &stored(&[A]), GRACE, SLACK)
             .expect("valid");

@@ -6,11 +6,11 @@ use super::{Invariant, Observation, Violation};
 
 /// The digest first seen at each applied index, and on which node.
 #[derive(Default)]
-pub struct SameAppliedSameDigest {
+pub struct StateMachineSafety {
     digests: BTreeMap<(u32, u64), (u64, u64)>,
 }
 
-impl Invariant for SameAppliedSameDigest {
+impl Invariant for StateMachineSafety {
     fn observe(&mut self, seen: &Observation) -> Result<(), Violation> {
         let Some((index, _)) = seen.applied else { return Ok(()) };
         let (digest, by) = *self
@@ -21,7 +21,7 @@ impl Invariant for SameAppliedSameDigest {
             return Ok(());
         }
         Violation::of(
-            "same-applied-same-digest",
+            "state-machine-safety",
             format!(
                 "group {} at applied index {index}: n{by} has digest {digest:016x}, n{} has {:016x}",
                 seen.group, seen.node, seen.digest
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn replicas_may_lag_but_agree_where_they_meet() {
-        let mut invariant = SameAppliedSameDigest::default();
+        let mut invariant = StateMachineSafety::default();
         for seen in [
             applied(1, 5, 50),
             applied(2, 4, 40),
@@ -62,14 +62,14 @@ mod tests {
 
     #[test]
     fn a_replica_that_went_another_way_is_caught() {
-        let mut invariant = SameAppliedSameDigest::default();
+        let mut invariant = StateMachineSafety::default();
         assert_eq!(invariant.observe(&applied(1, 5, 50)), Ok(()));
         assert!(invariant.observe(&applied(3, 5, 51)).is_err());
     }
 
     #[test]
     fn a_restarted_node_that_replays_must_come_to_the_same_digest() {
-        let mut invariant = SameAppliedSameDigest::default();
+        let mut invariant = StateMachineSafety::default();
         assert_eq!(invariant.observe(&applied(1, 5, 50)), Ok(()));
         assert!(
             invariant

@@ -1,6 +1,6 @@
-//! Streams with every option drawn at random, each with one user, who knows how every request must be answered.
+//! Streams with random options, each with a single client whose model predicts every response.
 
-use jepsen::workload::{appenders, readers, sole_users};
+use jepsen::workload::{appenders, model_clients, readers};
 use net::rng::RngSource;
 use rand::RngExt;
 use sim::fault::{Fault, Target};
@@ -8,20 +8,20 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn options_meet(source: &RngSource) -> Scenario {
+pub(super) fn stream_options(source: &RngSource) -> Scenario {
     let outages = faults([
         "stop leader-of-0",
         "crash leader-of-1",
         "power-loss anyone",
         "isolate leader-of-0",
     ]);
-    let mut users = sole_users(8).thinking(millis(5)..millis(60));
+    let mut users = model_clients(8).thinking(millis(5)..millis(60));
     users.long_one_in = 200;
     let mut scenario = Scenario {
         clients: vec![users, appenders(1), readers(1)],
         nemeses: vec![inject_and_heal(outages, 3000..9000, 500..2000)],
         clock_error: Some(millis(0)),
-        ..Scenario::new("options-meet")
+        ..Scenario::new("stream-options")
     };
     if source.stream("options").random_bool(0.5) {
         scenario.shape = scenario.shape.with_cold();
@@ -30,7 +30,7 @@ pub(super) fn options_meet(source: &RngSource) -> Scenario {
 }
 
 /// All clocks go ahead together, by minutes, days and years: streams with long lifetimes must end, too, and not before their time.
-pub(super) fn years_pass() -> Scenario {
+pub(super) fn long_term_expiry() -> Scenario {
     const DAY_MS: i64 = 86_400_000;
     let steps = [40_000, 300_000, DAY_MS / 2, 4 * DAY_MS, 300 * DAY_MS, 1500 * DAY_MS];
     let jumps = (1..).zip(steps).map(|(step, by_ms)| {
@@ -38,9 +38,9 @@ pub(super) fn years_pass() -> Scenario {
         (millis(step * 1500), Fault::ClockJump { whom, by_ms })
     });
     Scenario {
-        clients: vec![sole_users(8).thinking(millis(20)..millis(140)), appenders(1)],
+        clients: vec![model_clients(8).thinking(millis(20)..millis(140)), appenders(1)],
         nemeses: vec![Box::new(Schedule::new(jumps))],
         fault_phase: millis(10_500),
-        ..Scenario::new("years-pass")
+        ..Scenario::new("long-term-expiry")
     }
 }

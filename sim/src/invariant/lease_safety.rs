@@ -9,7 +9,7 @@ use super::Violation;
 
 /// The votes that members have given.
 #[derive(Default)]
-pub struct LeasesArePromised {
+pub struct LeaseSafety {
     /// By group, member and term: when the vote was first seen.
     votes: BTreeMap<(u32, u64, u64), u64>,
 }
@@ -31,7 +31,7 @@ pub struct Confirmed<'a> {
     pub unbound: &'a [u64],
 }
 
-impl LeasesArePromised {
+impl LeaseSafety {
     /// Takes the term of the last vote that a member has on its disk.
     pub fn vote(&mut self, group: u32, member: u64, term: u64, at_ns: u64) {
         self.votes.entry((group, member, term)).or_insert(at_ns);
@@ -61,9 +61,9 @@ impl LeasesArePromised {
             return Ok(());
         }
         Violation::of(
-            "leases-are-promised",
+            "lease-safety",
             format!(
-                "n{leader} answered reads as the leader of group {group} in term {term}, when {left:?} had voted in a later one or were free to"
+                "group {group}: n{leader} served reads as the leader of term {term} without a valid lease: the voters {left:?} had voted in a later term, or were free to"
             ),
         )
     }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_leader_without_a_majority_of_promises_is_caught() {
-        let mut votes = LeasesArePromised::default();
+        let mut votes = LeaseSafety::default();
         let confirmed = |asked_ns| Confirmed {
             group: 0,
             leader: 1,

@@ -1,4 +1,4 @@
-//! No faults: what fails here is broken without them.
+//! No faults: a failure here is a bug in normal operation.
 
 use jepsen::workload::{
     appenders, closers, conditional, fenced_producers, heads, local_readers, producers, readers, recreators, sequenced,
@@ -6,7 +6,7 @@ use jepsen::workload::{
 
 use crate::scenario::Scenario;
 
-pub(super) fn fair_weather() -> Scenario {
+pub(super) fn no_faults() -> Scenario {
     Scenario {
         clients: vec![
             appenders(2),
@@ -20,6 +20,6 @@ pub(super) fn fair_weather() -> Scenario {
             sequenced(1),
             recreators(2),
         ],
-        ..Scenario::new("fair-weather")
+        ..Scenario::new("no-faults")
     }
 }

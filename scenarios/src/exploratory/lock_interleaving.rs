@@ -1,7 +1,8 @@
-//! Tasks lose their core where they take a lock, and others run between two locks. In one thread nothing else shows such races.
+//! Tasks are suspended at lock acquisitions, so that others run in between. A single thread shows such races in no other way.
 
 use jepsen::workload::{
-    appenders, closers, forkers, heads, pipelined_producers, producers, recreators, snapshotters, sole_users, tailers,
+    appenders, closers, forkers, heads, model_clients, pipelined_producers, producers, recreators, snapshotters,
+    tailers,
 };
 use net::rng::RngSource;
 use rand::RngExt;
@@ -9,7 +10,7 @@ use rand::RngExt;
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn between_locks(source: &RngSource) -> Scenario {
+pub(super) fn lock_interleaving(source: &RngSource) -> Scenario {
     let outages = faults(["isolate leader-of-0", "stop leader-of-1", "power-loss anyone"]);
     let rng = &mut source.stream("between locks");
     // Where appends are rare, a reader that missed one is not woken by the next.
@@ -31,14 +32,14 @@ pub(super) fn between_locks(source: &RngSource) -> Scenario {
             recreators(1),
             snapshotters(1),
             forkers(1),
-            sole_users(2),
+            model_clients(2),
         ]
     };
     let mut scenario = Scenario {
         clients,
         nemeses: vec![inject_and_heal(outages, 1000..5000, 300..2000)],
         fault_phase: millis(10_000),
-        ..Scenario::new("between-locks")
+        ..Scenario::new("lock-interleaving")
     };
     // Many short suspensions, or few and long ones.
     if rng.random_bool(0.5) {

@@ -8,15 +8,15 @@ use super::Violation;
 ///
 /// # Errors
 /// When that is another entry, or none.
-pub fn only_members_count(group: u32, member: u64, entry: (u64, u64), found: Option<u64>) -> Result<(), Violation> {
+pub fn match_index_accuracy(group: u32, member: u64, entry: (u64, u64), found: Option<u64>) -> Result<(), Violation> {
     let (index, term) = entry;
     if found == Some(term) {
         return Ok(());
     }
     Violation::of(
-        "only-members-count",
+        "match-index-accuracy",
         format!(
-            "group {group}: the leader counts entry {index} of term {term} as stored by n{member}, which has {found:?} there"
+            "group {group}: the leader considers entry {index} of term {term} replicated to n{member}, whose log has term {found:?} at that index"
         ),
     )
 }
@@ -27,8 +27,8 @@ mod tests {
 
     #[test]
     fn an_entry_that_the_member_lacks_is_caught() {
-        assert_eq!(only_members_count(0, 2, (5, 1), Some(1)), Ok(()));
-        assert!(only_members_count(0, 2, (5, 1), Some(2)).is_err());
-        assert!(only_members_count(0, 2, (5, 1), None).is_err());
+        assert_eq!(match_index_accuracy(0, 2, (5, 1), Some(1)), Ok(()));
+        assert!(match_index_accuracy(0, 2, (5, 1), Some(2)).is_err());
+        assert!(match_index_accuracy(0, 2, (5, 1), None).is_err());
     }
 }

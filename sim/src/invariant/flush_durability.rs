@@ -8,13 +8,15 @@ use super::Violation;
 ///
 /// # Errors
 /// When it counts more.
-pub fn flushed_is_durable(node: u32, group: u32, counted: Option<u64>, durable: Option<u64>) -> Result<(), Violation> {
+pub fn flush_durability(node: u32, group: u32, counted: Option<u64>, durable: Option<u64>) -> Result<(), Violation> {
     if counted <= durable {
         return Ok(());
     }
     Violation::of(
-        "flushed-is-durable",
-        format!("n{node} counts group {group} as flushed up to {counted:?}, and a crash may leave only {durable:?}"),
+        "flush-durability",
+        format!(
+            "group {group}: n{node} reports the index as flushed up to {counted:?}, but it is durable only up to {durable:?}"
+        ),
     )
 }
 
@@ -24,9 +26,9 @@ mod tests {
 
     #[test]
     fn a_node_may_count_less_than_is_durable_and_not_more() {
-        assert_eq!(flushed_is_durable(1, 0, None, None), Ok(()));
-        assert_eq!(flushed_is_durable(1, 0, Some(4), Some(5)), Ok(()));
-        assert!(flushed_is_durable(1, 0, Some(6), Some(5)).is_err());
-        assert!(flushed_is_durable(1, 0, Some(0), None).is_err());
+        assert_eq!(flush_durability(1, 0, None, None), Ok(()));
+        assert_eq!(flush_durability(1, 0, Some(4), Some(5)), Ok(()));
+        assert!(flush_durability(1, 0, Some(6), Some(5)).is_err());
+        assert!(flush_durability(1, 0, Some(0), None).is_err());
     }
 }

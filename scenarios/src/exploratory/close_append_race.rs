@@ -8,7 +8,7 @@ use jepsen::workload::{appenders, closers, readers, tailers};
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn closes_race_appends() -> Scenario {
+pub(super) fn close_append_race() -> Scenario {
     let outages = faults([
         "isolate leader-of-0",
         "power-loss leader-of-1",
@@ -23,6 +23,6 @@ pub(super) fn closes_race_appends() -> Scenario {
             readers(1),
         ],
         nemeses: vec![inject_and_heal(outages, 1000..4000, 300..2500)],
-        ..Scenario::new("closes-race-appends")
+        ..Scenario::new("close-append-race")
     }
 }

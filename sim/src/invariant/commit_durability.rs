@@ -34,20 +34,15 @@ impl Durable {
 ///
 /// # Errors
 /// When fewer than a majority of `disks` have it.
-pub fn committed_is_on_a_majority<D: Borrow<Durable>>(
-    group: u32,
-    index: u64,
-    term: u64,
-    disks: &[D],
-) -> Result<(), Violation> {
+pub fn commit_durability<D: Borrow<Durable>>(group: u32, index: u64, term: u64, disks: &[D]) -> Result<(), Violation> {
     let holding = disks.iter().filter(|disk| (*disk).borrow().holds(index, term)).count();
     if holding > disks.len() / 2 {
         return Ok(());
     }
     Violation::of(
-        "committed-is-on-a-majority",
+        "commit-durability",
         format!(
-            "group {group} index {index} term {term} is committed and on the synced disks of {holding} of {} nodes",
+            "group {group}: entry {index} of term {term} is committed, but durable on only {holding} of {} voters",
             disks.len()
         ),
     )
@@ -71,30 +66,30 @@ mod tests {
             disk(&[(1, 1), (2, 1)], 0),
             disk(&[(1, 1)], 0),
         ];
-        assert_eq!(committed_is_on_a_majority(0, 2, 1, &disks), Ok(()));
+        assert_eq!(commit_durability(0, 2, 1, &disks), Ok(()));
     }
 
     #[test]
     fn one_of_three_is_not() {
         let disks = [disk(&[(1, 1), (2, 1)], 0), disk(&[(1, 1)], 0), disk(&[(1, 1)], 0)];
-        assert!(committed_is_on_a_majority(0, 2, 1, &disks).is_err());
+        assert!(commit_durability(0, 2, 1, &disks).is_err());
     }
 
     #[test]
     fn another_entry_at_the_same_index_does_not_count() {
         let disks = [disk(&[(2, 1)], 0), disk(&[(2, 2)], 0), disk(&[(2, 3)], 0)];
-        assert!(committed_is_on_a_majority(0, 2, 1, &disks).is_err());
+        assert!(commit_durability(0, 2, 1, &disks).is_err());
     }
 
     #[test]
     fn what_was_purged_was_covered_by_a_snapshot() {
         let disks = [disk(&[], 5), disk(&[(2, 1)], 0), disk(&[], 0)];
-        assert_eq!(committed_is_on_a_majority(0, 2, 1, &disks), Ok(()));
+        assert_eq!(commit_durability(0, 2, 1, &disks), Ok(()));
     }
 
     #[test]
     fn half_of_four_is_not_a_majority() {
         let disks = [disk(&[(1, 1)], 0), disk(&[(1, 1)], 0), disk(&[], 0), disk(&[], 0)];
-        assert!(committed_is_on_a_majority(0, 1, 1, &disks).is_err());
+        assert!(commit_durability(0, 1, 1, &disks).is_err());
     }
 }

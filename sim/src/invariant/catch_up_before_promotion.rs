@@ -7,14 +7,19 @@ use super::Violation;
 ///
 /// # Errors
 /// When it lacks an entry that was committed before the place became free.
-pub fn enough_copies(group: u32, member: u64, log_end: u64, committed_before: u64) -> Result<(), Violation> {
+pub fn catch_up_before_promotion(
+    group: u32,
+    member: u64,
+    log_end: u64,
+    committed_before: u64,
+) -> Result<(), Violation> {
     if log_end >= committed_before {
         return Ok(());
     }
     Violation::of(
-        "enough-copies",
+        "catch-up-before-promotion",
         format!(
-            "group {group}: n{member} votes with a log up to entry {log_end}, but {committed_before} was committed before"
+            "group {group}: n{member} is a voter with a log that ends at index {log_end}, but index {committed_before} was committed before it joined"
         ),
     )
 }
@@ -25,7 +30,7 @@ mod tests {
 
     #[test]
     fn a_new_voter_without_an_old_entry_is_caught() {
-        assert_eq!(enough_copies(0, 4, 7, 7), Ok(()));
-        assert!(enough_copies(0, 4, 6, 7).is_err());
+        assert_eq!(catch_up_before_promotion(0, 4, 7, 7), Ok(()));
+        assert!(catch_up_before_promotion(0, 4, 6, 7).is_err());
     }
 }

@@ -6,7 +6,7 @@ use node::config::{Config, Raft};
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn steady_minute() -> Scenario {
+pub(super) fn steady_state() -> Scenario {
     let leaders = faults([
         "isolate leader-of-0",
         "crash leader-of-1",
@@ -22,7 +22,7 @@ pub(super) fn steady_minute() -> Scenario {
         clients: [appenders(2), producers(1), readers(2), heads(1)].map(steady).into(),
         nemeses: vec![inject_and_heal(leaders, 5000..10_000, 1500..4000)],
         fault_phase: millis(52_000),
-        ..Scenario::new("steady-minute")
+        ..Scenario::new("steady-state")
     };
     // The defaults of a node: other scenarios have shorter elections and flushes, to have more of them.
     let (config, defaults) = (&mut scenario.shape.config, Config::default());

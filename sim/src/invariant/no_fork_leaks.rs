@@ -8,16 +8,20 @@ use node::stream::{CrossGroupState, StreamName, Token, group_of};
 
 /// The first problem found. `groups` holds the cross-group state of each group of one node, in order.
 #[must_use]
-pub fn forks_leak_nothing(groups: &[CrossGroupState]) -> Option<String> {
+pub fn no_fork_leaks(groups: &[CrossGroupState]) -> Option<String> {
     let count = u32::try_from(groups.len()).unwrap_or(u32::MAX);
     let group_of = |stream: &StreamName| group_of(stream, count) as usize;
     // Every existing fork: source's group, its incarnation, token.
     let mut forks: BTreeMap<(usize, u64, Token), &StreamName> = BTreeMap::new();
     for (number, ties) in (0..).zip(groups) {
         if let Some(intent) = ties.intents.values().next() {
-            let state = if intent.release_pending { "unpaid" } else { "open" };
+            let state = if intent.release_pending {
+                "awaiting release"
+            } else {
+                "open"
+            };
             return Some(format!(
-                "group {number} has {} pledges, one of {} for {}, {state}",
+                "group {number} has {} unfinished fork intents, including that of {} from {} ({state})",
                 ties.intents.len(),
                 intent.fork,
                 intent.source
@@ -42,14 +46,14 @@ pub fn forks_leak_nothing(groups: &[CrossGroupState]) -> Option<String> {
             }
             if forks.remove(&(number, *incarnation, *token)).is_none() {
                 return Some(format!(
-                    "{} is kept for {}, which is not there",
+                    "{} is retained for the fork {}, which does not exist",
                     reference.source, reference.fork
                 ));
             }
             let source = ties.streams.values().find(|row| row.incarnation == *incarnation);
             if source.is_none() {
                 return Some(format!(
-                    "{} is not there, and is forked as {}",
+                    "{} does not exist, but its fork {} does",
                     reference.source, reference.fork
                 ));
             }
@@ -58,12 +62,12 @@ pub fn forks_leak_nothing(groups: &[CrossGroupState]) -> Option<String> {
             let references = ties.references.keys().filter(|(of, _)| *of == row.incarnation).count();
             if references != row.refs as usize {
                 return Some(format!(
-                    "{name} counts {} forks and has {references} references",
+                    "{name} has a reference count of {}, but {references} references",
                     row.refs
                 ));
             }
             if row.is_tombstone && row.refs == 0 {
-                return Some(format!("{name} is deleted, but kept without a fork"));
+                return Some(format!("the tombstone of {name} remains although it has no forks"));
             }
         }
     }
@@ -116,9 +120,9 @@ mod tests {
 
     #[test]
     fn a_fork_with_its_source_is_valid_and_so_are_empty_groups() {
-        assert_eq!(forks_leak_nothing(&[forked()]), None);
+        assert_eq!(no_fork_leaks(&[forked()]), None);
         assert_eq!(
-            forks_leak_nothing(&[CrossGroupState::default(), CrossGroupState::default()]),
+            no_fork_leaks(&[CrossGroupState::default(), CrossGroupState::default()]),
             None
         );
     }
@@ -154,7 +158,7 @@ mod tests {
         for (number, leak) in leaks.into_iter().enumerate() {
             let mut ties = forked();
             leak(&mut ties);
-            assert!(forks_leak_nothing(&[ties]).is_some(), "leak {number}");
+            assert!(no_fork_leaks(&[ties]).is_some(), "leak {number}");
         }
     }
 }

@@ -7,7 +7,7 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::inject_and_heal;
 use crate::scenario::Scenario;
 
-pub(super) fn without_the_right() -> Scenario {
+pub(super) fn unauthorized_requests() -> Scenario {
     let kinds = [
         WorkloadKind::Appenders,
         WorkloadKind::Producers,
@@ -27,7 +27,7 @@ pub(super) fn without_the_right() -> Scenario {
             3000..6000,
             500..1500,
         )],
-        ..Scenario::new("without-the-right")
+        ..Scenario::new("unauthorized-requests")
     };
     scenario.shape.config.access.rules = Some(access::rules());
     scenario

@@ -6,13 +6,13 @@ use super::{Invariant, Observation, Violation};
 
 /// Checks each observation by itself.
 #[derive(Default)]
-pub struct LogTermsGrow;
+pub struct LogTermMonotonicity;
 
-impl Invariant for LogTermsGrow {
+impl Invariant for LogTermMonotonicity {
     fn observe(&mut self, seen: &Observation) -> Result<(), Violation> {
         let broken = |because: String| {
             Violation::of(
-                "log-terms-grow",
+                "log-term-monotonicity",
                 format!("group {} on n{}: {because}", seen.group, seen.node),
             )
         };
@@ -26,7 +26,7 @@ impl Invariant for LogTermsGrow {
         };
         if last < committed || last_term < term {
             return broken(format!(
-                "the log ends at {last} of term {last_term}, but {committed} of term {term} is committed"
+                "the log ends at entry {last} of term {last_term}, but entry {committed} of term {term} is committed"
             ));
         }
         Ok(())
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn a_log_that_continues_after_the_committed_entry_is_valid() {
-        let mut invariant = LogTermsGrow;
+        let mut invariant = LogTermMonotonicity;
         assert_eq!(invariant.observe(&Observation::default()), Ok(()));
         assert_eq!(invariant.observe(&log((5, 2), (5, 2))), Ok(()));
         assert_eq!(invariant.observe(&log((9, 3), (5, 2))), Ok(()));
@@ -55,12 +55,12 @@ mod tests {
 
     #[test]
     fn a_tail_of_an_older_term_than_the_committed_is_caught() {
-        assert!(LogTermsGrow.observe(&log((9, 1), (5, 2))).is_err());
+        assert!(LogTermMonotonicity.observe(&log((9, 1), (5, 2))).is_err());
     }
 
     #[test]
     fn a_log_that_lacks_the_committed_is_caught() {
-        assert!(LogTermsGrow.observe(&log((4, 2), (5, 2))).is_err());
+        assert!(LogTermMonotonicity.observe(&log((4, 2), (5, 2))).is_err());
     }
 
     #[test]
@@ -69,6 +69,6 @@ mod tests {
             term_regression: Some((7, 3, 2)),
             ..Observation::default()
         };
-        assert!(LogTermsGrow.observe(&seen).is_err());
+        assert!(LogTermMonotonicity.observe(&seen).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! Faults meet on one node: a slow link and then a freeze, a slow disk and then a power loss.
+//! Simultaneous faults on one node: a slow link and then a freeze, a slow disk and then a power loss.
 
 use jepsen::workload::{Workload, appenders, heads, producers, readers};
 use net::rng::RngSource;
@@ -7,7 +7,7 @@ use rand::RngExt;
 use crate::nemesis::{MeetingFaults, Sequence, faults, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn faults_meet(source: &RngSource) -> Scenario {
+pub(super) fn combined_faults(source: &RngSource) -> Scenario {
     let aimed = Sequence::default()
         // Answers are under way when the leader is frozen, and it reads them when the promises in them have ended.
         .then(500..2000, faults(["slow-link leader-of-0 by 60ms jitter 1ms"]))
@@ -26,7 +26,7 @@ pub(super) fn faults_meet(source: &RngSource) -> Scenario {
     let mut scenario = Scenario {
         clients: [appenders(2), producers(1), readers(2), heads(3)].map(busy).into(),
         fault_phase: millis(16_000),
-        ..Scenario::new("faults-meet")
+        ..Scenario::new("combined-faults")
     };
     // Answers must still count after the freeze.
     scenario.shape.config.raft.rpc_deadline = millis(3000);

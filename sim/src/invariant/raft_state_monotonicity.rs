@@ -8,49 +8,55 @@ use super::{Invariant, Observation, Violation};
 
 /// The last observation of each replica.
 #[derive(Default)]
-pub struct NothingGoesBack {
+pub struct RaftStateMonotonicity {
     last: BTreeMap<(u32, u64), Observation>,
 }
 
-impl Invariant for NothingGoesBack {
+impl Invariant for RaftStateMonotonicity {
     fn observe(&mut self, seen: &Observation) -> Result<(), Violation> {
         let Some(before) = self.last.insert((seen.group, seen.node), *seen) else {
             return Ok(());
         };
         let broken = |because: String| {
             Violation::of(
-                "nothing-goes-back",
+                "raft-state-monotonicity",
                 format!("group {} on n{}: {because}", seen.group, seen.node),
             )
         };
         if let Some(before) = before.saved {
             let Some(saved) = seen.saved else {
-                return broken(format!("the vote of term {} is forgotten", before.term));
+                return broken(format!("the persisted vote of term {} was lost", before.term));
             };
             if saved.term < before.term {
-                return broken(format!("the saved term went from {} to {}", before.term, saved.term));
+                return broken(format!(
+                    "the persisted term decreased from {} to {}",
+                    before.term, saved.term
+                ));
             }
             // A vote for a loser may be replaced by the name of the winner, but not by another vote.
             let learned = saved.elected && !before.elected;
             if saved.term == before.term && saved.voted_for != before.voted_for && !learned {
                 return broken(format!(
-                    "in term {} the vote went from n{} to n{}",
+                    "in term {} the vote changed from n{} to n{}",
                     saved.term, before.voted_for, saved.voted_for
                 ));
             }
         }
         if seen.incarnation == before.incarnation {
             if seen.term < before.term {
-                return broken(format!("the term went from {} to {}", before.term, seen.term));
+                return broken(format!("the term decreased from {} to {}", before.term, seen.term));
             }
             if seen.committed < before.committed {
                 return broken(format!(
-                    "committed went from {:?} to {:?}",
+                    "the commit index decreased from {:?} to {:?}",
                     before.committed, seen.committed
                 ));
             }
             if seen.applied < before.applied {
-                return broken(format!("applied went from {:?} to {:?}", before.applied, seen.applied));
+                return broken(format!(
+                    "the applied index decreased from {:?} to {:?}",
+                    before.applied, seen.applied
+                ));
             }
         }
         Ok(())
@@ -83,7 +89,7 @@ mod tests {
     }
 
     fn check(observations: &[Observation]) -> Result<(), Violation> {
-        let mut invariant = NothingGoesBack::default();
+        let mut invariant = RaftStateMonotonicity::default();
         observations.iter().try_for_each(|seen| invariant.observe(seen))
     }
 

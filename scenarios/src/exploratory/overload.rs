@@ -1,21 +1,21 @@
-//! Nodes with small limits are overloaded: they refuse readers, bodies and connections, and have room again afterwards.
+//! Nodes with small limits are overloaded: they reject readers, bodies and connections, and regain their capacity afterwards.
 
-use jepsen::workload::{appenders, producers, readers, sole_users, tailers};
+use jepsen::workload::{appenders, model_clients, producers, readers, tailers};
 
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn limits_are_reached() -> Scenario {
+pub(super) fn overload() -> Scenario {
     let overloads = faults(["overload leader-of-0", "overload anyone"]);
     let outages = faults(["reset-connections anyone", "stop anyone", "slow-disk anyone by 100ms"]);
     let mut scenario = Scenario {
-        clients: vec![appenders(2), producers(1), readers(1), tailers(3), sole_users(1)],
+        clients: vec![appenders(2), producers(1), readers(1), tailers(3), model_clients(1)],
         nemeses: vec![
             inject_and_heal(overloads, 500..2000, 1000..4000),
             inject_and_heal(outages, 2000..6000, 500..2000),
         ],
         fault_phase: millis(10_000),
-        ..Scenario::new("limits-are-reached")
+        ..Scenario::new("overload")
     };
     let http = &mut scenario.shape.config.http;
     http.max_waiters = 12;

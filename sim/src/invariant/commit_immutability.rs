@@ -8,19 +8,19 @@ use super::{Invariant, Observation, Violation};
 
 /// The term with which each index was first seen committed, and on which node.
 #[derive(Default)]
-pub struct CommittedNeverChanges {
+pub struct CommitImmutability {
     terms: BTreeMap<(u32, u64), (u64, u64)>,
 }
 
-impl Invariant for CommittedNeverChanges {
+impl Invariant for CommitImmutability {
     fn observe(&mut self, seen: &Observation) -> Result<(), Violation> {
         for (index, term) in [seen.committed, seen.applied].into_iter().flatten() {
             let (first, by) = *self.terms.entry((seen.group, index)).or_insert((term, seen.node));
             if first != term {
                 return Violation::of(
-                    "committed-never-changes",
+                    "commit-immutability",
                     format!(
-                        "group {} index {index} was committed with term {first} on n{by} and with term {term} on n{}",
+                        "group {}: index {index} was committed with term {first} on n{by} and with term {term} on n{}",
                         seen.group, seen.node
                     ),
                 );
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn nodes_may_learn_of_the_same_commit_one_after_the_other() {
-        let mut invariant = CommittedNeverChanges::default();
+        let mut invariant = CommitImmutability::default();
         for seen in [
             committed(1, 5, 2),
             committed(2, 5, 2),
@@ -61,14 +61,14 @@ mod tests {
 
     #[test]
     fn another_term_at_a_committed_index_is_caught() {
-        let mut invariant = CommittedNeverChanges::default();
+        let mut invariant = CommitImmutability::default();
         assert_eq!(invariant.observe(&committed(1, 5, 2)), Ok(()));
         assert!(invariant.observe(&committed(2, 5, 3)).is_err());
     }
 
     #[test]
     fn what_was_applied_was_committed() {
-        let mut invariant = CommittedNeverChanges::default();
+        let mut invariant = CommitImmutability::default();
         assert_eq!(invariant.observe(&committed(1, 5, 2)), Ok(()));
         let applied = Observation {
             node: 2,

@@ -12,7 +12,7 @@ use rand::RngExt;
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn snapshots_race_trims(rng: &RngSource) -> Scenario {
+pub(super) fn snapshot_trim_race(rng: &RngSource) -> Scenario {
     let outages = faults([
         "isolate leader-of-0",
         "isolate leader-of-1",
@@ -26,7 +26,7 @@ pub(super) fn snapshots_race_trims(rng: &RngSource) -> Scenario {
     let mut scenario = Scenario {
         clients: vec![busy(snapshotters(5)), busy(recreating_snapshotters(5)), appenders(1)],
         nemeses: vec![inject_and_heal(outages, 500..3000, 500..3000)],
-        ..Scenario::new("snapshots-race-trims")
+        ..Scenario::new("snapshot-trim-race")
     };
     let http = &mut scenario.shape.config.http;
     http.snapshot_part = 1 << 10;

@@ -8,7 +8,7 @@ use sim::cluster::Shape;
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn buckets_race() -> Scenario {
+pub(super) fn bucket_deletion_race() -> Scenario {
     let leaders = faults([
         "isolate leader-of-0",
         "crash leader-of-0",
@@ -24,6 +24,6 @@ pub(super) fn buckets_race() -> Scenario {
             readers(1),
         ],
         nemeses: vec![inject_and_heal(leaders, 1500..5000, 800..2500)],
-        ..Scenario::new("buckets-race")
+        ..Scenario::new("bucket-deletion-race")
     }
 }

@@ -7,7 +7,7 @@ use jepsen::workload::{appenders, closers, fenced_producers, producers, readers,
 use crate::nemesis::{faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn rough_network() -> Scenario {
+pub(super) fn unreliable_network() -> Scenario {
     let links = faults([
         "slow-link everyone by 80ms jitter 150ms",
         "slow-link leader-of-0 by 80ms jitter 150ms",
@@ -34,7 +34,7 @@ pub(super) fn rough_network() -> Scenario {
             inject_and_heal(links, 300..2000, 500..4000),
             inject_and_heal(resets, 100..1500, 500..4000),
         ],
-        ..Scenario::new("rough-network")
+        ..Scenario::new("unreliable-network")
     };
     scenario.net.link.jitter = millis(2);
     scenario

@@ -3,13 +3,13 @@
 
 use super::Violation;
 
-const NAME: &str = "chunks-are-readable";
+const NAME: &str = "chunk-readability";
 
 /// Takes the chunks that a node failed to read: group, incarnation of the stream, end offset, and the error.
 ///
 /// # Errors
 /// If there is one.
-pub fn chunks_are_readable(
+pub fn chunk_readability(
     node: u32,
     unreadable: impl IntoIterator<Item = (u32, u64, u64, String)>,
 ) -> Result<(), Violation> {
@@ -32,7 +32,7 @@ pub fn objects_are_reachable(node: u32, group: u32, objects: u64, has_store: boo
     }
     Violation::of(
         NAME,
-        format!("group {group}: n{node} refers to {objects} objects, and has no object store"),
+        format!("group {group}: n{node} references {objects} objects but has no object store"),
     )
 }
 
@@ -42,8 +42,8 @@ mod tests {
 
     #[test]
     fn an_unreadable_chunk_is_caught() {
-        assert_eq!(chunks_are_readable(1, []), Ok(()));
-        assert!(chunks_are_readable(1, [(0, 7, 100, "corrupt".into())]).is_err());
+        assert_eq!(chunk_readability(1, []), Ok(()));
+        assert!(chunk_readability(1, [(0, 7, 100, "corrupt".into())]).is_err());
     }
 
     #[test]
