@@ -10,8 +10,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.instance }} does not answer
-          description: Prometheus got no metrics from {{ $labels.instance }} for two minutes. A cluster of three stops with the next loss.
+          summary: Node {{ $labels.instance }} is unreachable
+          description: >-
+            Prometheus has failed to scrape {{ $labels.instance }} for two minutes. A three-node cluster loses its quorum if another node
+            fails.
           runbook: docs/operations.md#a-node-is-lost
 
       # While a node is down, HoldfastNodeDown says enough.
@@ -21,10 +23,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.instance }} can't reach node {{ $labels.peer }}
+          summary: Node {{ $labels.instance }} cannot reach node {{ $labels.peer }}
           description: >-
-            Every node answers Prometheus, but {{ $labels.instance }} has no connection to node {{ $labels.peer }}: either the network
-            between them fails, or that node is down and Prometheus doesn't scrape it.
+            All scrape targets are up, but {{ $labels.instance }} has no connection to node {{ $labels.peer }}. Either the network between
+            them has failed, or that node is down and is not a scrape target.
           runbook: docs/operations.md#when-a-leader-fails
 
       # A leader that lost its majority still calls itself the leader, so HoldfastGroupWithoutLeader doesn't see it.
@@ -34,9 +36,9 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.instance }} reaches no majority
+          summary: Node {{ $labels.instance }} cannot reach a quorum
           description: >-
-            {{ $labels.instance }} reaches {{ $value | humanizePercentage }} of the other nodes. It refuses writes and linearizable reads.
+            {{ $labels.instance }} is connected to {{ $value | humanizePercentage }} of its peers. It rejects writes and linearizable reads.
           runbook: docs/operations.md#a-node-is-lost
 
       - alert: HoldfastGroupWithoutLeader
@@ -46,7 +48,8 @@ groups:
           severity: page
         annotations:
           summary: Group {{ $labels.group }} of {{ $labels.job }} has no leader
-          description: No node leads group {{ $labels.group }}, so its streams can't be written. /readyz/cluster of any node says why.
+          description: >-
+            Group {{ $labels.group }} has no leader, so writes to its streams fail. /readyz/cluster on any node reports the cause.
           runbook: docs/operations.md#when-a-leader-fails
 
       - alert: HoldfastReplicasDiffer
@@ -54,10 +57,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.peer }} has another state of group {{ $labels.group }} than its leader
+          summary: Node {{ $labels.peer }} has diverged from the leader of group {{ $labels.group }}
           description: >-
-            {{ $labels.instance }} and node {{ $labels.peer }} applied the same entries and have different states. Keep the data directories
-            of all nodes.
+            {{ $labels.instance }} and node {{ $labels.peer }} applied the same entries but have different states. Preserve the data
+            directories of all nodes.
           runbook: docs/operations.md#two-histories
 
       - alert: HoldfastReplicaBehind
@@ -68,10 +71,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.instance }} lags behind in group {{ $labels.group }}
+          summary: Node {{ $labels.instance }} is lagging in group {{ $labels.group }}
           description: >-
-            {{ $labels.instance }} still lacks {{ $value }} entries that another node had ten minutes ago. Until it has them, the loss of
-            another node may stop the group.
+            {{ $labels.instance }} has not applied {{ $value }} entries that another node had applied ten minutes ago. Until it catches up,
+            another node failure may make the group unavailable.
           runbook: docs/monitoring.md#a-replica-lags-behind
 
       - alert: HoldfastLeadershipUnstable
@@ -79,10 +82,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Group {{ $labels.group }} of {{ $labels.job }} elects leaders again and again
+          summary: Group {{ $labels.group }} of {{ $labels.job }} has frequent leader elections
           description: >-
-            There were elections in group {{ $labels.group }} at {{ $value }} moments of the last hour, and writes waited each time. Look for
-            a slow disk, a slow link, or a node without CPU time.
+            The term of group {{ $labels.group }} changed {{ $value }} times in the last hour, and each election delays writes. Check for a
+            slow disk, a slow network or CPU starvation.
           runbook: docs/operations.md#when-a-leader-fails
 
       - alert: HoldfastTwoNodes
@@ -92,7 +95,7 @@ groups:
           severity: ticket
         annotations:
           summary: Cluster {{ $labels.job }} has only two nodes
-          description: The loss of either node stops the cluster. Add a third.
+          description: The cluster loses its quorum if either node fails. Add a third node.
           runbook: docs/clusters.md#add-a-node
 
       - alert: HoldfastVersionsDiffer
@@ -101,8 +104,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: An upgrade of {{ $labels.job }} is unfinished
-          description: The nodes have run {{ $value }} versions for six hours. New log formats wait until all nodes are upgraded.
+          summary: The upgrade of {{ $labels.job }} is incomplete
+          description: >-
+            The nodes have been running {{ $value }} different versions for six hours. New log formats are enabled only when all nodes are
+            upgraded.
           runbook: docs/operations.md#restart-and-upgrade-one-node-after-the-other
 
       - alert: HoldfastNotScraped
@@ -111,8 +116,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Prometheus scrapes no node
-          description: There is no scrape job whose name begins with "holdfast", so none of the other alerts can fire.
+          summary: Prometheus is not scraping any Holdfast node
+          description: No scrape job has a name that begins with "holdfast", so no other alert can fire.
           runbook: docs/monitoring.md#scrape
 
   - name: holdfast-node
@@ -125,10 +130,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.instance }} has started again
+          summary: Node {{ $labels.instance }} has restarted
           description: >-
-            The process that began {{ $value | humanizeDuration }} before this one has ended. If nobody ended it, the last lines of its log say
-            why.
+            The previous process started {{ $value | humanizeDuration }} before the current one. If the restart was not planned, check the
+            end of its log.
           runbook: docs/operations.md#starting-and-stopping
 
       - alert: HoldfastFileDescriptors
@@ -138,7 +143,8 @@ groups:
           severity: ticket
         annotations:
           summary: Node {{ $labels.instance }} is running out of file descriptors
-          description: "{{ $value | humanizePercentage }} are in use. At the limit the node accepts no more connections."
+          description: >-
+            {{ $value | humanizePercentage }} of its file descriptors are in use. At the limit, the node cannot accept connections.
           runbook: docs/operations.md#starting-and-stopping
 
       # Relative to the lifetime: tools renew a certificate when a third is left. The fixed times are for nodes of earlier versions.
@@ -167,7 +173,7 @@ groups:
           severity: page
         annotations:
           summary: The certificate of node {{ $labels.instance }} expires within a day
-          description: It expires in {{ $value | humanizeDuration }}. Then clients and other nodes refuse the connection.
+          description: It expires in {{ $value | humanizeDuration }}. After that, clients and peers reject connections to this node.
           runbook: docs/monitoring.md#a-certificate-expires
 
       - alert: HoldfastConnectionLimit
@@ -175,7 +181,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.instance }} rejects connections
+          summary: Node {{ $labels.instance }} is rejecting connections
           description: It has reached http.max_connections.
           runbook: docs/operations.md#connections
 
@@ -184,9 +190,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Log lines of node {{ $labels.instance }} are lost
+          summary: Node {{ $labels.instance }} is dropping log lines
           description: >-
-            About {{ $value | humanize }} lines were dropped in 15 minutes, because what reads the node's standard error is too slow.
+            About {{ $value | humanize }} lines were dropped in 15 minutes, because the consumer of the node's standard error is too slow.
           runbook: docs/operations.md#log
 
   - name: holdfast-disk
@@ -197,7 +203,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.instance }} refuses appends because its disk is full
+          summary: Node {{ $labels.instance }} is rejecting appends because its disk is full
           description: Node {{ $labels.instance }} transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
           runbook: docs/operations.md#disks
 
@@ -208,7 +214,9 @@ groups:
           severity: page
         annotations:
           summary: The disk of node {{ $labels.instance }} is nearly full
-          description: "{{ $value | humanizePercentage }} are free. The disks of a cluster fill together, and then it refuses appends."
+          description: >-
+            {{ $value | humanizePercentage }} of the disk is free. All nodes fill at the same rate, and the cluster rejects appends when
+            their disks are full.
           runbook: docs/operations.md#disks
 
       - alert: HoldfastDiskFilling
@@ -217,18 +225,20 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: The disk of node {{ $labels.instance }} fills up
-          description: "{{ $value | humanizePercentage }} are free. Delete or trim streams, move old bytes to a bucket, or enlarge the disk."
+          summary: The disk of node {{ $labels.instance }} is filling up
+          description: >-
+            {{ $value | humanizePercentage }} of the disk is free. Delete or trim streams, tier cold data to an object store, or enlarge the
+            disk.
           runbook: docs/operations.md#disks
 
-      # The node ends soon after, so that a later scrape may find nothing.
+      # The node exits soon after, so that a later scrape may find nothing.
       - alert: HoldfastJournalPoisoned
         expr: max_over_time(holdfast_journal_poisoned[10m]) > 0
         labels:
           severity: page
         annotations:
           summary: The disk of node {{ $labels.instance }} failed
-          description: A write or a sync of the journal failed, and the node ends. Check the disk before it starts again.
+          description: A journal write or sync failed, and the node exits. Check the disk before you restart the node.
           runbook: docs/operations.md#a-node-is-lost
 
       - alert: HoldfastCorruptionUnrepaired
@@ -256,8 +266,9 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: The disk of node {{ $labels.instance }} takes no writes
-          description: A write has waited for {{ $value | humanizeDuration }}. The node has handed its groups over, if others run.
+          summary: The disk of node {{ $labels.instance }} is stalled
+          description: >-
+            A write has been pending for {{ $value | humanizeDuration }}. The node transfers leadership if other nodes are available.
           runbook: docs/operations.md#when-a-leader-fails
 
       - alert: HoldfastSlowSyncs
@@ -267,12 +278,12 @@ groups:
           severity: ticket
         annotations:
           summary: The disk of node {{ $labels.instance }} is slow
-          description: More than 1 % of its syncs take longer than a second, and appends wait for them.
+          description: The 99th percentile of sync latency exceeds one second, which delays appends.
           runbook: docs/performance.md
 
   - name: holdfast-requests
     rules:
-      # Without refusals that are due to the client.
+      # Excludes rejections that the client causes.
       - alert: HoldfastManyErrors
         expr: >-
           sum by (job, instance) (rate(holdfast_http_rejections_total{reason!~"body_.*|json_.*|stream_full|rate_limited|quota_exceeded|not_implemented"}[5m]))
@@ -281,9 +292,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.instance }} fails many requests
+          summary: Node {{ $labels.instance }} has a high error rate
           description: >-
-            {{ $value | humanizePercentage }} of the requests fail for the server's sake. The metric holdfast_http_rejections_total says why.
+            {{ $value | humanizePercentage }} of requests fail with a server-side error. See holdfast_http_rejections_total for the error
+            codes.
           runbook: docs/errors.md
 
       # A series that wasn't there before has no increase yet.
@@ -294,9 +306,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.instance }} answers 500 {{ $labels.reason }}
+          summary: Node {{ $labels.instance }} is returning 500 {{ $labels.reason }}
           description: >-
-            "read_failed" means damaged data on this node or in the cold store, "internal" a fault of the program. The node's log has the
+            "read_failed" indicates corrupt data on this node or in the object store, and "internal" indicates a bug. See the node's log for
             details.
           runbook: docs/errors.md
 
@@ -307,7 +319,7 @@ groups:
           severity: ticket
         annotations:
           summary: Node {{ $labels.instance }} is overloaded
-          description: It has refused {{ $value | humanize }} requests a second with 503 backpressure for ten minutes.
+          description: It has rejected {{ $value | humanize }} requests per second with 503 backpressure for ten minutes.
           runbook: docs/monitoring.md#a-node-is-overloaded
 
       - alert: HoldfastSlowReads
@@ -317,7 +329,7 @@ groups:
           severity: ticket
         annotations:
           summary: Reads from node {{ $labels.instance }} are slow
-          description: More than 1 % of the reads wait longer than a second for the first byte.
+          description: The 99th percentile of the time to first byte exceeds one second.
           runbook: docs/monitoring.md#a-node-is-overloaded
 
   - name: holdfast-cold-store
@@ -327,10 +339,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Objects of {{ $labels.job }} are missing or damaged
+          summary: Objects of {{ $labels.job }} are missing or corrupt
           description: >-
-            {{ $labels.instance }} read {{ $value | humanize }} times in an hour what another program deleted or changed in the bucket. Stop that
-            program first.
+            {{ $value | humanize }} reads by {{ $labels.instance }} in the last hour found objects that another program deleted or modified
+            in the S3 bucket. Stop that program first.
           runbook: docs/cold.md#what-can-go-wrong
 
       - alert: HoldfastColdStoreFails
@@ -339,9 +351,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: The cold store fails for node {{ $labels.instance }}
+          summary: Object store requests from node {{ $labels.instance }} are failing
           description: >-
-            {{ $value | humanize }} calls a second have failed for 15 minutes. Old bytes can't be read, and new ones fill the journal.
+            Requests have failed at a rate of {{ $value | humanize }} per second for 15 minutes. Cold data cannot be read, and new data
+            accumulates in the journal.
           runbook: docs/cold.md#what-can-go-wrong
 
       # Only leaders know how far their groups are backed up, and a new one doesn't while the cold store fails.
@@ -353,7 +366,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: The backup of group {{ $labels.group }} of {{ $labels.job }} lags behind
+          summary: The backup of group {{ $labels.group }} of {{ $labels.job }} is lagging
           description: >-
-            {{ $value }} entries have not been backed up for more than ten minutes. They would be lost with the disks of all nodes.
+            {{ $value }} entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
           runbook: docs/backup.md#what-comes-back

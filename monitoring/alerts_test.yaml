@@ -15,8 +15,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "b:4437" }
             exp_annotations:
-              summary: Node b:4437 does not answer
-              description: Prometheus got no metrics from b:4437 for two minutes. A cluster of three stops with the next loss.
+              summary: Node b:4437 is unreachable
+              description: >-
+                Prometheus has failed to scrape b:4437 for two minutes. A three-node cluster loses its quorum if another node fails.
               runbook: docs/operations.md#a-node-is-lost
   # A link fails between two nodes that both answer Prometheus.
   - interval: 1m
@@ -32,10 +33,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437", peer: "2" }
             exp_annotations:
-              summary: Node a:4437 can't reach node 2
+              summary: Node a:4437 cannot reach node 2
               description: >-
-                Every node answers Prometheus, but a:4437 has no connection to node 2: either the network between them fails, or that
-                node is down and Prometheus doesn't scrape it.
+                All scrape targets are up, but a:4437 has no connection to node 2. Either the network between them has failed, or that node
+                is down and is not a scrape target.
               runbook: docs/operations.md#when-a-leader-fails
   # A peer is away because its node is down.
   - interval: 1m
@@ -59,8 +60,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: Node a:4437 reaches no majority
-              description: a:4437 reaches 0% of the other nodes. It refuses writes and linearizable reads.
+              summary: Node a:4437 cannot reach a quorum
+              description: a:4437 is connected to 0% of its peers. It rejects writes and linearizable reads.
               runbook: docs/operations.md#a-node-is-lost
   # Group 1 loses its leader, group 0 is led by another node.
   - interval: 1m
@@ -77,7 +78,7 @@ tests:
           - exp_labels: { severity: page, job: holdfast, group: "1" }
             exp_annotations:
               summary: Group 1 of holdfast has no leader
-              description: No node leads group 1, so its streams can't be written. /readyz/cluster of any node says why.
+              description: Group 1 has no leader, so writes to its streams fail. /readyz/cluster on any node reports the cause.
               runbook: docs/operations.md#when-a-leader-fails
   # A leader finds a replica with another state.
   - interval: 1m
@@ -90,8 +91,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437", group: "2", peer: "3" }
             exp_annotations:
-              summary: Node 3 has another state of group 2 than its leader
-              description: a:4437 and node 3 applied the same entries and have different states. Keep the data directories of all nodes.
+              summary: Node 3 has diverged from the leader of group 2
+              description: a:4437 and node 3 applied the same entries but have different states. Preserve the data directories of all nodes.
               runbook: docs/operations.md#two-histories
   # One replica stops applying, the other is a minute behind.
   - interval: 1m
@@ -106,10 +107,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "c:4437", group: "0" }
             exp_annotations:
-              summary: Node c:4437 lags behind in group 0
+              summary: Node c:4437 is lagging in group 0
               description: >-
-                c:4437 still lacks 100 entries that another node had ten minutes ago. Until it has them, the loss of another node may
-                stop the group.
+                c:4437 has not applied 100 entries that another node had applied ten minutes ago. Until it catches up, another node failure
+                may make the group unavailable.
               runbook: docs/monitoring.md#a-replica-lags-behind
   # Group 0 elects every five minutes, group 1 twice.
   - interval: 1m
@@ -123,10 +124,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, group: "0" }
             exp_annotations:
-              summary: Group 0 of holdfast elects leaders again and again
+              summary: Group 0 of holdfast has frequent leader elections
               description: >-
-                There were elections in group 0 at 12 moments of the last hour, and writes waited each time. Look for a slow disk, a
-                slow link, or a node without CPU time.
+                The term of group 0 changed 12 times in the last hour, and each election delays writes. Check for a slow disk, a slow
+                network or CPU starvation.
               runbook: docs/operations.md#when-a-leader-fails
   # A cluster of two nodes beside one of three and a single node.
   - interval: 1m
@@ -144,7 +145,7 @@ tests:
           - exp_labels: { severity: ticket, job: holdfast }
             exp_annotations:
               summary: Cluster holdfast has only two nodes
-              description: The loss of either node stops the cluster. Add a third.
+              description: The cluster loses its quorum if either node fails. Add a third node.
               runbook: docs/clusters.md#add-a-node
   # One of two nodes is upgraded, and all of another cluster.
   - interval: 1m
@@ -159,8 +160,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast }
             exp_annotations:
-              summary: An upgrade of holdfast is unfinished
-              description: The nodes have run 2 versions for six hours. New log formats wait until all nodes are upgraded.
+              summary: The upgrade of holdfast is incomplete
+              description: >-
+                The nodes have been running 2 different versions for six hours. New log formats are enabled only when all nodes are
+                upgraded.
               runbook: docs/operations.md#restart-and-upgrade-one-node-after-the-other
   # Only another program is scraped.
   - interval: 1m
@@ -173,8 +176,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
-              summary: Prometheus scrapes no node
-              description: There is no scrape job whose name begins with "holdfast", so none of the other alerts can fire.
+              summary: Prometheus is not scraping any Holdfast node
+              description: No scrape job has a name that begins with "holdfast", so no other alert can fire.
               runbook: docs/monitoring.md#scrape
   # A node is scraped, though it is down.
   - interval: 1m
@@ -194,9 +197,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: Node a:4437 has started again
+              summary: Node a:4437 has restarted
               description: >-
-                The process that began 1h 0m 0s before this one has ended. If nobody ended it, the last lines of its log say why.
+                The previous process started 1h 0m 0s before the current one. If the restart was not planned, check the end of its log.
               runbook: docs/operations.md#starting-and-stopping
   # One node uses 90 % of its descriptors, another half.
   - interval: 1m
@@ -213,7 +216,7 @@ tests:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: Node a:4437 is running out of file descriptors
-              description: 90% are in use. At the limit the node accepts no more connections.
+              description: 90% of its file descriptors are in use. At the limit, the node cannot accept connections.
               runbook: docs/operations.md#starting-and-stopping
   # One certificate has six days left, another sixty.
   - interval: 1m
@@ -243,7 +246,7 @@ tests:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: The certificate of node a:4437 expires within a day
-              description: It expires in 11h 50m 0s. Then clients and other nodes refuse the connection.
+              description: It expires in 11h 50m 0s. After that, clients and peers reject connections to this node.
               runbook: docs/monitoring.md#a-certificate-expires
   # Certificates for 24 hours, one new and one with three hours left; and one for 90 days with 20 left.
   - interval: 1m
@@ -270,7 +273,7 @@ tests:
           - exp_labels: { severity: page, job: holdfast, instance: "b:4437" }
             exp_annotations:
               summary: The certificate of node b:4437 expires within a day
-              description: It expires in 1h 40m 0s. Then clients and other nodes refuse the connection.
+              description: It expires in 1h 40m 0s. After that, clients and peers reject connections to this node.
               runbook: docs/monitoring.md#a-certificate-expires
   # A node reaches its connection limit. Failed handshakes do not count.
   - interval: 1m
@@ -284,7 +287,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437", reason: limit }
             exp_annotations:
-              summary: Node a:4437 rejects connections
+              summary: Node a:4437 is rejecting connections
               description: It has reached http.max_connections.
               runbook: docs/operations.md#connections
   # One node drops lines, another did so long ago.
@@ -299,8 +302,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: Log lines of node a:4437 are lost
-              description: About 150 lines were dropped in 15 minutes, because what reads the node's standard error is too slow.
+              summary: Node a:4437 is dropping log lines
+              description: About 150 lines were dropped in 15 minutes, because the consumer of the node's standard error is too slow.
               runbook: docs/operations.md#log
   # One of two nodes refuses appends.
   - interval: 1m
@@ -314,7 +317,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: Node a:4437 refuses appends because its disk is full
+              summary: Node a:4437 is rejecting appends because its disk is full
               description: Node a:4437 transfers leadership. Groups without a quorum of voters with free space reject appends with 507.
               runbook: docs/operations.md#disks
   # One node cannot repair two records; another repairs one within a minute.
@@ -358,7 +361,8 @@ tests:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: The disk of node a:4437 is nearly full
-              description: 10% are free. The disks of a cluster fill together, and then it refuses appends.
+              description: >-
+                10% of the disk is free. All nodes fill at the same rate, and the cluster rejects appends when their disks are full.
               runbook: docs/operations.md#disks
   # One disk has 20 % left, another 40 %.
   - interval: 1m
@@ -374,8 +378,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: The disk of node a:4437 fills up
-              description: 20% are free. Delete or trim streams, move old bytes to a bucket, or enlarge the disk.
+              summary: The disk of node a:4437 is filling up
+              description: 20% of the disk is free. Delete or trim streams, tier cold data to an object store, or enlarge the disk.
               runbook: docs/operations.md#disks
   # A node reports the failure once and ends.
   - interval: 1m
@@ -390,7 +394,7 @@ tests:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: The disk of node a:4437 failed
-              description: A write or a sync of the journal failed, and the node ends. Check the disk before it starts again.
+              description: A journal write or sync failed, and the node exits. Check the disk before you restart the node.
               runbook: docs/operations.md#a-node-is-lost
   # One disk stalls, another was slow once.
   - interval: 1m
@@ -404,8 +408,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: The disk of node a:4437 takes no writes
-              description: A write has waited for 2m 30s. The node has handed its groups over, if others run.
+              summary: The disk of node a:4437 is stalled
+              description: A write has been pending for 2m 30s. The node transfers leadership if other nodes are available.
               runbook: docs/operations.md#when-a-leader-fails
   # 2 % of one node's syncs take longer than a second, none of another's.
   - interval: 1m
@@ -426,7 +430,7 @@ tests:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: The disk of node a:4437 is slow
-              description: More than 1 % of its syncs take longer than a second, and appends wait for them.
+              description: The 99th percentile of sync latency exceeds one second, which delays appends.
               runbook: docs/performance.md
   # One node refuses every tenth request, the clients of another send bodies that are too large.
   - interval: 1m
@@ -443,8 +447,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: Node a:4437 fails many requests
-              description: 10% of the requests fail for the server's sake. The metric holdfast_http_rejections_total says why.
+              summary: Node a:4437 has a high error rate
+              description: 10% of requests fail with a server-side error. See holdfast_http_rejections_total for the error codes.
               runbook: docs/errors.md
   # A first failure, a further one, and one of long ago.
   - interval: 1m
@@ -460,17 +464,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437", reason: internal }
             exp_annotations:
-              summary: Node a:4437 answers 500 internal
+              summary: Node a:4437 is returning 500 internal
               description: >-
-                "read_failed" means damaged data on this node or in the cold store, "internal" a fault of the program. The node's log
-                has the details.
+                "read_failed" indicates corrupt data on this node or in the object store, and "internal" indicates a bug. See the node's log
+                for details.
               runbook: docs/errors.md
           - exp_labels: { severity: ticket, job: holdfast, instance: "b:4437", reason: read_failed }
             exp_annotations:
-              summary: Node b:4437 answers 500 read_failed
+              summary: Node b:4437 is returning 500 read_failed
               description: >-
-                "read_failed" means damaged data on this node or in the cold store, "internal" a fault of the program. The node's log
-                has the details.
+                "read_failed" indicates corrupt data on this node or in the object store, and "internal" indicates a bug. See the node's log
+                for details.
               runbook: docs/errors.md
   # One node refuses for a quarter of an hour, another for a minute.
   - interval: 1m
@@ -486,7 +490,7 @@ tests:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: Node a:4437 is overloaded
-              description: It has refused 2 requests a second with 503 backpressure for ten minutes.
+              description: It has rejected 2 requests per second with 503 backpressure for ten minutes.
               runbook: docs/monitoring.md#a-node-is-overloaded
   # 2 % of one node's reads take longer than a second; live reads may.
   - interval: 1m
@@ -505,7 +509,7 @@ tests:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: Reads from node a:4437 are slow
-              description: More than 1 % of the reads wait longer than a second for the first byte.
+              description: The 99th percentile of the time to first byte exceeds one second.
               runbook: docs/monitoring.md#a-node-is-overloaded
   # One node misses an object, another did so long ago.
   - interval: 1m
@@ -521,8 +525,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: Objects of holdfast are missing or damaged
-              description: a:4437 read 3 times in an hour what another program deleted or changed in the bucket. Stop that program first.
+              summary: Objects of holdfast are missing or corrupt
+              description: >-
+                3 reads by a:4437 in the last hour found objects that another program deleted or modified in the S3 bucket. Stop that
+                program first.
               runbook: docs/cold.md#what-can-go-wrong
   # Calls of one node keep failing, another had one failure.
   - interval: 1m
@@ -536,8 +542,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437" }
             exp_annotations:
-              summary: The cold store fails for node a:4437
-              description: 1 calls a second have failed for 15 minutes. Old bytes can't be read, and new ones fill the journal.
+              summary: Object store requests from node a:4437 are failing
+              description: >-
+                Requests have failed at a rate of 1 per second for 15 minutes. Cold data cannot be read, and new data accumulates in the
+                journal.
               runbook: docs/cold.md#what-can-go-wrong
   # The backup of group 0 stops, and its new leader knows of none; that of group 1 is two minutes old.
   - interval: 1m
@@ -554,6 +562,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: holdfast, group: "0" }
             exp_annotations:
-              summary: The backup of group 0 of holdfast lags behind
-              description: 100 entries have not been backed up for more than ten minutes. They would be lost with the disks of all nodes.
+              summary: The backup of group 0 of holdfast is lagging
+              description: >-
+                100 entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
               runbook: docs/backup.md#what-comes-back

@@ -25,10 +25,10 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
-    /// Only report what would be kept and what may be lost.
+    /// Report what would be kept and what may be lost, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Print JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -46,12 +46,12 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     }
     print(format_args!("{report}\n"))?;
     if args.dry_run {
-        return print("This was a dry run: nothing has changed.");
+        return print("Dry run: nothing was changed.");
     }
     print(format_args!(
-        "Start node {} with the same settings (`holdfast serve`): it completes the recovery, and serves as a cluster of one node. To grow \
-         it again, start other nodes with empty data directories. Keep the former directories until you know that nothing is missing, and \
-         never start them again.",
+        "Start node {} with the same settings (`holdfast serve`) to complete the recovery. It then runs as a single-node cluster; to add \
+         nodes, start them with empty data directories. Keep the old directories until you have verified that no data is missing, and never \
+         start a node with them.",
         report.node
     ))
 }

@@ -4,6 +4,7 @@
 use std::{
     env, fs,
     io::{self, Read},
+    net::SocketAddr,
     os::unix::process::CommandExt,
     path::{self, Path, PathBuf},
     process::{Command, Stdio},
@@ -12,7 +13,10 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use net::rt::{self, Instant, TcpListener};
-use node::{config::Config, operations::RestartCheck};
+use node::{
+    config::Config,
+    operations::{RestartCheck, RestartCheckError},
+};
 
 use crate::{Failure, check::listen_addresses, log, settings::ConfigArgs};
 
@@ -43,7 +47,28 @@ pub(crate) fn start_again(binary: &Path) -> Failure {
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_default();
     let error = Command::new(binary).arg0(name).args(arguments).exec();
-    Failure::failed(format!("{} cannot be started again: {error}", binary.display()))
+    Failure::failed(format!("failed to execute {}: {error}", binary.display()))
+}
+
+/// Why the next start would fail.
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    #[error("`{} {name}` failed: {reason}", binary.display())]
+    Command {
+        binary: PathBuf,
+        name: &'static str,
+        reason: String,
+    },
+    #[error("{} is not a Holdfast binary", .0.display())]
+    NotHoldfast(PathBuf),
+    #[error("server.data_dir has changed from {from} to {to}, and a rolling restart does not move data")]
+    DataDirChanged { from: String, to: String },
+    #[error("{key}: cannot listen on {address}: {error}")]
+    Listen {
+        key: &'static str,
+        address: SocketAddr,
+        error: io::Error,
+    },
 }
 
 /// What [`start_again`] would run.
@@ -54,13 +79,13 @@ pub(crate) struct NextStart {
 }
 
 impl RestartCheck for NextStart {
-    fn run(&self) -> BoxFuture<'_, Result<String, String>> {
+    fn run(&self) -> BoxFuture<'_, Result<String, RestartCheckError>> {
         Box::pin(async move {
             let version = self
                 .output("version", Command::new(&self.binary).arg("version"))
                 .await?;
             let Some(version) = version.trim().strip_prefix("holdfast ") else {
-                return Err(format!("{} is not a Holdfast binary", self.binary.display()));
+                return Err(CheckError::NotHoldfast(self.binary.clone()).into());
             };
             // A file and variables instead of flags: every version accepts these, so a downgrade is checked, too.
             let mut check = Command::new(&self.binary);
@@ -79,8 +104,12 @@ impl RestartCheck for NextStart {
 
 impl NextStart {
     /// Runs a command of the binary, and returns its standard output if it succeeds.
-    async fn output(&self, name: &str, command: &mut Command) -> Result<String, String> {
-        let failed = |reason: &dyn std::fmt::Display| format!("`{} {name}` failed: {reason}", self.binary.display());
+    async fn output(&self, name: &'static str, command: &mut Command) -> Result<String, CheckError> {
+        let failed = |reason: &dyn std::fmt::Display| CheckError::Command {
+            binary: self.binary.clone(),
+            name,
+            reason: reason.to_string(),
+        };
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -101,7 +130,7 @@ impl NextStart {
             // It may have exited just now.
             let _ = child.kill();
             drop(rt::blocking(move || child.wait()));
-            return Err(failed(&format_args!("it did not finish within {CHECK_TIMEOUT:?}")));
+            return Err(failed(&format_args!("timed out after {CHECK_TIMEOUT:?}")));
         };
         match finished.map_err(|error| failed(&error))? {
             (status, stdout, _) if status.success() => Ok(stdout),
@@ -110,12 +139,13 @@ impl NextStart {
     }
 
     /// Checks what `config check` cannot know: that the node keeps its data, and that its new addresses are free.
-    async fn check_against_running(&self, next: &Config) -> Result<(), String> {
+    async fn check_against_running(&self, next: &Config) -> Result<(), CheckError> {
         let (from, to) = (&self.running.server.data_dir, &next.server.data_dir);
         if fs::canonicalize(from).ok() != fs::canonicalize(to).ok() {
-            return Err(format!(
-                "server.data_dir has changed from {from} to {to}, and a rolling restart does not move data"
-            ));
+            return Err(CheckError::DataDirChanged {
+                from: from.clone(),
+                to: to.clone(),
+            });
         }
         let in_use = listen_addresses(&self.running);
         for (key, wanted) in listen_addresses(next) {
@@ -124,7 +154,11 @@ impl NextStart {
                 address.set_port(0);
             }
             let bound = TcpListener::bind(&address.to_string()).await;
-            bound.map_err(|error| format!("{key}: cannot listen on {wanted}: {error}"))?;
+            bound.map_err(|error| CheckError::Listen {
+                key,
+                address: wanted,
+                error,
+            })?;
         }
         Ok(())
     }

@@ -57,11 +57,11 @@ impl FromStr for UniqueId {
 
     fn from_str(text: &str) -> Result<UniqueId, Self::Err> {
         if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err("not 32 hexadecimal digits");
+            return Err("expected 32 hexadecimal digits");
         }
         u128::from_str_radix(text, 16)
             .map(UniqueId)
-            .map_err(|_| "not 32 hexadecimal digits")
+            .map_err(|_| "expected 32 hexadecimal digits")
     }
 }
 

@@ -8,6 +8,7 @@
 //! | [`operations`] | adding, replacing and removing nodes |
 //! | [`backup`], `tiering` | backup and restore of a cluster; moving old bytes to the object store |
 //! | [`service`] | what one request does, here or through the leader |
+//! | [`admin_api`] | the requests and responses of `/cluster/…`, shared with clients |
 //! | [`replication`] | Raft groups: consensus, log, state machine, snapshots |
 //! | [`objects`] | the object store client and its caches |
 //! | [`cluster`], [`peer`], [`identity`] | membership and bootstrap; connections between nodes; what a node says of itself |
@@ -21,6 +22,7 @@
 
 pub mod access;
 mod admin;
+pub mod admin_api;
 pub mod backup;
 pub mod cluster;
 pub mod config;
@@ -42,5 +44,5 @@ mod timestamp;
 pub mod traces;
 
 pub use admin::{ProcessFigures, credential_warnings};
-pub use server::{Ending, Environment, Node, StartError};
+pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};
 pub use service::NodeStatus;

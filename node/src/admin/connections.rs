@@ -14,7 +14,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const METRICS: &[Metric<ConnectionCounts>] = metric_table! {
     Gauge "holdfast_connections" "Open client connections that count against http.max_connections." |counts| counts.open();
     Gauge "holdfast_connections_max" "The effective http.max_connections." |counts| counts.max;
-    Counter "holdfast_connections_rejected_total" "Connections that were rejected." |counts| {
+    Counter "holdfast_connections_rejected_total" "Rejected connections, by reason." |counts| {
         let rejected = *counts.rejected();
         Samples::labelled(Rejection::ALL.map(|reason| (vec![("reason", reason.label().to_owned())], rejected[reason as usize].total)))
     };

@@ -47,12 +47,7 @@ async fn slow_syncs(service: &Service) {
     loop {
         let slow = service.groups.journal().slow_syncs().await;
         let longest_ms = u64::try_from(slow.longest.as_millis()).unwrap_or(u64::MAX);
-        tracing::warn!(
-            event = "slow_sync",
-            longest_ms,
-            count = slow.count,
-            "the disk took long to sync"
-        );
+        tracing::warn!(event = "slow_sync", longest_ms, count = slow.count, "slow disk sync");
         rt::sleep(SLOW_SYNC_INTERVAL).await;
     }
 }

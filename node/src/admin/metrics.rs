@@ -17,114 +17,117 @@ use crate::{
 const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_build_info" "Always 1; the version is a label."
         |_| Samples::labelled([(vec![("version", env!("CARGO_PKG_VERSION").to_owned())], 1)]);
-    Gauge "holdfast_live_readers" "Readers that wait at the tail of a stream." |node| node.service.tails.waiters();
-    Gauge "holdfast_tail_cache_bytes" "Newest bytes of streams kept in memory." |node| node.service.groups.tail_bytes();
+    Gauge "holdfast_live_readers" "Readers waiting at the tail of a stream." |node| node.service.tails.waiters();
+    Gauge "holdfast_tail_cache_bytes" "Size of the tail cache, in bytes." |node| node.service.groups.tail_bytes();
 
-    Counter "holdfast_journal_records_total" "Records made durable." |node| node.journal().totals().records;
-    Counter "holdfast_journal_bytes_total" "Bytes made durable." |node| node.journal().totals().bytes;
-    Counter "holdfast_journal_syncs_total" "Batches made durable, each with one write and one sync."
+    Counter "holdfast_journal_records_total" "Records written and synced to the journal." |node| node.journal().totals().records;
+    Counter "holdfast_journal_bytes_total" "Bytes written and synced to the journal." |node| node.journal().totals().bytes;
+    Counter "holdfast_journal_syncs_total" "Journal syncs; each covers one batch of records."
         |node| node.journal().totals().syncs;
-    Gauge "holdfast_journal_segments" "Segments on the disk." |node| node.journal().segments().len();
-    Gauge "holdfast_journal_segment_bytes" "Bytes written to them."
+    Gauge "holdfast_journal_segments" "Number of journal segments on disk." |node| node.journal().segments().len();
+    Gauge "holdfast_journal_segment_bytes" "Total size of the journal segments, in bytes."
         |node| node.journal().segments().iter().map(|segment| segment.bytes).sum::<u64>();
-    Gauge "holdfast_journal_queued_bytes" "Bytes that wait for the disk." |node| node.journal().queued_bytes();
-    Gauge "holdfast_journal_poisoned" "1 if a write or a sync failed: the node is ending."
+    Gauge "holdfast_journal_queued_bytes" "Bytes queued for writing to the journal." |node| node.journal().queued_bytes();
+    Gauge "holdfast_journal_poisoned" "1 if a journal write or sync failed; the node then exits."
         |node| u8::from(node.journal().poisoned().is_some());
-    Histogram "holdfast_journal_sync_seconds" "How long the disk took for each sync." |node| {
+    Histogram "holdfast_journal_sync_seconds" "Latency of journal syncs." |node| {
         let syncs = node.journal().sync_times();
         Samples::histogram(Vec::new(), &SYNC_BOUNDS_US, &syncs.buckets, syncs.total)
     };
-    Gauge "holdfast_journal_oldest_wait_seconds" "How long the oldest write that is not durable has waited for that."
+    Gauge "holdfast_journal_oldest_wait_seconds" "Age of the oldest write that is not yet durable."
         |node| node.journal().stalled_for().as_secs_f64();
-    Gauge "holdfast_disk_free_bytes" "Free bytes on the disk of the data directory."
+    Gauge "holdfast_disk_free_bytes" "Free space on the file system of the data directory, in bytes."
         |node| Samples::optional(node.journal().space().map(|space| space.free));
-    Gauge "holdfast_disk_size_bytes" "The size of that disk."
+    Gauge "holdfast_disk_size_bytes" "Size of the file system of the data directory, in bytes."
         |node| Samples::optional(node.journal().space().map(|space| space.total));
-    Gauge "holdfast_disk_refuses_appends" "1 while appends are refused because the disk is nearly full."
+    Gauge "holdfast_disk_refuses_appends" "1 while the disk is nearly full; the node then transfers leadership or rejects appends."
         |node| u8::from(node.journal().is_short_of_space());
 
-    Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not repaired yet." |node| node.integrity.corrupt;
-    Counter "holdfast_journal_corruptions_total" "Corrupt records found." |node| node.integrity.found;
+    Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not yet repaired." |node| node.integrity.corrupt;
+    Counter "holdfast_journal_corruptions_total" "Corrupt records detected." |node| node.integrity.found;
     Counter "holdfast_journal_repairs_total" "Corrupt records repaired from an intact copy." |node| node.integrity.repaired;
-    Counter "holdfast_scrub_bytes_total" "Bytes of the journal that scrubs have verified." |node| node.integrity.scrubbed_bytes;
-    Counter "holdfast_scrub_passes_total" "Complete passes over the journal." |node| node.integrity.scrub_passes;
-    Gauge "holdfast_scrub_age_seconds" "The time since the last complete pass; absent before the first."
+    Counter "holdfast_scrub_bytes_total" "Journal bytes verified by scrubs." |node| node.integrity.scrubbed_bytes;
+    Counter "holdfast_scrub_passes_total" "Completed scrubs of the journal." |node| node.integrity.scrub_passes;
+    Gauge "holdfast_scrub_age_seconds" "Time since the last completed scrub; absent before the first."
         |node| Samples::optional(node.integrity.since_last_pass.map(|age| age.as_secs_f64()));
 
-    Gauge "holdfast_certificate_expiry_seconds" "When the certificate of this node expires, in Unix seconds." |node| {
+    Gauge "holdfast_certificate_expiry_seconds" "Expiry time of the node's certificate, in Unix seconds." |node| {
         let expires_ms = node.service.encryption.as_ref().and_then(|encryption| encryption.expires_ms());
         Samples::optional(expires_ms.map(|ms| ms / 1000))
     };
-    Gauge "holdfast_certificate_valid_from_seconds" "When the certificate of this node became valid, in Unix seconds." |node| {
+    Gauge "holdfast_certificate_valid_from_seconds" "Start of the validity period of the node's certificate, in Unix seconds." |node| {
         let valid_from_ms = node.service.encryption.as_ref().and_then(|encryption| encryption.valid_from_ms());
         Samples::optional(valid_from_ms.map(|ms| ms / 1000))
     };
 
-    Gauge "holdfast_raft_term" "The term this node is in." |node| node.each_group(|group| group.term);
-    Gauge "holdfast_raft_leads" "1 if this node leads the group." |node| {
+    Gauge "holdfast_raft_term" "Current Raft term." |node| node.each_group(|group| group.term);
+    Gauge "holdfast_raft_leads" "1 if this node is the leader of the group." |node| {
         let own_id = node.service.membership.member_id();
         node.each_group(|group| u8::from(group.leader == Some(own_id)))
     };
-    Gauge "holdfast_raft_leader_known" "1 if this node knows which one leads the group."
+    Gauge "holdfast_raft_leader_known" "1 if this node knows the leader of the group."
         |node| node.each_group(|group| u8::from(group.leader.is_some()));
-    Gauge "holdfast_raft_log_entries" "One past the last entry of the log."
+    Gauge "holdfast_raft_log_entries" "Last log index plus 1."
         |node| node.each_group(|group| one_past(group.last_log));
-    Gauge "holdfast_raft_committed_entries" "One past the last entry known here to be committed."
+    Gauge "holdfast_raft_committed_entries" "Last committed index known to this node, plus 1."
         |node| node.each_group(|group| one_past(group.committed));
-    Gauge "holdfast_raft_applied_entries" "One past the last entry applied here."
+    Gauge "holdfast_raft_applied_entries" "Last applied index plus 1."
         |node| node.each_group(|group| one_past(group.applied));
-    Gauge "holdfast_raft_caught_up" "1 if this node has caught up since its start, and is not far behind the leader."
+    Gauge "holdfast_raft_caught_up" "1 if this node has caught up since it started, and is not lagging the leader."
         |node| node.each_group(|group| u8::from(node.service.leaders.is_caught_up(group.group)));
-    Gauge "holdfast_raft_flushed_entries" "One past the last entry whose effect survives without the log."
+    Gauge "holdfast_raft_flushed_entries" "Last index whose effect is durable without the log, plus 1."
         |node| node.each_group(|group| one_past(group.flushed));
-    Gauge "holdfast_raft_purged_entries" "One past the last entry that the log no longer holds."
+    Gauge "holdfast_raft_purged_entries" "Last purged index plus 1."
         |node| node.each_group(|group| one_past(group.purged));
-    Counter "holdfast_raft_snapshots_installed_total" "Snapshots of other nodes installed here."
+    Counter "holdfast_raft_snapshots_installed_total" "Raft snapshots installed from other nodes."
         |node| node.each_group(|group| group.snapshots);
-    Counter "holdfast_raft_snapshot_bytes_total" "Bytes of streams that other nodes sent with snapshots."
+    Counter "holdfast_raft_snapshot_bytes_total" "Stream bytes received in Raft snapshots."
         |node| node.each_group(|group| group.snapshot_bytes);
-    Gauge "holdfast_raft_digest_differs" "1 if the peer came to another state of the group by the same entries." |node| {
+    Gauge "holdfast_raft_digest_differs" "1 if the peer has applied the same entries but has a different state." |node| {
         let differences = node.service.groups.diverged_replicas().into_iter();
         Samples::labelled(differences.map(|found| {
             (vec![("group", found.group.to_string()), ("peer", node_number(found.node).to_string())], 1)
         }))
     };
 
-    Gauge "holdfast_peer_connected" "1 if this node can ask the peer."
+    Gauge "holdfast_peer_connected" "1 if this node can send requests to the peer."
         |node| node.each_peer(|peer| Some(u8::from(peer.state == PeerState::Connected)));
-    Gauge "holdfast_peer_queued_bytes" "Bytes that wait to be sent to the peer."
+    Gauge "holdfast_peer_queued_bytes" "Bytes queued for sending to the peer."
         |node| node.each_peer(|peer| Some(peer.queued_bytes));
-    Gauge "holdfast_peer_round_trip_seconds" "How long the peer's last answer to a heartbeat, a vote or a ping took."
+    Gauge "holdfast_peer_round_trip_seconds" "Round-trip time of the last heartbeat, vote or ping to the peer."
         |node| node.each_peer(|peer| peer.round_trip_us.map(|us| us as f64 / 1e6));
-    Gauge "holdfast_peer_last_answer_seconds" "The time since the peer last answered anything."
+    Gauge "holdfast_peer_last_answer_seconds" "Time since the last response from the peer."
         |node| node.each_peer(|peer| peer.last_answer_ms.map(|ms| ms as f64 / 1e3));
 
-    Gauge "holdfast_hot_bytes" "Bytes of streams in the journal." |node| node.each_tier(|tier| tier.hot_bytes);
-    Gauge "holdfast_cold_bytes" "Bytes of streams in the cold store." |node| node.each_tier(|tier| tier.cold_bytes);
-    Gauge "holdfast_cold_dead_bytes" "Bytes in objects of the cold store that nothing refers to any more."
+    Gauge "holdfast_hot_bytes" "Stream bytes in the journal." |node| node.each_tier(|tier| tier.hot_bytes);
+    Gauge "holdfast_cold_bytes" "Stream bytes in the object store." |node| node.each_tier(|tier| tier.cold_bytes);
+    Gauge "holdfast_cold_dead_bytes" "Unreferenced bytes in the group's objects."
         |node| node.each_tier(|tier| tier.dead_bytes);
-    Gauge "holdfast_cold_objects" "Objects of the cold store that the group refers to."
+    Gauge "holdfast_cold_objects" "Objects that the group references."
         |node| node.each_tier(|tier| tier.objects);
 
-    Counter "holdfast_cold_puts_total" "Objects put, each attempt counted." |node| node.traffic(|now| now.puts);
-    Counter "holdfast_cold_put_bytes_total" "Bytes of objects stored." |node| node.traffic(|now| now.put_bytes);
-    Counter "holdfast_cold_ahead_total" "Large bodies put before their log entries." |node| node.traffic(|now| now.ahead);
-    Counter "holdfast_cold_gets_total" "Ranges asked for, each attempt counted." |node| node.traffic(|now| now.gets);
-    Counter "holdfast_cold_get_bytes_total" "Bytes that came back." |node| node.traffic(|now| now.get_bytes);
-    Counter "holdfast_cold_cache_hits_total" "Blocks found in memory." |node| node.traffic(|now| now.hits);
-    Counter "holdfast_cold_disk_hits_total" "Blocks found on this node's own disk." |node| node.traffic(|now| now.disk_hits);
-    Counter "holdfast_cold_failures_total" "Calls that failed, each attempt counted." |node| node.traffic(|now| now.failures);
-    Counter "holdfast_cold_hedges_total" "Reads that were asked a second time because they were slow."
+    Counter "holdfast_cold_puts_total" "Object uploads, including retries." |node| node.traffic(|now| now.puts);
+    Counter "holdfast_cold_put_bytes_total" "Bytes uploaded to the object store." |node| node.traffic(|now| now.put_bytes);
+    Counter "holdfast_cold_ahead_total" "Large request bodies uploaded before their log entry."
+        |node| node.traffic(|now| now.ahead);
+    Counter "holdfast_cold_gets_total" "Range reads from the object store, including retries."
+        |node| node.traffic(|now| now.gets);
+    Counter "holdfast_cold_get_bytes_total" "Bytes downloaded from the object store." |node| node.traffic(|now| now.get_bytes);
+    Counter "holdfast_cold_cache_hits_total" "Blocks served from the memory cache." |node| node.traffic(|now| now.hits);
+    Counter "holdfast_cold_disk_hits_total" "Blocks served from the disk cache." |node| node.traffic(|now| now.disk_hits);
+    Counter "holdfast_cold_failures_total" "Failed object store requests, including retries."
+        |node| node.traffic(|now| now.failures);
+    Counter "holdfast_cold_hedges_total" "Hedged reads: slow reads that were sent a second time."
         |node| node.traffic(|now| now.hedges);
-    Counter "holdfast_cold_damaged_total" "Reads that did not match their checksum, or made no sense."
+    Counter "holdfast_cold_damaged_total" "Object reads with a checksum mismatch or malformed content."
         |node| node.traffic(|now| now.damaged);
-    Counter "holdfast_cold_missing_total" "Reads of objects that are not there." |node| node.traffic(|now| now.missing);
-    Counter "holdfast_cold_deletes_total" "Objects deleted." |node| node.traffic(|now| now.deletes);
-    Counter "holdfast_cold_lists_total" "Pages of names listed." |node| node.traffic(|now| now.lists);
+    Counter "holdfast_cold_missing_total" "Reads of missing objects." |node| node.traffic(|now| now.missing);
+    Counter "holdfast_cold_deletes_total" "Objects deleted from the object store." |node| node.traffic(|now| now.deletes);
+    Counter "holdfast_cold_lists_total" "Listing pages fetched from the object store." |node| node.traffic(|now| now.lists);
     Gauge "holdfast_cold_recorded_entries"
-        "One past the last entry of the log that is backed up in the cold store; of groups that this node leads."
+        "Last log index in the backup plus 1, for groups that this node leads."
         |node| node.backed_up_entries();
-    Gauge "holdfast_cold_cache_bytes" "Bytes of objects kept in memory."
+    Gauge "holdfast_cold_cache_bytes" "Size of the memory cache for objects, in bytes."
         |node| Samples::optional(node.service.cold.as_ref().map(|store| store.cached_bytes()));
 };
 

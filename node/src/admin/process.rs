@@ -29,13 +29,13 @@ pub struct ProcessFigures {
 }
 
 const METRICS: &[Metric<ProcessFigures>] = metric_table! {
-    Counter "process_cpu_seconds_total" "CPU time, in user and system mode." |process| process.cpu_seconds;
-    Gauge "process_start_time_seconds" "When the process started, in Unix seconds." |process| process.start_time_seconds;
-    Gauge "process_open_fds" "Open file descriptors." |process| process.open_fds;
-    Gauge "process_max_fds" "How many there may be." |process| process.max_fds;
-    Gauge "process_resident_memory_bytes" "Memory in use." |process| process.resident_memory_bytes;
-    Gauge "process_virtual_memory_bytes" "Address space." |process| process.virtual_memory_bytes;
-    Counter "holdfast_log_lines_dropped_total" "Log lines that were dropped because they were not read fast enough."
+    Counter "process_cpu_seconds_total" "Total user and system CPU time, in seconds." |process| process.cpu_seconds;
+    Gauge "process_start_time_seconds" "Start time of the process, in Unix seconds." |process| process.start_time_seconds;
+    Gauge "process_open_fds" "Number of open file descriptors." |process| process.open_fds;
+    Gauge "process_max_fds" "Maximum number of open file descriptors." |process| process.max_fds;
+    Gauge "process_resident_memory_bytes" "Resident memory size, in bytes." |process| process.resident_memory_bytes;
+    Gauge "process_virtual_memory_bytes" "Virtual memory size, in bytes." |process| process.virtual_memory_bytes;
+    Counter "holdfast_log_lines_dropped_total" "Log lines dropped because the log consumer was too slow."
         |process| process.log_lines_dropped;
 };
 

@@ -45,7 +45,7 @@ pub(crate) async fn ready_cluster(service: &Service) -> Report {
     let membership = service.membership.status();
     reasons.extend(membership.waiting_for);
     if membership.cluster.is_none() && reasons.is_empty() {
-        reasons.push("this node does not belong to a cluster yet".to_owned());
+        reasons.push("this node has not joined a cluster yet".to_owned());
     }
     if reasons.is_empty() {
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
@@ -57,8 +57,8 @@ pub(crate) async fn ready_cluster(service: &Service) -> Report {
     reasons.extend(service.groups.diverged_replicas().iter().map(|differs| {
         let (group, node, index) = (differs.group, node_number(differs.node), differs.index);
         format!(
-            "group {group}: node {node} has another state after entry {index} than this node, though both applied the same: see \
-             `Two histories` in docs/operations.md"
+            "group {group}: node {node} has diverged from this node: their states differ after entry {index}; see \
+             docs/operations.md#two-histories"
         )
     }));
     report(reasons)

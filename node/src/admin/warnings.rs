@@ -64,15 +64,15 @@ fn exposure(config: &Config, encryption: Option<&dyn Encryption>) -> Option<Stri
     let listen = listeners.into_iter().flatten().find(is_public)?;
     if !config.authenticates_clients() {
         return Some(format!(
-            "there are no access rules: every client that reaches {listen} can read, change and delete every stream; set \
+            "no access rules are configured: any client that can reach {listen} can read, modify and delete all streams; set \
              access.rules, or keep the port private"
         ));
     }
     let accepts_plain_peers = config.cluster.is_some() && encryption.is_none_or(Encryption::allows_plain_nodes);
     accepts_plain_peers.then(|| {
         format!(
-            "nodes need no proof to connect: a program that reaches {listen} can pretend to be one, whatever the access \
-             rules say; set cluster.secret or cluster.ca"
+            "peer connections are not authenticated: any client that can reach {listen} can impersonate a node and bypass the access \
+             rules; set cluster.secret or cluster.ca"
         )
     })
 }

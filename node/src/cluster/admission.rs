@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use net::rt::{self, Instant};
+use net::rt::Instant;
 
 use super::{
     ClusterMembership,
@@ -17,14 +17,6 @@ const ASKS_FOR: Duration = Duration::from_secs(5);
 
 /// Most nodes to remember that ask to join. A peer may claim any number.
 const APPLICANTS_MAX: usize = 100;
-
-/// Why a member with an older copy of its data directory is refused.
-pub(super) fn older_copy(node: u64) -> String {
-    format!(
-        "the data directory of node {node} is an older copy, or another process uses a copy of it: it lacks what the node has acknowledged \
-         since. Start the node with the newest one, or with an empty one and `holdfast cluster replace {node}`"
-    )
-}
 
 /// What a node knows of the roster and of other nodes that want to be on it.
 #[derive(Default)]
@@ -57,7 +49,7 @@ impl ClusterMembership {
             admission.has_roster = true;
         }
         if roster.former.contains_key(&data) {
-            self.leave(Exclusion::HasLeft);
+            self.exclude(Exclusion::HasLeft);
             return Ok(());
         }
         let record = roster.record();
@@ -76,68 +68,6 @@ impl ClusterMembership {
         member != node_number(member) && self.last_restore().is_none() && !self.observed().admission.has_roster
     }
 
-    /// Why a directory is refused that has left this cluster.
-    pub(super) fn former_directory(&self, data: UniqueId) -> String {
-        let identity = self.identity();
-        let record = identity.bootstrap.as_ref();
-        let cluster = record.map_or_else(|| identity.cluster_name.clone(), |record| record.cluster.to_string());
-        format!(
-            "the data directory {data} no longer belongs to cluster {cluster}: its node was removed or not added, or has another one. \
-             Delete it if nothing in it is missed"
-        )
-    }
-
-    /// Ends this node if a member says that it must: of its cluster, or of the one that it asks to join.
-    pub(super) fn heed_exclusion(&self, theirs: &Hello, exclusion: Exclusion) {
-        let mine = self.hello();
-        let is_ours = match (&mine.bootstrap, &theirs.bootstrap) {
-            (Some(ours), Some(theirs)) => ours.cluster == theirs.cluster,
-            (None, Some(_)) => mine.cluster_name == theirs.cluster_name,
-            (_, None) => false,
-        };
-        if is_ours {
-            self.leave(exclusion);
-        }
-    }
-
-    fn leave(&self, exclusion: Exclusion) {
-        self.observed().evicted = Some(exclusion);
-        self.0.changed.notify_one();
-    }
-
-    pub(super) fn why_excluded(&self, exclusion: Exclusion) -> String {
-        let (node, data) = {
-            let identity = self.identity();
-            (node_number(identity.node_id), identity.data)
-        };
-        match exclusion {
-            Exclusion::HasLeft => self.former_directory(data),
-            Exclusion::IsOlderCopy => older_copy(node),
-            Exclusion::IsSuperseded => format!(
-                "the data directory {data} no longer belongs to its cluster, which was restored or recovered without it. Keep the \
-                 directory until you know that nothing in it is missing, and start node {node} with an empty one"
-            ),
-        }
-    }
-
-    /// Waits until this node can no longer be a member, and returns the reason.
-    pub(crate) async fn evicted(&self) -> String {
-        loop {
-            let evicted = self.observed().evicted;
-            if let Some(exclusion) = evicted {
-                let why = self.why_excluded(exclusion);
-                if exclusion != Exclusion::HasLeft
-                    && let Err(error) = rt::offload(Self::stop_for_good(self.0.disk.clone(), why.clone())).await
-                {
-                    // The other nodes refuse it again.
-                    tracing::warn!(%error, "the data directory could not be marked as one that must not be started again");
-                }
-                return why;
-            }
-            self.0.changed.notified().await;
-        }
-    }
-
     /// Whether this node admits no others: it is the only member, and has no routes. With an empty disk it could not find out that its
     /// cluster has other members, and would bootstrap a second one.
     pub(super) fn is_closed(&self) -> bool {
@@ -149,8 +79,8 @@ impl ClusterMembership {
         is_alone && self.0.settings.other_routes().is_empty()
     }
 
-    /// Notes a node that introduced itself: it may want to join, perhaps in the place of its own damaged directory.
-    pub(super) fn note_applicant(&self, theirs: &Hello, replaces: Option<UniqueId>) {
+    /// Records a hello as a join request, if it is one. `replaces` is the quarantined directory of the same node.
+    pub(super) fn record_join_request(&self, theirs: &Hello, replaces: Option<UniqueId>) {
         let mine = self.hello();
         let Some(record) = mine.bootstrap.filter(|_| !self.is_closed()) else {
             return;

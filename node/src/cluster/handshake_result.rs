@@ -23,24 +23,24 @@ pub(super) fn evaluate(mine: &Hello, theirs: &Hello) -> HandshakeResult {
     let (me, it) = (node_number(mine.node_id), node_number(theirs.node_id));
     if theirs.cluster_name != mine.cluster_name {
         return Rejected(format!(
-            "node {it} at {} belongs to the cluster `{}`, node {me} to `{}`",
+            "node {it} at {} belongs to cluster `{}`, but node {me} belongs to `{}`",
             theirs.advertise, theirs.cluster_name, mine.cluster_name
         ));
     }
     // A node that is yet to join takes over the number.
     if theirs.groups != mine.groups && mine.bootstrap.is_some() == theirs.bootstrap.is_some() {
         return Rejected(format!(
-            "node {it} at {} is configured for {} groups, node {me} for {}: `cluster.groups` must be the same everywhere",
+            "node {it} at {} is configured for {} groups, but node {me} for {}; `cluster.groups` must be the same on all nodes",
             theirs.advertise, theirs.groups, mine.groups
         ));
     }
     match (&mine.bootstrap, &theirs.bootstrap) {
         (Some(ours), Some(other)) if ours.cluster != other.cluster => Rejected(format!(
-            "node {it} at {} belongs to cluster {}, node {me} to cluster {}: two clusters have the name `{}`",
+            "node {it} at {} belongs to cluster {}, but node {me} belongs to cluster {}: two clusters have the name `{}`",
             theirs.advertise, other.cluster, ours.cluster, mine.cluster_name
         )),
         (Some(_), _) | (None, None) if it == me => Rejected(format!(
-            "the nodes at {} and {} both have node id {me}: give each its own `server.node_id`",
+            "the nodes at {} and {} both have node id {me}; `server.node_id` must be unique",
             mine.advertise, theirs.advertise
         )),
         (Some(ours), _) if ours.member_with(theirs.data) == Some(theirs.node_id) => Accepted,
@@ -56,11 +56,11 @@ pub(super) fn evaluate(mine: &Hello, theirs: &Hello) -> HandshakeResult {
         (None, Some(theirs)) if theirs.member_with(mine.data).is_some() => Join(theirs.clone()),
         (None, Some(theirs)) => NotAdmitted(match theirs.member_of(me) {
             Some(_) => other_directory(me, theirs),
-            None => format!("node {me} has asked to join cluster {}", theirs.cluster),
+            None => format!("node {me} has requested to join cluster {}", theirs.cluster),
         }),
         (None, None) if theirs.bootstrap_node_id != mine.bootstrap_node_id => Rejected(format!(
-            "node {it} at {} expects node {} to bootstrap the cluster, node {me} expects node {}: \
-             `cluster.bootstrap_node_id` must be the same everywhere",
+            "node {it} at {} expects node {} to bootstrap the cluster, but node {me} expects node {}; \
+             `cluster.bootstrap_node_id` must be the same on all nodes",
             theirs.advertise, theirs.bootstrap_node_id, mine.bootstrap_node_id
         )),
         (None, None) => NotBootstrapped,
@@ -75,9 +75,8 @@ fn has(record: &BootstrapRecord, node: &Hello) -> bool {
 /// The node has the number of a member of `cluster`, but another data directory.
 fn other_directory(node: u64, cluster: &BootstrapRecord) -> String {
     format!(
-        "node {node} took part in cluster {} with another data directory than the one it has now, and may have voted and \
-         acknowledged writes that it no longer knows of. Start it with the directory it had. If that one is lost: `holdfast cluster \
-         replace {node}`",
+        "node {node} is already a member of cluster {} with another data directory, and the current one lacks its votes and \
+         acknowledged writes. Start the node with its previous directory or, if that is lost, run `holdfast cluster replace {node}`",
         cluster.cluster
     )
 }
@@ -126,7 +125,7 @@ mod tests {
                     cluster_name: "test".into(),
                     ..it.clone()
                 },
-                "belongs to the cluster `test`",
+                "belongs to cluster `test`",
             ),
             (
                 me.clone(),
@@ -149,12 +148,12 @@ mod tests {
             (
                 Hello::of_new_node(1, 12),
                 with_record(&it, ours()),
-                "took part in cluster",
+                "already a member of cluster",
             ),
             (
                 Hello::of_new_node(3, 33),
                 with_record(&it, ours()),
-                "node 3 has asked to join",
+                "node 3 has requested to join",
             ),
             // It takes over the number of groups.
             (
@@ -169,7 +168,7 @@ mod tests {
             (
                 with_record(&me, ours()),
                 Hello::of_new_node(2, 23),
-                "took part in cluster",
+                "already a member of cluster",
             ),
             (with_record(&me, ours()), Hello::of_new_node(3, 33), "not a member"),
             (
@@ -181,7 +180,7 @@ mod tests {
             (
                 with_record(&me, ours()),
                 with_record(&Hello::of_new_node(2, 23), ours()),
-                "took part in cluster",
+                "already a member of cluster",
             ),
             (
                 with_record(&me, ours()),
@@ -222,12 +221,12 @@ mod tests {
         assert_eq!(evaluate(&replaced, &behind), HandshakeResult::Accepted);
         // The empty directory before it was admitted.
         let empty = Hello::of_new_node(3, 99);
-        assert!(text_of(&evaluate(&behind, &empty)).contains("took part in cluster"));
+        assert!(text_of(&evaluate(&behind, &empty)).contains("already a member of cluster"));
         assert!(text_of(&evaluate(&empty, &behind)).contains("cluster replace 3"));
         assert_eq!(evaluate(&empty, &replaced), HandshakeResult::Join(new.clone().unwrap()));
         // Another empty directory of the same node.
         let second = Hello::of_new_node(3, 100);
-        assert!(text_of(&evaluate(&hello(1, 11, &new), &second)).contains("took part in cluster"));
+        assert!(text_of(&evaluate(&hello(1, 11, &new), &second)).contains("already a member of cluster"));
     }
 
     #[test]

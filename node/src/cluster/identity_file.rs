@@ -9,6 +9,7 @@ use storage::disk::Disk;
 
 use super::{
     ClusterMembership, MembershipSettings,
+    rejection::Rejection,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::config::GROUPS_DEFAULT;
@@ -90,8 +91,8 @@ pub(crate) struct PendingRecovery {
 pub enum Mismatch {
     /// It belongs to another node.
     #[error(
-        "this data directory belongs to node {found}, but the configuration says node {configured}: \
-         set `server.node_id = {found}`, or give node {configured} a directory of its own in `server.data_dir`"
+        "this data directory belongs to node {found}, but the configuration specifies node {configured}; \
+         set `server.node_id = {found}`, or set `server.data_dir` to another directory"
     )]
     OtherNode {
         /// The node that it belongs to.
@@ -101,8 +102,8 @@ pub enum Mismatch {
     },
     /// It belongs to another cluster.
     #[error(
-        "this data directory belongs to {}, but the configuration says {}: \
-         correct `cluster.name`, or use another directory in `server.data_dir`", named(.found), named(.configured)
+        "this data directory belongs to {}, but the configuration specifies {}; \
+         correct `cluster.name`, or set `server.data_dir` to another directory", named(.found), named(.configured)
     )]
     OtherCluster {
         /// The name of the cluster it belongs to; empty for a single node.
@@ -112,8 +113,8 @@ pub enum Mismatch {
     },
     /// The number of groups cannot change.
     #[error(
-        "this data directory was made for {found} groups, but the configuration says {configured}: \
-         the number is fixed when a cluster is created, so set `cluster.groups = {found}`"
+        "this data directory was created with {found} groups, but the configuration specifies {configured}; \
+         the number is fixed at bootstrap, so set `cluster.groups = {found}`"
     )]
     OtherGroups {
         /// The number of groups it has.
@@ -129,13 +130,16 @@ pub enum IdentityError {
     /// It does not match the configuration.
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
-    /// The responses of other nodes forbid its use. The text says why, and what to do.
-    #[error("{0}")]
-    Rejected(String),
+    /// The responses of other nodes forbid its use.
+    #[error(transparent)]
+    Rejected(Rejection),
+    /// The startup decided on a step that is impossible in its stage.
+    #[error("internal error: unexpected startup step {0}")]
+    UnexpectedStep(String),
     /// A later version of Holdfast wrote it.
     #[error(
-        "this data directory was written by a newer Holdfast (identity format {found}, this one knows up to {known}): \
-         start that version, or a newer one"
+        "this data directory was written by a newer version of Holdfast (identity format {found}; this version supports up to {known}); \
+         run that version or a later one"
     )]
     Newer {
         /// The format's version in the file.
@@ -145,24 +149,22 @@ pub enum IdentityError {
     },
     /// The file is damaged.
     #[error(
-        "the file `identity` in the data directory is damaged ({0}): restore it from a copy. Without it this node \
-         cannot know what it voted for, and must not start"
+        "the file `identity` in the data directory is corrupt ({0}); restore it from a copy. The node cannot start safely without it"
     )]
     Damaged(String),
     /// The file is missing in a directory that has been used.
     #[error(
-        "the data directory holds a journal but no file `identity`: restore that file from a copy. Without it this node \
-         cannot know what it voted for, and must not start"
+        "the data directory contains a journal but no file `identity`; restore that file from a copy. The node cannot start \
+         safely without it"
     )]
     Missing,
     /// The directory must not be started again.
     #[error(
-        "this data directory must not be started: {0}. (The file `{STOPPED}` was its `identity`; giving it back its name starts the node \
-         all the same)"
+        "this data directory must not be started: {0}. To override this check, rename the file `{STOPPED}` to `identity`"
     )]
     Stopped(String),
     /// The disk failed.
-    #[error("the file `identity` in the data directory cannot be read or written: {0}")]
+    #[error("failed to read or write the file `identity` in the data directory: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -295,7 +297,7 @@ async fn stop_reason(disk: &dyn Disk) -> io::Result<Option<String>> {
         return Ok(None);
     }
     let why = read_text(disk, STOP_REASON).await?.filter(|why| !why.is_empty());
-    Ok(Some(why.unwrap_or_else(|| "its node has stopped for good".into())))
+    Ok(Some(why.unwrap_or_else(|| "its node was stopped permanently".into())))
 }
 
 /// The text of a file; `None` if there is none.
@@ -412,7 +414,9 @@ crc32c 628e713b
     fn a_newer_version_is_reported_whatever_follows() {
         let error = parse(b"holdfast identity 2\n\xff".split_at(20).0).unwrap_err();
         assert!(
-            error.to_string().contains("identity format 2, this one knows up to 1"),
+            error
+                .to_string()
+                .contains("identity format 2; this version supports up to 1"),
             "{error}"
         );
     }
@@ -425,11 +429,11 @@ crc32c 628e713b
             (golden().check(2, "prod", Some(16)), Some("set `server.node_id = 1`")),
             (
                 golden().check(1, "test", Some(16)),
-                Some("belongs to cluster `prod`, but the configuration says cluster `test`"),
+                Some("belongs to cluster `prod`, but the configuration specifies cluster `test`"),
             ),
             (
                 golden().check(1, "", Some(16)),
-                Some("the configuration says a single node"),
+                Some("the configuration specifies a single node"),
             ),
             (golden().check(1, "prod", Some(8)), Some("set `cluster.groups = 16`")),
         ];

@@ -13,6 +13,7 @@ use super::{
     ClusterMembership,
     handshake_result::{HandshakeResult, evaluate},
     identity_file::{Identity, IdentityError},
+    rejection::Excluded,
     startup::{Data, Peer, Responses, Step},
 };
 use crate::identity::{BootstrapRecord, Hello, Member, UniqueId, node_number};
@@ -54,22 +55,31 @@ pub enum Joined {
 /// Why a node cannot join its cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// The cluster exists, and this node cannot be part of it as it is. The text says what to do.
-    #[error("{0}")]
-    Rejected(String),
+    /// The cluster exists, and this data directory can never be a member of it.
+    #[error(transparent)]
+    Rejected(Excluded),
+    /// A restore needs an unused data directory.
+    #[error(
+        "this data directory belongs to cluster {cluster}; set `server.data_dir` to an empty directory, and keep this one until you \
+         have verified that no data is missing"
+    )]
+    InUse {
+        /// The cluster that it belongs to.
+        cluster: UniqueId,
+    },
     /// The data directory cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The identity could not be written.
-    #[error("the file `identity` in the data directory cannot be written: {0}")]
+    #[error("failed to write the file `identity` in the data directory: {0}")]
     Io(#[from] io::Error),
     /// A group could not be initialised.
-    #[error("group {group} cannot be initialised: {reason}")]
+    #[error("failed to initialize group {group}: {reason}")]
     Group {
         /// The group.
         group: u32,
         /// What failed.
-        reason: String,
+        reason: GroupError,
     },
 }
 
@@ -123,9 +133,8 @@ impl ClusterMembership {
         let began = Instant::now();
         let mut responses = Responses::default();
         loop {
-            let evicted = self.observed().evicted;
-            if let Some(exclusion) = evicted {
-                return Err(BootstrapError::Rejected(self.why_excluded(exclusion)));
+            if let Some(excluded) = self.excluded() {
+                return Err(BootstrapError::Rejected(excluded));
             }
             responses.witness.clone_from(&self.observed().witness);
             responses.waited = began.elapsed();
@@ -176,7 +185,7 @@ impl ClusterMembership {
                 .map_or_else(UniqueId::generate, |restored| restored.cluster),
             members,
         };
-        tracing::info!(cluster = %record.cluster, members = ?record.addresses(), "creating a cluster");
+        tracing::info!(cluster = %record.cluster, members = ?record.addresses(), "bootstrapping a new cluster");
         self.replace(|identity| Identity {
             bootstrap: Some(record),
             ..identity
@@ -194,7 +203,7 @@ impl ClusterMembership {
     fn note_obstacles(&self, obstacles: Vec<String>) {
         let mut observed = self.observed();
         if observed.waiting_for != obstacles {
-            tracing::info!(waiting_for = ?obstacles, "the cluster is not bootstrapped yet");
+            tracing::info!(waiting_for = ?obstacles, "waiting to bootstrap or join the cluster");
             observed.waiting_for = obstacles;
         }
     }
@@ -249,6 +258,6 @@ pub(super) fn refusal(step: Step) -> IdentityError {
     match step {
         Step::Mismatch(mismatch) => mismatch.into(),
         Step::Refuse(why) => IdentityError::Rejected(why),
-        other => IdentityError::Rejected(format!("the startup cannot continue with {other:?}: this is a bug")),
+        other => IdentityError::UnexpectedStep(format!("{other:?}")),
     }
 }

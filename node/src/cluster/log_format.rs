@@ -9,6 +9,10 @@ use std::collections::BTreeMap;
 
 use crate::identity::{FIRST_FORMAT, LogFormats};
 
+/// The first format whose readers support membership changes. No command depends on it: the handshake has no list of capabilities, and
+/// this format came with the same release.
+pub(super) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
+
 /// The formats of the members, as far as this node knows.
 #[derive(Debug)]
 pub(super) struct FormatAgreement {

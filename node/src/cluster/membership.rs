@@ -21,7 +21,7 @@ use super::{
     BootstrapError, MembershipSettings,
     admission::Admission,
     identity_file::{Identity, IdentityError, PendingRecovery},
-    log_format::FormatAgreement,
+    log_format::{FormatAgreement, LOG_FORMAT_MEMBERSHIP_CHANGES},
     object_stores::StoreName,
     shared_settings::SharedSettings,
     starts::{Start, Starts},
@@ -79,7 +79,7 @@ pub(super) struct Inner {
     is_persisted: AtomicBool,
     /// How this node connects to others.
     options: Mutex<PeerOptions>,
-    /// Signalled when the identity has changed, or the node is evicted.
+    /// Signalled when the identity has changed, or the node is excluded.
     pub(super) changed: Notify,
 }
 
@@ -87,11 +87,13 @@ pub(super) struct Inner {
 #[derive(Default)]
 pub(super) struct Observed {
     /// Why this node cannot be a member, if so.
-    pub(super) evicted: Option<Exclusion>,
+    pub(super) exclusion: Option<Exclusion>,
     /// What the bootstrap waits for.
     pub(super) waiting_for: Vec<String>,
-    /// What this node tells of its settings.
+    /// This node's settings that all members should share.
     pub(super) shared_settings: SharedSettings,
+    /// This node's object store.
+    pub(super) store: Option<StoreName>,
     pub(super) admission: Admission,
     /// The latest warning about each node.
     pub(super) warnings: BTreeMap<u64, String>,
@@ -210,24 +212,24 @@ impl ClusterMembership {
 
     /// Sets what peers are told of this node's settings.
     pub fn declare(&self, config: &Config) {
-        let declared = &mut self.observed().shared_settings;
-        declared.values = config.shared();
-        declared.store = Some(StoreName::of(config));
+        let mut observed = self.observed();
+        observed.shared_settings = SharedSettings(config.shared());
+        observed.store = Some(StoreName::of(config));
     }
 
     /// Why this node must not write objects: a member might be unable to read them. `has_objects`: whether the cluster has any.
     pub(crate) fn object_store_conflict(&self, has_objects: bool) -> Option<String> {
         let (record, me) = (self.bootstrap_record()?, self.member_id());
         let observed = self.observed();
-        let ours = observed.shared_settings.store.as_ref()?;
+        let ours = observed.store.as_ref()?;
         let mut others = record.members.iter().filter(|(id, _)| **id != me);
         others.find_map(|(id, member)| {
             let (node, theirs) = (node_number(*id), observed.stores.get(&member.data));
             (!ours.is_readable_by(theirs, has_objects)).then(|| match theirs {
                 Some(theirs) => {
-                    format!("this node uses {ours}, and node {node} uses {theirs}: configure the same on every node")
+                    format!("this node uses {ours}, but node {node} uses {theirs}; configure the same object store on all nodes")
                 }
-                None => format!("node {node} has not reported its object store: start it, or upgrade it"),
+                None => format!("node {node} has not reported its object store; start or upgrade it"),
             })
         })
     }
@@ -245,11 +247,9 @@ impl ClusterMembership {
     pub fn may_restore(&self) -> Result<(), BootstrapError> {
         match self.bootstrap_record() {
             None => Ok(()),
-            Some(record) => Err(BootstrapError::Rejected(format!(
-                "this data directory belongs to cluster {}: name an empty one in `server.data_dir`, and keep this one until you \
-                 know that nothing in it is missed",
-                record.cluster
-            ))),
+            Some(record) => Err(BootstrapError::InUse {
+                cluster: record.cluster,
+            }),
         }
     }
 
@@ -373,15 +373,21 @@ impl ClusterMembership {
         formats.agreed.min(formats.supported)
     }
 
-    /// The numbers of the nodes that are not known to read a log format.
-    pub(crate) fn nodes_below(&self, format: u8) -> Vec<u64> {
+    /// Whether every member supports membership changes.
+    pub(crate) fn supports_membership_changes(&self) -> bool {
+        self.log_format() >= LOG_FORMAT_MEMBERSHIP_CHANGES
+    }
+
+    /// The other nodes that are not known to support membership changes.
+    pub(crate) fn nodes_without_membership_changes(&self) -> Vec<u64> {
         let members = self
             .bootstrap_record()
             .into_iter()
             .flat_map(|record| record.members.into_keys());
         let me = self.member_id();
-        let below = members.filter(|member| *member != me && !self.agreement().is_supported(format, *member));
-        below.map(node_number).collect()
+        let supports = |member| self.agreement().is_supported(LOG_FORMAT_MEMBERSHIP_CHANGES, member);
+        let others = members.filter(|member| *member != me && !supports(*member));
+        others.map(node_number).collect()
     }
 
     /// Agrees on a newer log format, if every member reads it by now.
@@ -391,14 +397,14 @@ impl ClusterMembership {
         let me = self.identity().node_id;
         let newer = self.agreement().update(me, members);
         let Some(format) = newer else { return };
-        tracing::info!(format, "every member reads this log format: it is written from now on");
+        tracing::info!(format, "log format upgraded; all members support it");
         let this = self.clone();
         let storing = async move {
             let log_format = Some(format);
             let stored = this.replace(|identity| Identity { log_format, ..identity }).await;
             // After a restart, the node learns the format from others, or agrees on it again.
             if let Err(error) = stored {
-                tracing::warn!(%error, "the agreed log format could not be stored");
+                tracing::warn!(%error, "failed to persist the log format");
             }
         };
         drop(rt::spawn("log format", storing));
@@ -431,7 +437,7 @@ impl ClusterMembership {
                 (None, Some(node_id)) => Identity {
                     node_id,
                     groups: peer.hello.groups,
-                    restore: peer.settings.restore,
+                    restore: peer.extension.restore,
                     bootstrap: Some(record),
                     bootstrapped: true,
                     refill: None,

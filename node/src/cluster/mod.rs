@@ -13,6 +13,8 @@
 //! | `identity_file`, `text_file` | the file `identity` in the data directory; the form of such files |
 //! | `starts` | tells a data directory from an older copy of it |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
+//! | `extension` | what a handshake carries besides the hello |
+//! | `exclusion`, `rejection` | stops a node that can no longer be a member; the errors of such nodes |
 //! | `startup` | whether a directory is opened, quarantined, bootstraps or joins a cluster; pure |
 //! | `join` | takes these steps, and follows members that have moved |
 //! | `roster` | the nodes that the cluster wants, and operations that change them; pure |
@@ -23,6 +25,8 @@
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
 mod admission;
+mod exclusion;
+mod extension;
 mod handshake_result;
 mod identity_file;
 mod join;
@@ -31,6 +35,7 @@ mod membership;
 mod object_stores;
 mod peer_policy;
 pub mod refill;
+mod rejection;
 pub(crate) mod roster;
 mod settings;
 mod shared_settings;
@@ -44,4 +49,5 @@ pub(crate) use identity_file::PendingRecovery;
 pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY};
 pub use join::{BootstrapError, GroupBootstrap, GroupError, Joined};
 pub use membership::{ClusterMembership, MembershipStatus};
+pub use rejection::{Excluded, Rejection};
 pub use settings::MembershipSettings;

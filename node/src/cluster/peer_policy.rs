@@ -7,12 +7,13 @@ use net::rt;
 
 use super::{
     ClusterMembership,
-    admission::older_copy,
+    extension::HelloExtension,
     handshake_result::{HandshakeResult, evaluate},
     identity_file::Identity,
+    rejection::{Excluded, Rejection},
     shared_settings::SharedSettings,
     starts::StartCheck,
-    startup::{Peer, running_elsewhere},
+    startup::Peer,
 };
 use crate::identity::{Exclusion, Hello, node_number};
 use crate::peer::{self, HandshakePolicy, HandshakeRefusal};
@@ -27,9 +28,9 @@ impl ClusterMembership {
     /// Asks the node at an address who it is.
     pub(super) async fn identify(&self, address: &str) -> Result<Peer, String> {
         let options = self.options().clone();
-        let (hello, settings) = peer::identify(self, address, &options).await?;
-        let settings = SharedSettings::from_bytes(&settings);
-        Ok(Peer { hello, settings })
+        let identified = peer::identify(self, address, &options).await;
+        let (hello, extension) = identified.map_err(|error| error.to_string())?;
+        Ok(Peer::new(hello, &extension))
     }
 
     /// The same for an address where usually no process runs.
@@ -53,7 +54,7 @@ impl ClusterMembership {
 
     /// The address at which an earlier start of a member is still running, if `peer` shows a new one.
     async fn running_original(&self, peer: &Peer) -> Option<String> {
-        let (data, shown) = (peer.hello.data, peer.settings.start?);
+        let (data, shown) = (peer.hello.data, peer.extension.start?);
         let last = {
             let starts = self.0.starts.lock().await;
             starts
@@ -63,12 +64,12 @@ impl ClusterMembership {
         let met_at = self.observed().addresses.get(&data).cloned();
         let address = met_at.or_else(|| Some(self.bootstrap_record()?.members.remove(&peer.hello.node_id)?.address))?;
         let there = self.probe(&address).await.ok()?;
-        (there.hello.data == data && there.settings.start == Some(last)).then_some(address)
+        (there.hello.data == data && there.extension.start == Some(last)).then_some(address)
     }
 
     /// Rejects a member whose data directory is an older copy, or the copy of a running one, and records the start of any other.
     async fn check_start(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
-        let Some(start) = peer.settings.start else {
+        let Some(start) = peer.extension.start else {
             // A binary of an earlier version.
             return Ok(());
         };
@@ -85,22 +86,25 @@ impl ClusterMembership {
             noted.stores.remove(&data);
             noted
                 .stores
-                .extend(peer.settings.store.clone().map(|store| (data, store)));
+                .extend(peer.extension.store.clone().map(|store| (data, store)));
         }
         if noted != *starts {
             // Stored first: after a restart this node must find the same.
             let storing = rt::offload(noted.clone().store(self.0.disk.clone())).await;
             let stored = storing.map_err(io::Error::other).flatten();
-            stored.map_err(|error| format!("the file `starts` cannot be written: {error}"))?;
+            stored.map_err(|error| format!("failed to write the file `starts`: {error}"))?;
             self.observed().stores.clone_from(&noted.stores);
             *starts = noted;
         }
         match found {
             StartCheck::Older => Err(HandshakeRefusal {
-                reason: original.map_or_else(|| older_copy(node), |address| running_elsewhere(node, &address)),
+                reason: match original {
+                    Some(address) => Rejection::AlreadyRunning { node, address }.to_string(),
+                    None => Excluded::OlderCopy { node }.to_string(),
+                },
                 exclusion: Some(Exclusion::IsOlderCopy),
             }),
-            StartCheck::Late => Err("that process has ended".to_owned().into()),
+            StartCheck::Late => Err("stale connection from an earlier run of the node".to_owned().into()),
             StartCheck::Known | StartCheck::New => {
                 self.observed().addresses.insert(data, peer.hello.advertise.clone());
                 Ok(())
@@ -111,7 +115,7 @@ impl ClusterMembership {
     /// Takes over what an accepted member reports.
     async fn accept(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
         self.check_start(peer).await?;
-        if let (None, restore @ Some(_)) = (self.last_restore(), peer.settings.restore) {
+        if let (None, restore @ Some(_)) = (self.last_restore(), peer.extension.restore) {
             // This node joined while it, or the node that it asked, ran an earlier version.
             let stored = self.replace(|identity| Identity { restore, ..identity }).await;
             stored.map_err(unwritable)?;
@@ -122,32 +126,31 @@ impl ClusterMembership {
             tracing::warn!(
                 node,
                 format,
-                "a member reads the log only up to this format, and newer ones are written: start it with the newer \
-                 program, or with a higher `raft.log_format`"
+                "a member does not support the log format in use; upgrade it, or raise its `raft.log_format`"
             );
         }
         self.update_log_format();
         Ok(())
     }
 
-    /// Whether a peer belongs to this node's cluster as it was restored or recovered without this node.
-    fn is_superseded_by(&self, peer: &Peer) -> bool {
-        let identity = self.identity();
-        let (Some(ours), Some(theirs), Some(restore)) =
-            (&identity.bootstrap, &peer.hello.bootstrap, peer.settings.restore)
-        else {
-            return false;
-        };
-        let is_later = identity.restore.is_none_or(|own| own.count < restore.count);
-        // A member that joined under an earlier version may lack the counter; if the peer does not list it yet, it still lists the peer.
-        let is_apart = theirs.member_with(identity.data) != Some(identity.node_id)
-            && ours.member_with(peer.hello.data) != Some(peer.hello.node_id);
-        ours.cluster == theirs.cluster && is_later && is_apart
+    /// Logs the settings in which a member differs from this node.
+    fn compare_settings(&self, member: &Hello, settings: &SharedSettings) {
+        let (node, address) = (node_number(member.node_id), &member.advertise);
+        let differences = self.observed().shared_settings.differences(settings).join(", ");
+        if !differences.is_empty() && self.is_new_warning(node, &differences) {
+            tracing::warn!(
+                event = "settings_differ",
+                node,
+                address,
+                differences,
+                "a member's settings differ from this node's; use the same values on all nodes and perform a rolling restart"
+            );
+        }
     }
 }
 
 fn unwritable(error: io::Error) -> String {
-    format!("its identity cannot be written: {error}")
+    format!("failed to write the file `identity`: {error}")
 }
 
 impl HandshakePolicy for ClusterMembership {
@@ -157,28 +160,23 @@ impl HandshakePolicy for ClusterMembership {
         Hello { formats, ..hello }
     }
 
-    fn admit<'a>(&'a self, theirs: &'a Hello, settings: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>> {
+    fn admit<'a>(&'a self, theirs: &'a Hello, extension: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>> {
         Box::pin(async move {
             if self.persisted_start().is_none() {
                 return Err("this node is still starting".to_owned().into());
             }
             if self.observed().admission.has_left(theirs.data) {
-                return Err(self.former_directory(theirs.data).into());
+                return Err(self.former_directory(theirs.data).to_string().into());
             }
-            let peer = Peer {
-                hello: theirs.clone(),
-                settings: SharedSettings::from_bytes(settings),
-            };
+            let peer = Peer::new(theirs.clone(), extension);
             if let HandshakeResult::Join(_) = evaluate(&self.hello(), theirs) {
                 self.join(&peer).await.map_err(unwritable)?;
             }
             match evaluate(&self.hello(), theirs) {
-                _ if self.must_start_again() => Err("this node is starting again as a member of its cluster"
-                    .to_owned()
-                    .into()),
+                _ if self.must_start_again() => Err("this node is restarting to join the cluster".to_owned().into()),
                 HandshakeResult::Accepted => self.accept(&peer).await,
                 HandshakeResult::Join(_) | HandshakeResult::NotBootstrapped => {
-                    Err("no cluster has been created yet".to_owned().into())
+                    Err("the cluster is not bootstrapped yet".to_owned().into())
                 }
                 HandshakeResult::Rejected(why) | HandshakeResult::NotAdmitted(why) => Err(why.into()),
             }
@@ -190,49 +188,33 @@ impl HandshakePolicy for ClusterMembership {
         has_left.then_some(Exclusion::HasLeft)
     }
 
-    fn shared_settings(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
-        let declared = self.observed().shared_settings.clone();
+    fn extension(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
+        let settings = self.observed().shared_settings.clone();
+        let store = self.observed().store.clone();
         let is_closed = self.is_closed();
         let identity = self.identity();
-        let settings = SharedSettings {
+        let extension = HelloExtension {
+            settings,
             start: self.persisted_start(),
             replaces: identity.replaces(),
             restore: identity.restore,
+            store,
             is_closed,
             exclusion,
-            ..declared
         };
-        settings.to_bytes()
+        extension.to_bytes()
     }
 
-    fn compare_settings(&self, theirs: &Hello, settings: &[u8]) {
-        let (node, address) = (node_number(theirs.node_id), &theirs.advertise);
-        let peer = Peer {
-            hello: theirs.clone(),
-            settings: SharedSettings::from_bytes(settings),
-        };
+    fn observe(&self, theirs: &Hello, extension: &[u8]) {
+        let peer = Peer::new(theirs.clone(), extension);
         let mine = self.hello();
         if mine.bootstrap.is_none() && peer.shows_cluster(&mine.cluster_name) {
             self.observed().witness.get_or_insert_with(|| peer.clone());
         }
-        self.note_applicant(theirs, peer.settings.replaces);
-        if self.is_superseded_by(&peer) {
-            self.heed_exclusion(theirs, Exclusion::IsSuperseded);
-        } else if let Some(exclusion) = peer.settings.exclusion {
-            self.heed_exclusion(theirs, exclusion);
-        }
-        if !matches!(evaluate(&mine, theirs), HandshakeResult::Accepted) {
-            return;
-        }
-        let differences = self.observed().shared_settings.differences(&peer.settings).join(", ");
-        if !differences.is_empty() && self.is_new_warning(node, &differences) {
-            tracing::warn!(
-                event = "settings_differ",
-                node,
-                address,
-                differences,
-                "a member has other settings than this node: use the same on every node, and restart the nodes one by one"
-            );
+        self.record_join_request(theirs, peer.extension.replaces);
+        self.stop_if_excluded_by(&peer);
+        if evaluate(&mine, theirs) == HandshakeResult::Accepted {
+            self.compare_settings(theirs, &peer.extension.settings);
         }
     }
 }

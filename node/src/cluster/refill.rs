@@ -74,9 +74,8 @@ impl ClusterMembership {
             self.connect(peers, &record);
         }
         rt::sleep(CONFIRM_PAUSE).await;
-        let evicted = self.observed().evicted;
-        if let Some(exclusion) = evicted {
-            return Err(IdentityError::Rejected(self.why_excluded(exclusion)));
+        if let Some(excluded) = self.excluded() {
+            return Err(IdentityError::Rejected(excluded.into()));
         }
         let ask = |member| {
             Box::pin(async move {

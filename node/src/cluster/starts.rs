@@ -99,7 +99,7 @@ impl Starts {
             Some(Ok(starts)) => starts,
             Some(Err(unreadable)) => {
                 let text = format!(
-                    "the file `starts` in the data directory cannot be read ({unreadable:?}): restore it from a copy"
+                    "cannot read the file `starts` in the data directory ({unreadable}); restore it from a copy"
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }

@@ -210,7 +210,7 @@ impl Host {
             left: Arc::new(AtomicUsize::new(operations)),
         };
         let membership = ClusterMembership::open(Arc::new(disk), self.settings.clone()).await?;
-        membership.observed().shared_settings.values = self.shared.clone();
+        membership.observed().shared_settings.0 = self.shared.clone();
         let ms = Duration::from_millis;
         let options = PeerOptions {
             handshake: ms(1000),
@@ -442,12 +442,12 @@ fn a_member_that_lost_its_disk_waits_and_is_refused() {
 
             let empty = hosts[lost].with_empty_disk();
             let replacement = empty.start().await;
-            let reason = format!("node {} took part in cluster", lost + 1);
+            let reason = format!("node {} is already a member of cluster", lost + 1);
             until("it says what it waits for", || {
                 let waiting_for = replacement.membership.status().waiting_for;
                 waiting_for
                     .iter()
-                    .any(|what| what.contains(&reason) && what.contains("Start it with the directory it had"))
+                    .any(|what| what.contains(&reason) && what.contains("Start the node with its previous directory"))
             })
             .await;
             assert!(
@@ -530,7 +530,7 @@ fn a_directory_of_another_node_cluster_or_size_is_refused() {
                     node_id: 2,
                     ..configured.clone()
                 },
-                "belongs to node 1, but the configuration says node 2",
+                "belongs to node 1, but the configuration specifies node 2",
             ),
             (
                 MembershipSettings {
@@ -544,7 +544,7 @@ fn a_directory_of_another_node_cluster_or_size_is_refused() {
                     groups: Some(8),
                     ..configured
                 },
-                "was made for 3 groups",
+                "was created with 3 groups",
             ),
         ];
         for (settings, expected) in table {
@@ -613,7 +613,7 @@ fn a_node_that_the_cluster_does_not_know_asks_to_join_and_becomes_a_member() {
         for node in &members {
             node.membership.follow_roster(&roster, &node.peers).await.unwrap();
         }
-        let why = third_node.membership.evicted().await;
+        let why = third_node.membership.wait_for_exclusion().await.to_string();
         assert!(why.contains("no longer belongs to cluster"), "{why}");
     });
 }
@@ -658,7 +658,7 @@ fn a_clone_of_a_running_node_is_rejected_by_itself_or_by_its_peers() {
 
         clone.checks_for_original = false;
         let running = clone.start().await;
-        let why = running.membership.evicted().await;
+        let why = running.membership.wait_for_exclusion().await.to_string();
         assert!(why.contains("another process uses a copy"), "{why}");
         drop(running);
         assert_eq!(nodes[0].peers.known()[&3], hosts[2].settings.advertise);

@@ -28,11 +28,13 @@ pub(super) struct TextFile {
 }
 
 /// Why a file cannot be read.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unreadable {
     /// A later program wrote it, in this version.
+    #[error("unsupported format version {0}")]
     Newer(u32),
     /// It is damaged: how.
+    #[error("{0}")]
     Damaged(String),
 }
 
@@ -45,7 +47,9 @@ impl TextFile {
         };
         let length = file.len().await?;
         if length > LENGTH_MAX {
-            return Ok(Some(Err(Unreadable::Damaged(format!("it is {length} bytes long")))));
+            return Ok(Some(Err(Unreadable::Damaged(format!(
+                "file too large: {length} bytes"
+            )))));
         }
         let length = usize::try_from(length).map_err(io::Error::other)?;
         Ok(Some(match self.parse(&file.read_at(0, length).await?) {
@@ -70,21 +74,21 @@ impl TextFile {
 
     pub(super) fn parse<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Unreadable> {
         let damaged = |what: &str| Unreadable::Damaged(what.to_owned());
-        let text = std::str::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
-        let (first, rest) = text.split_once('\n').ok_or_else(|| damaged("it is cut off"))?;
+        let text = std::str::from_utf8(bytes).map_err(|_| damaged("invalid UTF-8"))?;
+        let (first, rest) = text.split_once('\n').ok_or_else(|| damaged("truncated file"))?;
         let version = first.strip_prefix(self.magic).and_then(|version| version.parse().ok());
         match version {
-            None => return Err(damaged("its first line is that of another file")),
+            None => return Err(damaged("invalid header")),
             Some(version) if version == self.version => {}
             Some(found) if found > self.version => return Err(Unreadable::Newer(found)),
-            Some(_) => return Err(damaged("there was never such a version")),
+            Some(_) => return Err(damaged("invalid format version")),
         }
-        let (crc, body) = rest.split_once('\n').ok_or_else(|| damaged("it is cut off"))?;
+        let (crc, body) = rest.split_once('\n').ok_or_else(|| damaged("truncated file"))?;
         let crc = crc
             .strip_prefix("crc32c ")
             .and_then(|crc| u32::from_str_radix(crc, 16).ok());
         if crc != Some(crc32c::crc32c(body.as_bytes())) {
-            return Err(damaged("its checksum is wrong"));
+            return Err(damaged("checksum mismatch"));
         }
         serde_json::from_str(body).map_err(|error| Unreadable::Damaged(error.to_string()))
     }

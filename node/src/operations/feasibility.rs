@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use super::error::{Duty, Infeasible};
 use crate::{
     cluster::roster::{
         Order, Roster,
@@ -33,7 +34,7 @@ pub(super) fn assess(
     roster: &Roster,
     wanted: &WantedMembers,
     conditions: &Conditions,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Infeasible> {
     let member_of = |node: &u64| roster.nodes.get(node).map(|node| node.member);
     let mut warnings = Vec::new();
     match order {
@@ -43,19 +44,18 @@ pub(super) fn assess(
             };
             let voters = &conditions.voters[*group as usize];
             if !voters.is_empty() && !voters.contains(&member) {
-                let voters = list(voters);
-                return Err(format!(
-                    "node {node} is a learner of group {group}, and only a voter can lead: choose one of {voters}"
-                ));
+                return Err(Infeasible::Learner {
+                    node: *node,
+                    group: *group,
+                    voters: nodes_of(voters),
+                });
             }
-            conditions.check_available(member, "lead")?;
+            conditions.check_available(member, Duty::Lead)?;
         }
         Order::Restart { .. } => {
             let mut nodes = roster.nodes.iter();
             if let Some((node, _)) = nodes.find(|(_, node)| !conditions.reachable.contains(&node.member)) {
-                return Err(format!(
-                    "node {node} is unreachable, and a rolling restart waits for all nodes: start, replace or remove it first"
-                ));
+                return Err(Infeasible::RestartUnreachable(*node));
             }
             let with_space = &conditions.reachable - &conditions.full;
             let is_at_risk = |voters: &BTreeSet<u64>| voters.len() > 1 && tolerance(voters, &with_space) == 0;
@@ -65,7 +65,7 @@ pub(super) fn assess(
         }
         Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. } => {
             if wanted.may_vote.is_empty() {
-                return Err("no active node would remain: activate or add another node first".into());
+                return Err(Infeasible::NoActiveNode);
             }
             for voters in conditions.voters.iter().filter(|voters| !voters.is_empty()) {
                 let target = wanted.voters_after(voters);
@@ -83,41 +83,31 @@ pub(super) fn assess(
 
 impl Conditions {
     /// Checks that a member can take on a duty.
-    fn check_available(&self, member: u64, duty: &str) -> Result<(), String> {
+    fn check_available(&self, member: u64, duty: Duty) -> Result<(), Infeasible> {
         let node = node_number(member);
         if !self.reachable.contains(&member) {
-            return Err(format!(
-                "node {node} would have to {duty}, but is unreachable: start it first"
-            ));
+            return Err(Infeasible::Unreachable(node, duty));
         }
         if self.full.contains(&member) {
-            return Err(format!(
-                "node {node} would have to {duty}, but its disk is nearly full: free space there first"
-            ));
+            return Err(Infeasible::DiskFull(node, duty));
         }
         Ok(())
     }
 
     /// Checks that a group can get from one set of voters to another.
-    fn check_change(&self, voters: &BTreeSet<u64>, target: &BTreeSet<u64>) -> Result<(), String> {
+    fn check_change(&self, voters: &BTreeSet<u64>, target: &BTreeSet<u64>) -> Result<(), Infeasible> {
         if voters == target {
             return Ok(());
         }
         // The leader must vote before and after the change.
         if (voters & target).is_disjoint(&self.reachable) {
-            return Err(format!(
-                "no voter would remain to take over leadership (the voters are {}): add or activate nodes until three vote",
-                list(voters)
-            ));
+            return Err(Infeasible::NoSuccessor(nodes_of(voters)));
         }
         for member in target.difference(voters) {
-            self.check_available(*member, "become a voter")?;
+            self.check_available(*member, Duty::Vote)?;
         }
         if !has_quorum(std::slice::from_ref(target), &self.reachable) {
-            return Err(format!(
-                "the remaining voters ({}) would have no quorum: start the unreachable ones first",
-                list(target)
-            ));
+            return Err(Infeasible::NoQuorumOfVoters(nodes_of(target)));
         }
         Ok(())
     }
@@ -145,9 +135,8 @@ fn reduced_tolerance(order: &Order, voters: &BTreeSet<u64>, target: &BTreeSet<u6
     ))
 }
 
-fn list(members: &BTreeSet<u64>) -> String {
-    let numbers: Vec<String> = members.iter().map(|member| node_number(*member).to_string()).collect();
-    numbers.join(", ")
+fn nodes_of(members: &BTreeSet<u64>) -> Vec<u64> {
+    members.iter().copied().map(node_number).collect()
 }
 
 #[cfg(test)]
@@ -157,7 +146,7 @@ mod tests {
 
     /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is
     /// unreachable, or by `!` if its disk is full.
-    fn assess_in(cluster: &str, order: &Order) -> Result<Vec<String>, String> {
+    fn assess_in(cluster: &str, order: &Order) -> Result<Vec<String>, Infeasible> {
         let nodes: Vec<(u64, &str)> = (1..).zip(cluster.split(' ')).collect();
         let having = |mark: char| -> BTreeSet<u64> {
             let marked = nodes.iter().filter(|(_, marks)| marks.contains(mark));
@@ -194,7 +183,7 @@ mod tests {
     #[test]
     fn an_operation_that_cannot_finish_is_rejected() {
         let table = [
-            ("v v v l", transfer(4), "only a voter can lead: choose one of 1, 2, 3"),
+            ("v v v l", transfer(4), "only a voter can lead; choose one of 1, 2, 3"),
             ("v v v-", transfer(3), "node 3 would have to lead, but is unreachable"),
             ("v v v!", transfer(3), "its disk is nearly full"),
             ("v v v l-", RESTART, "node 4 is unreachable"),
@@ -214,7 +203,7 @@ mod tests {
             ("v v- v", Order::Drain { node: 3 }, "(1, 2) would have no quorum"),
         ];
         for (cluster, order, expected) in table {
-            let error = assess_in(cluster, &order).expect_err(cluster);
+            let error = assess_in(cluster, &order).expect_err(cluster).to_string();
             assert!(error.contains(expected), "{cluster}, {order}: {error}");
         }
     }

@@ -4,14 +4,16 @@
 //! |---|---|
 //! | `store` | the roster, as every node has it |
 //! | `orders` | what an operator may order, and how far it is |
+//! | `error` | why an operation is rejected |
 //! | `feasibility` | whether an operation can finish, and what it does to fault tolerance |
 //! | `health/` | the state of all nodes and groups, and the verdict on it |
 //! | `restarts` | nodes that restart one after the other |
 //!
 //! Every node runs [`Operations::run`]. It follows the roster, and gives the groups that it leads the members that the roster names.
-//! The node that leads the roster's group also notes when an operation is done. So an operation goes on whichever node ends: the next leader
+//! The node that leads the roster's group also notes when operation completed. So an operation goes on whichever node ends: the next leader
 //! finds in the logs how far each group has come.
 
+mod error;
 mod feasibility;
 mod health;
 mod orders;
@@ -19,6 +21,7 @@ mod restarts;
 mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -27,21 +30,19 @@ use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use net::serve::Shutdown;
 
-pub(crate) use crate::cluster::roster::OrderError;
-pub use crate::cluster::roster::{OperationState, Order};
+pub use crate::cluster::roster::{OperationState, Order, OrderError};
+pub use error::{Duty, Infeasible, OrderRefused, RosterError};
 pub use health::ClusterHealth;
 pub(crate) use health::{HEALTH, answer_health};
-pub(crate) use orders::OrderRefused;
-pub use restarts::RestartCheck;
+pub use restarts::{RestartCheck, RestartCheckError};
+use store::RosterStore;
 pub(crate) use store::replacement_of;
-use store::{RosterStore, Unavailable};
 
 use crate::{
     cluster::roster::{Applicant, Roster},
     identity::node_number,
     replication::{Leader, MembersStatus, WantedMembers},
     service::Service,
-    stream::LOG_FORMAT_SEQUENCED,
 };
 
 /// How long a step of the background task may take.
@@ -55,12 +56,27 @@ pub(crate) struct Operations {
     /// What the groups wait for that this node leads.
     waiting: Mutex<BTreeMap<u32, String>>,
     /// The operation that is not finished, as far as this node knows.
-    open: Mutex<Option<String>>,
+    open: Mutex<Option<OpenOperation>>,
     /// Tells this process from those before and after it.
     process: u32,
     /// Begun when this node is to restart.
     restarts: Shutdown,
     restart_check: Mutex<Option<Arc<dyn RestartCheck>>>,
+}
+
+/// The operation that is running or paused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OpenOperation {
+    /// Its number.
+    pub number: u64,
+    /// What it does.
+    pub order: Order,
+}
+
+impl fmt::Display for OpenOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "operation {} ({})", self.number, self.order)
+    }
 }
 
 /// The position of the roster's stream as of the version that this node follows.
@@ -87,7 +103,7 @@ impl Operations {
             let interval = self.service.config.raft.heartbeat;
             self.service.groups.ticks().wait(interval).await;
             if let Err(error) = self.follow(&mut roster, &mut seen).await {
-                tracing::debug!(%error, "this node does not know the newest members");
+                tracing::debug!(%error, "failed to read the roster");
             }
             if let Some(roster) = &roster {
                 self.change_groups(roster).await;
@@ -105,7 +121,7 @@ impl Operations {
     }
 
     /// Takes over the roster if this node has a newer one than before.
-    async fn follow(&self, roster: &mut Option<Roster>, seen: &mut Seen) -> Result<(), Unavailable> {
+    async fn follow(&self, roster: &mut Option<Roster>, seen: &mut Seen) -> Result<(), RosterError> {
         let row = self.store.local_row()?;
         let now = row.map(|row| (row.incarnation, row.tail.0));
         if now.is_none() || now == *seen {
@@ -122,7 +138,7 @@ impl Operations {
         if let Err(error) = &followed
             && roster.as_ref() != Some(&newest)
         {
-            tracing::warn!(%error, "the members of the cluster could not be stored; retrying");
+            tracing::warn!(%error, "failed to persist the cluster membership; retrying");
         }
         // Until they are stored, as after a full disk, this node checks handshakes against the former members.
         let now = now.filter(|_| followed.is_ok());
@@ -131,14 +147,16 @@ impl Operations {
             self.service.groups.prefer_leader(group, leader.map(|node| node.member));
         }
         let open = newest.open();
-        *self.open.lock().unwrap_or_else(PoisonError::into_inner) =
-            open.map(|(number, operation)| format!("operation {number} ({})", operation.order));
+        *self.open.lock().unwrap_or_else(PoisonError::into_inner) = open.map(|(number, operation)| OpenOperation {
+            number,
+            order: operation.order.clone(),
+        });
         (*roster, *seen) = (Some(newest), now);
         Ok(())
     }
 
     /// The operation that is not finished, as far as this node knows.
-    pub(crate) fn open_operation(&self) -> Option<String> {
+    pub(crate) fn open_operation(&self) -> Option<OpenOperation> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -185,8 +203,8 @@ impl Operations {
         let order = &operation.order;
         let done = self.update(|roster| roster.set_state(number, OperationState::Done, self.clock.now_ms()));
         match done.await {
-            Ok(()) => tracing::info!(event = "operation_done", number, %order, "an operation is done"),
-            Err(error) => tracing::debug!(number, %error, "an operation could not be noted as done yet"),
+            Ok(()) => tracing::info!(event = "operation_done", number, %order, "operation completed"),
+            Err(error) => tracing::debug!(number, %error, "failed to record the completion of an operation; retrying"),
         }
     }
 
@@ -204,7 +222,7 @@ impl Operations {
             Ok(())
         });
         if let Err(error) = announced.await {
-            tracing::debug!(%error, "the new address of this node is not on the roster yet");
+            tracing::debug!(%error, "failed to record this node's new address; retrying");
         }
     }
 
@@ -218,7 +236,7 @@ impl Operations {
             ..roster.clone()
         };
         if let Err(error) = self.store.write(&next, self.deadline()).await {
-            tracing::debug!(%error, "the roster is still in the object store");
+            tracing::debug!(%error, "failed to recall the roster from the object store; retrying");
         }
     }
 
@@ -231,7 +249,7 @@ impl Operations {
         let Some((node, applicant)) = applicants.into_iter().find(|(number, _)| is_new(number)) else {
             return;
         };
-        if self.service.membership.log_format() < LOG_FORMAT_SEQUENCED {
+        if !self.service.membership.supports_membership_changes() {
             return;
         }
         let now_ms = self.clock.now_ms();
@@ -240,8 +258,13 @@ impl Operations {
             .update(|roster| roster.order(order(), Some(applicant.clone()), now_ms))
             .await;
         match added {
-            Ok(number) => tracing::info!(event = "node_added", number, node, "a node that asked to join is added"),
-            Err(error) => tracing::debug!(node, %error, "a node that asked to join is not added yet"),
+            Ok(number) => tracing::info!(
+                event = "node_added",
+                number,
+                node,
+                "join request accepted; adding the node"
+            ),
+            Err(error) => tracing::debug!(node, %error, "failed to add a node that requested to join; retrying"),
         }
     }
 
@@ -265,7 +288,7 @@ impl Operations {
                     event = "restart_cancelled",
                     number,
                     node,
-                    "a node came back with damaged data: the others go on"
+                    "rolling restart cancelled: a node restarted with corrupt data and must be rebuilt"
                 );
             }
             return;
@@ -274,7 +297,7 @@ impl Operations {
             return;
         }
         if let Err(error) = self.order(Order::Replace { node }).await {
-            tracing::debug!(node, %error, "a node with damaged data is not filled again yet");
+            tracing::debug!(node, %error, "failed to start rebuilding a node with corrupt data; retrying");
         }
     }
 

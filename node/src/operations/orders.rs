@@ -1,48 +1,25 @@
 //! What an operator may order, and how far it is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::Instant;
-use serde::Serialize;
 
 use super::{
-    Operations, Unavailable,
+    Operations,
+    error::{Infeasible, OrderRefused, RosterError},
     feasibility::{Conditions, assess},
     wanted_members,
 };
 use crate::{
-    cluster::roster::{Applicant, Operation, OperationState, Order, OrderError, Role, Roster},
+    admin_api::{Accepted, Operation, OperationList},
+    cluster::roster::{Applicant, OperationState, Order, OrderError, Role, Roster},
     identity::node_number,
-    stream::LOG_FORMAT_SEQUENCED,
 };
-
-/// Why an order is refused. The texts say what to do.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum OrderRefused {
-    /// It makes no sense, or not now.
-    #[error(transparent)]
-    Order(#[from] OrderError),
-    /// It would do harm.
-    #[error("{0}")]
-    Harmful(String),
-    /// No majority has the roster now.
-    #[error(transparent)]
-    Unavailable(#[from] Unavailable),
-}
 
 /// How long an order waits for this node to learn the current voters. After that it is judged by the last known ones.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// An order that was accepted.
-#[derive(Debug, Serialize)]
-pub(crate) struct Accepted {
-    /// The number of its operation.
-    pub(crate) operation: u64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-}
 
 impl Operations {
     /// Takes an order. It is carried out whatever becomes of the caller.
@@ -55,7 +32,7 @@ impl Operations {
         let number = self
             .update(|roster| roster.order(order.clone(), applicant.clone(), now_ms))
             .await?;
-        tracing::info!(event = "operation_ordered", number, %order, "an operation was ordered");
+        tracing::info!(event = "operation_ordered", number, %order, "operation started");
         for warning in &warnings {
             tracing::warn!(event = "fault_tolerance_reduced", number, "{warning}");
         }
@@ -77,8 +54,9 @@ impl Operations {
     ///
     /// # Errors
     /// When the roster cannot be read on this node.
-    pub(crate) async fn list(&self) -> Result<BTreeMap<u64, Operation>, OrderRefused> {
-        Ok(self.store.read(true, self.deadline()).await?.operations)
+    pub(crate) async fn list(&self) -> Result<OperationList, OrderRefused> {
+        let roster = self.store.read(true, self.deadline()).await?;
+        Ok(Operation::list(roster.operations))
     }
 
     /// Checks an order. Returns the new data directory that it needs, if any, and the warnings.
@@ -92,7 +70,7 @@ impl Operations {
         roster.order(order.clone(), applicant.clone(), self.clock.now_ms())?;
         let conditions = self.conditions().await;
         let wanted = wanted_members(&roster, false, &conditions.reachable);
-        let warnings = assess(order, &roster, &wanted, &conditions).map_err(OrderRefused::Harmful)?;
+        let warnings = assess(order, &roster, &wanted, &conditions)?;
         Ok((applicant, warnings))
     }
 
@@ -127,7 +105,7 @@ impl Operations {
         let now_ms = self.clock.now_ms();
         let cancel = |roster: &mut Roster| match roster.open() {
             Some((number, _)) => roster.set_state(number, OperationState::Cancelled, now_ms),
-            None => Err(OrderError::Nothing("no operation is under way".into())),
+            None => Err(OrderError::NoOpenOperation),
         };
         self.update(cancel).await
     }
@@ -136,7 +114,7 @@ impl Operations {
     ///
     /// # Errors
     /// When the roster cannot be read.
-    pub(crate) async fn is_settled(&self, member: u64) -> Result<bool, Unavailable> {
+    pub(crate) async fn is_settled(&self, member: u64) -> Result<bool, RosterError> {
         let roster = self.store.read(false, self.deadline()).await?;
         let is_active = roster
             .nodes
@@ -146,39 +124,28 @@ impl Operations {
     }
 
     /// Refuses what would cost the groups their majority, or take a living node for a lost one.
-    fn check(&self, roster: &Roster, order: &Order) -> Result<(), OrderRefused> {
+    fn check(&self, roster: &Roster, order: &Order) -> Result<(), Infeasible> {
         let node = order.node().unwrap_or_default();
         let reachable = self.reachable();
-        let harmful = |text: String| Err(OrderRefused::Harmful(text));
-        let answers = roster
+        let is_reachable = roster
             .nodes
             .get(&node)
             .is_some_and(|node| reachable.contains(&node.member));
         match order {
-            Order::Replace { .. } if answers => {
-                return harmful(format!(
-                    "node {node} runs with the directory that it has: stop it, and start it with an empty one, if that one is lost"
-                ));
+            Order::Replace { .. } if is_reachable => return Err(Infeasible::ReplaceRunning(node)),
+            Order::Remove { lost: true, .. } if is_reachable => return Err(Infeasible::LostButRunning(node)),
+            Order::Remove { lost: false, .. } if !is_reachable && roster.nodes.contains_key(&node) => {
+                return Err(Infeasible::RemoveUnreachable(node));
             }
-            Order::Remove { lost: true, .. } if answers => {
-                return harmful(format!(
-                    "node {node} runs: remove it without --lost, so that it hands over first"
-                ));
-            }
-            Order::Remove { lost: false, .. } if !answers && roster.nodes.contains_key(&node) => {
-                return harmful(format!(
-                    "node {node} does not answer: start it, or remove it with --lost if it will never come back"
-                ));
-            }
-            Order::Add { .. } => {
-                return harmful("a node is added when it is started with a route to the cluster".into());
-            }
+            Order::Add { .. } => return Err(Infeasible::ManualAdd),
             Order::Transfer { group, .. } if *group >= self.service.groups.count() => {
-                let last = self.service.groups.count() - 1;
-                return harmful(format!("there is no group {group}: they have the numbers 0 to {last}"));
+                return Err(Infeasible::NoSuchGroup {
+                    group: *group,
+                    groups: self.service.groups.count(),
+                });
             }
             Order::Transfer { .. } if roster.nodes.get(&node).is_some_and(|node| node.role != Role::Active) => {
-                return harmful(format!("node {node} neither votes nor leads: activate it first"));
+                return Err(Infeasible::Inactive(node));
             }
             Order::Remove { lost: true, .. } => {}
             _ => self.check_versions(roster, order, &reachable)?,
@@ -193,21 +160,21 @@ impl Operations {
         let stays: Vec<u64> = stays.map(|(_, other)| other.member).collect();
         let up = stays.iter().filter(|member| reachable.contains(member)).count();
         if !stays.is_empty() && up <= stays.len() / 2 {
-            let stay = stays.len();
-            return harmful(format!(
-                "only {up} of the {stay} other nodes answer: without a majority nothing could be written. Start the others first"
-            ));
+            return Err(Infeasible::NoQuorumOfNodes {
+                reachable: up,
+                remaining: stays.len(),
+            });
         }
         Ok(())
     }
 
     /// Refuses an order while a node may run a version that can't change members.
-    fn check_versions(&self, roster: &Roster, order: &Order, reachable: &BTreeSet<u64>) -> Result<(), OrderRefused> {
+    fn check_versions(&self, roster: &Roster, order: &Order, reachable: &BTreeSet<u64>) -> Result<(), Infeasible> {
         let membership = &self.service.membership;
-        if membership.log_format() >= LOG_FORMAT_SEQUENCED {
+        if membership.supports_membership_changes() {
             return Ok(());
         }
-        let mut unknown = membership.nodes_below(LOG_FORMAT_SEQUENCED);
+        let mut unknown = membership.nodes_without_membership_changes();
         if let Order::Replace { node } = order {
             // A lost directory never says what it reads. If several are lost, each replacement would wait for the others.
             let applicants = membership.applicants();
@@ -221,10 +188,7 @@ impl Operations {
         }
         match unknown.first() {
             None => Ok(()),
-            Some(node) => Err(OrderRefused::Harmful(format!(
-                "not every node runs a version that can change members: upgrade all of them first. Node {node} has not said that it does; \
-                 if its disk is lost, start it with an empty directory, or remove it with --lost"
-            ))),
+            Some(node) => Err(Infeasible::Unsupported(*node)),
         }
     }
 

@@ -12,13 +12,16 @@ use crate::{
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
+/// Why a node would not start, in one line. Each [`RestartCheck`] has its own errors.
+pub type RestartCheckError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Finds out whether a node would start again.
 pub trait RestartCheck: Send + Sync {
     /// Validates the binary and the configuration of the next start, and returns the version of that binary.
     ///
     /// # Errors
-    /// Why the node would not start, in one line.
-    fn run(&self) -> BoxFuture<'_, Result<String, String>>;
+    /// When the node would not start.
+    fn run(&self) -> BoxFuture<'_, Result<String, RestartCheckError>>;
 }
 
 impl Operations {
@@ -26,10 +29,9 @@ impl Operations {
         *self.restart_check.lock().unwrap_or_else(PoisonError::into_inner) = Some(check);
     }
 
-    /// Waits until this node is to restart, and returns the reason.
-    pub(crate) async fn must_restart(&self) -> String {
+    /// Waits until this node is to restart.
+    pub(crate) async fn must_restart(&self) {
         self.restarts.begun().await;
-        "this node restarts, as an operator has ordered".into()
     }
 
     /// Takes the next step of a restart, if it is this node's.
@@ -55,7 +57,7 @@ impl Operations {
             _ => self.update(|roster| roster.next_turn(number, me, now_ms)).await,
         };
         if let Err(error) = stepped {
-            tracing::debug!(number, %error, "a restart could not go on yet");
+            tracing::debug!(number, %error, "failed to advance the rolling restart; retrying");
         }
     }
 
@@ -78,7 +80,7 @@ impl Operations {
                 event = "restart_paused",
                 number,
                 reason,
-                "this node keeps running, and pauses the restart"
+                "restart check failed; this node keeps running and the rolling restart is paused"
             );
             return Ok(());
         }
@@ -108,9 +110,9 @@ impl Operations {
 }
 
 /// Why a node must not stop for this order, given the result of its [`RestartCheck`].
-fn obstacle(order: &Order, next_version: Result<String, String>) -> Option<String> {
+fn obstacle(order: &Order, next_version: Result<String, RestartCheckError>) -> Option<String> {
     match (order, next_version) {
-        (_, Err(reason)) => Some(reason),
+        (_, Err(reason)) => Some(reason.to_string()),
         (
             Order::Restart {
                 version: Some(wanted), ..
@@ -143,7 +145,7 @@ mod tests {
                 nodes: Vec::new(),
                 version: wanted.map(str::to_owned),
             };
-            let found = obstacle(&order, checked.map(str::to_owned).map_err(str::to_owned));
+            let found = obstacle(&order, checked.map(str::to_owned).map_err(RestartCheckError::from));
             assert_eq!(found.as_deref(), expected, "{wanted:?} {checked:?}");
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use net::rt::Instant;
 
+use super::error::RosterError;
 use crate::{
     cluster::roster::Roster,
     service::{Query, ReadError, Service, WriteError, buckets::Missing},
@@ -25,25 +26,12 @@ pub(super) struct RosterStore {
     stream: StreamName,
 }
 
-/// Why the roster cannot be read or changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the roster of the cluster cannot be {what}: {because}")]
-pub(crate) struct Unavailable {
-    what: &'static str,
-    because: String,
+fn unreadable(cause: impl ToString) -> RosterError {
+    RosterError::Read(cause.to_string())
 }
 
-fn unreadable(because: impl ToString) -> Unavailable {
-    let because = because.to_string();
-    Unavailable { what: "read", because }
-}
-
-fn unwritable(because: impl ToString) -> Unavailable {
-    let because = because.to_string();
-    Unavailable {
-        what: "changed",
-        because,
-    }
+fn unwritable(cause: impl ToString) -> RosterError {
+    RosterError::Write(cause.to_string())
 }
 
 /// The append that stores a version of the roster, and its body.
@@ -87,7 +75,7 @@ impl RosterStore {
     }
 
     /// The row of the stream as this node has it: it changes with each version.
-    pub(super) fn local_row(&self) -> Result<Option<Arc<StreamRow>>, Unavailable> {
+    pub(super) fn local_row(&self) -> Result<Option<Arc<StreamRow>>, RosterError> {
         self.service
             .groups
             .view(self.group())
@@ -96,7 +84,7 @@ impl RosterStore {
     }
 
     /// Whether an earlier version has tiered the roster, so that it cannot be read without the object store.
-    pub(super) fn is_tiered(&self) -> Result<bool, Unavailable> {
+    pub(super) fn is_tiered(&self) -> Result<bool, RosterError> {
         let (Some(_), Some(row)) = (&self.service.cold, self.local_row()?) else {
             return Ok(false);
         };
@@ -105,12 +93,12 @@ impl RosterStore {
     }
 
     /// The newest roster, or the newest that this node has. A cluster that never had one has that of its bootstrap.
-    pub(super) async fn read(&self, local: bool, deadline: Instant) -> Result<Roster, Unavailable> {
+    pub(super) async fn read(&self, local: bool, deadline: Instant) -> Result<Roster, RosterError> {
         self.stored(local, deadline).await?.map_or_else(|| self.first(), Ok)
     }
 
     /// The same, but none if none is stored, or only one from before this node was added.
-    pub(super) async fn stored(&self, local: bool, deadline: Instant) -> Result<Option<Roster>, Unavailable> {
+    pub(super) async fn stored(&self, local: bool, deadline: Instant) -> Result<Option<Roster>, RosterError> {
         let (first, membership) = (self.first()?, &self.service.membership);
         let Some(line) = self.last_line(local, deadline).await? else {
             return Ok(None);
@@ -120,14 +108,12 @@ impl RosterStore {
     }
 
     /// The roster of the members that this node knows without a stored one.
-    fn first(&self) -> Result<Roster, Unavailable> {
+    fn first(&self) -> Result<Roster, RosterError> {
         let membership = &self.service.membership;
         if membership.pending_recovery().is_some() {
-            return Err(unreadable("this node is still completing a forced recovery"));
+            return Err(RosterError::Recovering);
         }
-        let record = membership
-            .bootstrap_record()
-            .ok_or_else(|| unreadable("this node does not belong to a cluster yet"))?;
+        let record = membership.bootstrap_record().ok_or(RosterError::NoCluster)?;
         let mut first = Roster::of_bootstrap(&record);
         let known = self.service.peers.known();
         for node in first.nodes.values_mut() {
@@ -139,7 +125,7 @@ impl RosterStore {
         Ok(first)
     }
 
-    async fn last_line(&self, local: bool, deadline: Instant) -> Result<Option<Vec<u8>>, Unavailable> {
+    async fn last_line(&self, local: bool, deadline: Instant) -> Result<Option<Vec<u8>>, RosterError> {
         let query = Query {
             stream: self.stream.clone(),
             read_from: ReadPosition::Start,
@@ -160,7 +146,7 @@ impl RosterStore {
     }
 
     /// Stores the next version of a roster. `false`: another change came first.
-    pub(super) async fn write(&self, roster: &Roster, deadline: Instant) -> Result<bool, Unavailable> {
+    pub(super) async fn write(&self, roster: &Roster, deadline: Instant) -> Result<bool, RosterError> {
         let (append, body) = append_of(roster).map_err(unwritable)?;
         let len = body.len() as u64;
         loop {
@@ -176,14 +162,14 @@ impl RosterStore {
                 }
                 Ok(Outcome::Refused(Refusal::StreamSeq { .. })) => return Ok(false),
                 Ok(Outcome::Refused(Refusal::NotFound)) => self.create(deadline).await?,
-                Ok(outcome) => return Err(unwritable(format!("its stream answers {outcome:?}"))),
+                Ok(outcome) => return Err(unwritable(format!("unexpected outcome of the append: {outcome:?}"))),
                 Err(WriteError::Unknown { .. }) => return Ok(self.read(false, deadline).await? == *roster),
                 Err(error) => return Err(unwritable(error)),
             }
         }
     }
 
-    async fn create(&self, deadline: Instant) -> Result<(), Unavailable> {
+    async fn create(&self, deadline: Instant) -> Result<(), RosterError> {
         let create = Op::Create(Create {
             content_type: CONTENT_TYPE.into(),
             closed: false,
@@ -195,7 +181,9 @@ impl RosterStore {
         });
         match self.submit(create, Bytes::new(), deadline).await {
             Ok(Outcome::Created { .. } | Outcome::Exists { .. }) => Ok(()),
-            Ok(outcome) => Err(unwritable(format!("its stream cannot be created: {outcome:?}"))),
+            Ok(outcome) => Err(unwritable(format!(
+                "unexpected outcome of creating its stream: {outcome:?}"
+            ))),
             Err(error) => Err(unwritable(error)),
         }
     }

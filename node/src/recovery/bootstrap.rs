@@ -43,7 +43,7 @@ impl GroupBootstrap for RecoveringBootstrap {
                 *filled = Some(self.commit_all().await?);
             }
             match filled.as_mut().and_then(|filled| filled.remove(&group)) {
-                Some(restoration) => restoration.members(members).await,
+                Some(restoration) => Ok(restoration.members(members).await?),
                 None => Err("the group has been recovered already".into()),
             }
         })
@@ -56,7 +56,7 @@ impl RecoveringBootstrap {
         let mut filled = FilledGroups::new();
         for group in (0..groups.count()).filter(|group| !groups.is_only_member(*group)) {
             let restoration = self.commit(group, backup.as_ref()).await?;
-            tracing::info!(group, of = groups.count(), last = ?restoration.restored(), "a group is recovered");
+            tracing::info!(group, of = groups.count(), last = ?restoration.restored(), "group recovered");
             filled.insert(group, restoration);
         }
         // If a group has its member, this was done before.
@@ -121,6 +121,6 @@ impl RecoveringBootstrap {
         for command in replacement_of(&row, roster).map_err(|error| error.to_string())? {
             restoration.add_command(&command);
         }
-        restoration.wait_applied_all().await
+        Ok(restoration.wait_applied_all().await?)
     }
 }

@@ -53,13 +53,13 @@ pub enum RecoveryError {
     Data(#[from] replication::StartError),
     /// It holds nothing to recover.
     #[error(
-        "this data directory holds no data of a cluster: name the directory of a surviving member in `server.data_dir`, or use \
+        "this data directory contains no cluster data; set `server.data_dir` to the directory of a surviving member, or use \
          `holdfast restore` if there is none"
     )]
     NoData,
     /// Another member runs.
     #[error(
-        "node {node} is running at {address}. If a quorum of the nodes can be started, no recovery is needed. Otherwise stop all \
+        "node {node} is running at {address}. If a quorum can be started, no recovery is needed. Otherwise stop all \
          nodes, compare their directories with `holdfast recover --dry-run`, and recover the most recent one"
     )]
     MemberRunning {

@@ -59,10 +59,13 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
                 DiskState::Stalled => tracing::warn!(
                     event = "disk_stalled",
                     ?stalled_for,
-                    "the disk takes no writes: other nodes get the groups that this one leads, if they can"
+                    "disk stalled; transferring leadership to other nodes"
                 ),
-                DiskState::Recovering => tracing::info!(event = "disk_recovering", "the disk takes writes again"),
-                DiskState::Healthy => tracing::info!(event = "disk_recovered", "this node may lead groups again"),
+                DiskState::Recovering => tracing::info!(event = "disk_recovering", "disk is completing writes again"),
+                DiskState::Healthy => tracing::info!(
+                    event = "disk_recovered",
+                    "disk recovered; this node is eligible for leadership again"
+                ),
             }
             before = state;
         }

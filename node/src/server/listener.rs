@@ -152,7 +152,11 @@ impl Handler for StagedHandler {
         }
         match self.started.get() {
             Some(requests) => requests.handle(from, kind, group, payload),
-            None => Box::pin(async { Err(NotExecuted("this node is starting, and repairs its journal".into())) }),
+            None => Box::pin(async {
+                Err(NotExecuted(
+                    "this node is starting and still repairing its journal".into(),
+                ))
+            }),
         }
     }
 }
@@ -204,7 +208,7 @@ async fn accept(listener: TcpListener, operators: OperatorsUse, connections: Arc
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 rt::sleep(ACCEPT_PAUSE).await;
                 continue;
             }

@@ -5,14 +5,16 @@
 //! | `environment` | the disk, index, object store, clock and random numbers that a node is handed |
 //! | `node` | a running node, as the program and the simulator use it |
 //! | `preflight` | checks before anything is written; the quarantine of corrupt data |
-//! | `start` | start and shutdown |
-//! | `lifecycle`, `notices` | the shutdown of a node, and how it notifies the others |
+//! | `start`, `tasks` | the start; the background tasks |
+//! | `shutdown`, `lifecycle`, `notices` | the graceful shutdown; its state; how a node notifies the others |
+//! | `error` | why a node does not start, or stops by itself |
 //! | `leadership` | spreads leaders over the nodes |
 //! | `listener` | accepts connections and hands them to HTTP or to `peer` |
 //! | `peer_requests` | hands the requests of other nodes to the part they are for |
 //! | `usage_exchange` | what requests took from limits, over all nodes |
 
 mod environment;
+mod error;
 mod leadership;
 mod lifecycle;
 mod listener;
@@ -20,11 +22,12 @@ mod node;
 mod notices;
 mod peer_requests;
 mod preflight;
+mod shutdown;
 mod start;
+mod tasks;
 mod usage_exchange;
 
 pub use environment::Environment;
-pub use lifecycle::Ending;
+pub use error::{Ending, FatalError, RestartReason, StartError};
 pub use node::Node;
-pub use preflight::{preflight, request_quarantine};
-pub use start::StartError;
+pub use preflight::{Preflight, preflight, request_quarantine};

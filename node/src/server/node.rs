@@ -6,16 +6,16 @@ use futures_util::future::BoxFuture;
 use net::rt::Instant;
 
 use super::{
-    Environment, StartError,
-    lifecycle::{Ending, Lifecycle},
+    error::Ending,
+    lifecycle::Lifecycle,
     listener::Listener,
-    start::{fatal, shutdown, start},
+    shutdown::{fatal, shutdown},
 };
 use crate::{
     access::Access,
     admin::{ProcessFigures, ProcessSource},
-    config::Config,
-    operations::{ClusterHealth, Operations, Order, RestartCheck},
+    admin_api::{Accepted, Order},
+    operations::{ClusterHealth, OpenOperation, Operations, OrderRefused, RestartCheck, RosterError},
     replication::Groups,
     service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading},
     stream::{Command, Outcome, StreamName, StreamRow},
@@ -32,15 +32,6 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node: the one way to do it. When this returns, it listens; it may still have to find its cluster.
-    ///
-    /// # Errors
-    /// When it cannot start. The message says what to do.
-    pub fn start(config: Config, environment: Environment) -> BoxFuture<'static, Result<Self, StartError>> {
-        // Boxed: an `async` function is compiled in the crate that awaits it, and each test would compile the whole node again.
-        Box::pin(start(config, environment))
-    }
-
     /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -88,43 +79,33 @@ impl Node {
         Box::pin(self.operations.health())
     }
 
-    /// Orders a change of the cluster's nodes, and returns the number of the operation, which goes on by itself.
+    /// Starts an operation, which continues in the background.
     ///
     /// # Errors
-    /// When it is refused, with the reason; nothing has changed then.
-    pub fn order(&self, order: Order) -> BoxFuture<'_, Result<u64, String>> {
-        Box::pin(async move {
-            let accepted = self.operations.order(order).await;
-            accepted
-                .map(|accepted| accepted.operation)
-                .map_err(|error| error.to_string())
-        })
+    /// When it is rejected; nothing has changed then.
+    pub fn order(&self, order: Order) -> BoxFuture<'_, Result<Accepted, OrderRefused>> {
+        Box::pin(self.operations.order(order))
     }
 
     /// Cancels the operation that is not finished.
     ///
     /// # Errors
     /// When there is none, or the roster cannot be read or written now.
-    pub fn cancel_operation(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { self.operations.cancel_open().await.map_err(|error| error.to_string()) })
+    pub fn cancel_operation(&self) -> BoxFuture<'_, Result<(), OrderRefused>> {
+        Box::pin(self.operations.cancel_open())
     }
 
     /// Whether a majority confirms that a member is active, and that no operation is open that could take that back.
     ///
     /// # Errors
     /// When the roster cannot be read now.
-    pub fn is_settled(&self, member: u64) -> BoxFuture<'_, Result<bool, String>> {
-        Box::pin(async move {
-            self.operations
-                .is_settled(member)
-                .await
-                .map_err(|error| error.to_string())
-        })
+    pub fn is_settled(&self, member: u64) -> BoxFuture<'_, Result<bool, RosterError>> {
+        Box::pin(self.operations.is_settled(member))
     }
 
     /// The operation that is not finished, as far as this node knows.
     #[must_use]
-    pub fn open_operation(&self) -> Option<String> {
+    pub fn open_operation(&self) -> Option<OpenOperation> {
         self.operations.open_operation()
     }
 
@@ -172,12 +153,12 @@ impl Node {
     /// Shuts the node down: accepts no more connections, transfers leadership and finishes the requests under way, both for at
     /// most `drain`, and then makes everything durable.
     pub fn shutdown(&self, drain: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(shutdown(self, drain))
+        Box::pin(shutdown(&self.service, &self.listener, &self.lifecycle, drain))
     }
 
     /// Waits until the node can't go on, and returns why: the disk failed, or the cluster evicted it. It must be shut down then, or, if
     /// it has joined a cluster, be started again.
     pub fn fatal(&self) -> BoxFuture<'_, Ending> {
-        Box::pin(fatal(self))
+        Box::pin(fatal(&self.service, &self.operations, &self.lifecycle))
     }
 }

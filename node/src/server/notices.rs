@@ -98,7 +98,7 @@ impl Notices {
     /// # Errors
     /// If it is of an unknown version.
     pub(crate) fn answer(&self, from: u64, notice: &Bytes) -> Result<Vec<Bytes>, NotExecuted> {
-        self.note(from, decode(notice).map_err(NotExecuted)?);
+        self.note(from, decode(notice)?);
         Ok(self.encode())
     }
 
@@ -155,10 +155,10 @@ pub(crate) fn connected_nodes(peers: &Peers) -> BTreeSet<u64> {
         .collect()
 }
 
-fn decode(notice: &[u8]) -> Result<u8, String> {
+fn decode(notice: &[u8]) -> Result<u8, NotExecuted> {
     match notice {
         [VERSION, flags, ..] => Ok(*flags),
-        _ => Err("the notice is of an unknown version".into()),
+        _ => Err(NotExecuted("unsupported version of the notice".into())),
     }
 }
 

@@ -31,7 +31,7 @@ impl Handler for PeerRequests {
         let operations = self.operations.clone();
         Box::pin(async move {
             if group >= service.groups.count() {
-                return Err(NotExecuted(format!("there is no group {group} here")));
+                return Err(NotExecuted(format!("group {group} not found on this node")));
             }
             match kind {
                 FORWARD => service.writer.answer_forward(group, payload).await,
@@ -43,7 +43,9 @@ impl Handler for PeerRequests {
                 SCRUB => service.scrubs.answer(&payload),
                 CONFIRM_QUORUM => {
                     let confirmed = operations.confirm_quorum_without(from).await;
-                    confirmed.map(|()| Vec::new()).map_err(NotExecuted)
+                    confirmed
+                        .map(|()| Vec::new())
+                        .map_err(|error| NotExecuted(error.to_string()))
                 }
                 raft if is_raft(raft) => service.groups.handle(raft, group, payload).await.map_err(NotExecuted),
                 unknown => {

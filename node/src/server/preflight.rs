@@ -5,7 +5,7 @@ use std::sync::Arc;
 use net::{encryption::Encryption, rng::RngSource};
 use storage::disk::Disk;
 
-use super::{StartError, listener::Listener};
+use super::{error::StartError, listener::Listener};
 use crate::{
     cluster::{ClusterMembership, IdentityError, MembershipSettings, refill::QuarantineError},
     config::Config,
@@ -31,19 +31,15 @@ async fn open_membership(
     Ok((membership, peers))
 }
 
-/// The checks that precede any write.
-pub(super) async fn check(
-    config: &Config,
-    disk: Arc<dyn Disk>,
-    encryption: Option<Arc<dyn Encryption>>,
-    rng: &RngSource,
-) -> Result<(ClusterMembership, Peers), StartError> {
-    let opened = open_membership(config, disk, encryption, rng).await?;
-    Listener::check_addresses(config).await.map_err(StartError::listen)?;
-    Ok(opened)
+/// A node that has passed the checks that precede any write.
+pub struct Preflight {
+    pub(super) config: Config,
+    pub(super) membership: ClusterMembership,
+    pub(super) peers: Peers,
 }
 
-/// Makes the checks of [`Node::start`](super::Node::start) that need no index, for callers whose index writes when it is opened.
+/// The first part of [`Node::start`](super::Node::start), for callers whose index writes when it is opened: they open it between this and
+/// [`Preflight::start`].
 ///
 /// # Errors
 /// When the node would not start.
@@ -52,8 +48,15 @@ pub async fn preflight(
     disk: Arc<dyn Disk>,
     encryption: Option<Arc<dyn Encryption>>,
     rng: &RngSource,
-) -> Result<(), StartError> {
-    check(config, disk, encryption, rng).await.map(drop)
+) -> Result<Preflight, StartError> {
+    config.validate().map_err(StartError::Config)?;
+    let (membership, peers) = open_membership(config, disk, encryption, rng).await?;
+    Listener::check_addresses(config).await.map_err(StartError::listen)?;
+    Ok(Preflight {
+        config: config.clone(),
+        membership,
+        peers,
+    })
 }
 
 /// Marks the data of a node for quarantine at its next start, after [`StartError::is_damage`]. Waits up to 20 seconds for a peer to

@@ -37,7 +37,7 @@ pub(super) fn answer(service: &Service, from: u64, message: &Bytes) -> Result<Ve
         Some((&VERSION, usage)) => postcard::from_bytes::<Vec<(Account, Usage)>>(usage).ok(),
         _ => None,
     };
-    let usage = usage.ok_or_else(|| NotExecuted("the usage is of an unknown version".into()))?;
+    let usage = usage.ok_or_else(|| NotExecuted("unsupported version of the usage report".into()))?;
     let (access, now) = (&service.access, Instant::now());
     for (account, usage) in usage {
         if let Some(limits) = access.limits_of(&account) {

@@ -3,11 +3,12 @@
 use std::io;
 use std::time::Duration;
 
+use node::admin_api::Order;
 use node::cluster::refill::{self, Denied, QuarantineError};
 use node::identity::node_number;
-use node::operations::Order;
+use node::operations::OpenOperation;
 use node::server::request_quarantine;
-use node::{Ending, Node, StartError};
+use node::{Ending, Node, RestartReason, StartError};
 
 use super::Cluster;
 use super::machine::Machine;
@@ -77,7 +78,7 @@ impl Cluster {
             cluster.rejoin(id, false).await;
             // What was set aside is no longer needed.
             let removed = cluster.remove_set_aside(id).await;
-            let line = format_args!("n{id}: what was set aside is removed: {}", removed.is_ok());
+            let line = format_args!("n{id}: quarantined data deleted: {}", removed.is_ok());
             cluster.0.control.tell(HostId::WORLD, 0x0be0, line);
         });
     }
@@ -117,13 +118,14 @@ impl Cluster {
 
     /// What the program does when the node refuses to start.
     pub(super) async fn refused(&self, id: u32, error: StartError) -> Ending {
-        let failed = Ending::Failed(format!("refuses to start: {error}"));
-        if !error.is_damage() || !self.state().refilling.contains(&id) {
+        let is_damage = error.is_damage();
+        let failed = Ending::from(error);
+        if !is_damage || !self.state().refilling.contains(&id) {
             return failed;
         }
         let (config, disk) = (self.config(id), self.machine(id).disk.mount());
         match request_quarantine(&config, disk, None, &self.0.control.rng().fork("quarantine")).await {
-            Ok(()) => Ending::StartAgain("its data is damaged, and is set aside".into()),
+            Ok(()) => Ending::StartAgain(RestartReason::Quarantine),
             // It is repeated.
             Err(QuarantineError::Identity(_) | QuarantineError::Denied(Denied::Unconfirmed(_))) => failed,
             Err(QuarantineError::Denied(Denied::NoPeers | Denied::Occupied)) => {
@@ -182,12 +184,11 @@ impl Cluster {
         self.state().restarts += 1;
         self.spawn_operator(async move {
             cluster.place_order(0, &order).await;
-            let text = format!("({order})");
             let (mut looks, mut looks_without) = (0, 0);
             while looks_without < LOOKS_WITHOUT_RESTART || !cluster.has_no_operation().await {
                 cluster.0.control.sleep(PAUSE).await;
                 looks += 1;
-                let is_open = cluster.open_operation().is_some_and(|open| open.ends_with(&text));
+                let is_open = cluster.known_operation().is_some_and(|open| open.order == order);
                 let is_unknown = cluster.most_others(0).is_none();
                 looks_without = if is_open || is_unknown { 0 } else { looks_without + 1 };
                 let waits_in_vain = cluster.0.machines.iter().any(|machine| machine.state().removed);
@@ -252,9 +253,9 @@ impl Cluster {
             }
             if is_ordered && !self.has_joined(id) && !self.place_order(id, &replace).await {
                 // A restart waits for every node, and an operation on this one perhaps for a disk that it had before.
-                let in_the_way = [restart_of_all(), replace.clone()].map(|order| format!("({order})"));
-                let is_stuck = |open: String| in_the_way.iter().any(|order| open.ends_with(order));
-                if attempt >= cancel_at && self.open_operation().is_some_and(is_stuck) {
+                let in_the_way = [restart_of_all(), replace.clone()];
+                let is_stuck = |open: OpenOperation| in_the_way.contains(&open.order);
+                if attempt >= cancel_at && self.known_operation().is_some_and(is_stuck) {
                     self.cancel_operation();
                     // Longer each time: the next one may be this very order, whose node is slow to start.
                     cancel_at = 2 * attempt + ATTEMPTS_BEFORE_CANCEL;
@@ -293,13 +294,14 @@ impl Cluster {
             let ordered = order.clone();
             let ordering = control.spawn_on(host, "order", async move { node.order(ordered).await });
             match ordering.await {
-                Ok(Ok(number)) => {
-                    let line = format_args!("operation {number} is ordered: {order}");
+                Ok(Ok(accepted)) => {
+                    let number = accepted.operation;
+                    let line = format_args!("operation {number} started: {order}");
                     control.tell(HostId::WORLD, 0x0bde, line);
                     return true;
                 }
                 Ok(Err(refused)) => {
-                    let line = format_args!("{order} is refused: {refused}");
+                    let line = format_args!("{order} rejected: {refused}");
                     control.tell(HostId::WORLD, 0x0bdf, line);
                 }
                 // The machine went down.
@@ -374,16 +376,20 @@ impl Cluster {
             return Some(procedure);
         }
         if let Some(id) = self.state().rejoining.first() {
-            return Some(format!("n{id} is not a member again"));
+            return Some(format!("n{id} has not rejoined the cluster"));
         }
         if self.state().restarts > 0 {
-            return Some("an operator restarts the nodes".into());
+            return Some("a rolling restart is in progress".into());
         }
         self.open_operation()
     }
 
-    /// The operation that a running node knows to be unfinished.
+    /// A description of the operation that a running node knows to be unfinished.
     pub(super) fn open_operation(&self) -> Option<String> {
+        self.known_operation().map(|open| open.to_string())
+    }
+
+    fn known_operation(&self) -> Option<OpenOperation> {
         let mut machines = self.0.machines.iter();
         machines.find_map(|machine| machine.node()?.open_operation())
     }

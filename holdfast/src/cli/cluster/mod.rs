@@ -11,16 +11,18 @@ mod scrub;
 mod status;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     io::{self, IsTerminal, Write as _},
     time::Duration,
 };
 
+use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::{Request, Uri};
 use net::rt;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use node::admin_api::{Accepted, Action, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Order};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
 
 use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, finish, target};
 use order::Confirmation;
@@ -39,11 +41,9 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Subcommand, Debug)]
 enum ClusterCommand {
-    /// Print nodes, groups and how many failures the cluster tolerates. The exit code is 0 only if all nodes are reachable, caught
-    /// up and healthy.
+    /// Show nodes, groups and fault tolerance. Exits with 0 only if all nodes are reachable, caught up and healthy.
     Status,
-    /// Verify the journals of all nodes, and repair corrupt records. The exit code is 1 if corruption remains, or a node was not
-    /// verified.
+    /// Verify the journals of all nodes, and repair corrupt records. Exits with 1 if corruption remains or a node was not verified.
     Scrub,
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
@@ -83,15 +83,15 @@ enum ClusterCommand {
     },
     /// Perform a rolling restart: each node restarts when the previous one has caught up.
     Restart {
-        /// The nodes. Default: all.
+        /// The nodes to restart. Default: all nodes.
         nodes: Vec<u64>,
-        /// The expected version after the restart. The operation pauses if a node reports another.
+        /// The expected version after the restart. The operation pauses if a node reports a different version.
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// List operations, or control one.
+    /// List operations, or wait for, pause, resume or cancel one.
     Operations {
         #[command(flatten)]
         control: Control,
@@ -143,26 +143,20 @@ async fn execute(
         ClusterCommand::Status => return status::run(server, io).await,
         ClusterCommand::Scrub => return scrub::run(server, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
-        ClusterCommand::Replace { node } => (json!({ "do": "replace", "node": node }), None),
-        ClusterCommand::Activate { node } => (json!({ "do": "activate", "node": node }), None),
-        ClusterCommand::Transfer { group, to } => (json!({ "do": "transfer", "group": group, "node": to }), None),
-        ClusterCommand::Drain { node, confirmation } => (json!({ "do": "drain", "node": node }), Some(confirmation)),
+        ClusterCommand::Replace { node } => (Order::Replace { node }, None),
+        ClusterCommand::Activate { node } => (Order::Activate { node }, None),
+        ClusterCommand::Transfer { group, to } => (Order::Transfer { group, node: to }, None),
+        ClusterCommand::Drain { node, confirmation } => (Order::Drain { node }, Some(confirmation)),
         ClusterCommand::Remove {
             node,
             lost,
             confirmation,
-        } => (
-            json!({ "do": "remove", "node": node, "lost": lost }),
-            Some(confirmation),
-        ),
+        } => (Order::Remove { node, lost }, Some(confirmation)),
         ClusterCommand::Restart {
             nodes,
             to,
             confirmation,
-        } => (
-            json!({ "do": "restart", "nodes": nodes, "version": to }),
-            Some(confirmation),
-        ),
+        } => (Order::Restart { nodes, version: to }, Some(confirmation)),
     };
     match confirmation {
         Some(confirmation) => order::check_and_submit(server, &order, &confirmation, is_interactive, io).await,
@@ -175,20 +169,20 @@ fn url(server: &Server, path: &str) -> Result<Uri, Failure> {
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body)
-        .map_err(|_| Failure::invalid_response("unexpected response: check that --url names a Holdfast node"))
+    serde_json::from_slice(body).map_err(|error| {
+        Failure::invalid_response(&format!(
+            "unexpected response ({error}); check that --url points to a Holdfast node"
+        ))
+    })
 }
 
-async fn get(server: &Server, path: &str) -> Result<Value, Failure> {
-    parse(server.call(Request::get(url(server, path)?), "").await?.body())
+async fn get(server: &Server, path: &str) -> Result<Bytes, Failure> {
+    Ok(server.call(Request::get(url(server, path)?), "").await?.into_body())
 }
 
-fn array(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-fn list(value: &Value) -> String {
-    array(value).iter().map(Value::to_string).collect::<Vec<_>>().join(" ")
+/// Prints a response in one line, including the fields that this version does not know.
+fn print_json(body: &[u8], io: &mut IoStreams) -> Result<(), Failure> {
+    io.print(parse::<Value>(body)?)
 }
 
 /// Aligns the cells of rows in columns. The last cell of a row does not widen its column.
@@ -214,19 +208,13 @@ fn size(bytes: u64) -> String {
     format!("{:.1} {name}", bytes as f64 / unit as f64)
 }
 
-fn is_open(operation: &Value) -> bool {
-    operation["state"] == "running" || operation["state"] == "paused"
-}
-
-fn describe_operation(number: &str, operation: &Value) -> String {
-    let word = |name: &str| operation[name].as_str().unwrap_or_default();
-    let mut text = format!("operation {number}   {}", word("do"));
-    match &operation["node"] {
-        Value::Null => text += &format!(" {}", list(&operation["nodes"])),
-        node => text += &format!(" {node}"),
+fn describe_operation(number: u64, operation: &Operation) -> String {
+    let mut text = format!("operation {number}   {}", operation.action);
+    for node in operation.node.iter().chain(operation.nodes.iter().flatten()) {
+        text += &format!(" {node}");
     }
-    text = format!("{}   {}", text.trim_end(), word("state"));
-    if let Some(note) = operation["note"].as_str() {
+    text += &format!("   {}", operation.state);
+    if let Some(note) = &operation.note {
         text += &format!(": {note}");
     }
     text
@@ -248,29 +236,28 @@ async fn control_operation(server: &Server, control: &Control, io: &mut IoStream
     };
     if let Some((number, action, done)) = change {
         let request = Request::post(url(server, &format!("operations/{number}/{action}"))?);
-        let answer: Value = parse(server.call(request, "").await?.body())?;
-        return match server.json {
-            true => io.print(answer),
-            false => io.print(format_args!("operation {number} is {done}")),
-        };
+        let body = server.call(request, "").await?.into_body();
+        if server.json {
+            return print_json(&body, io);
+        }
+        let Accepted { operation, .. } = parse(&body)?;
+        return io.print(format_args!("operation {operation} is {done}"));
     }
-    let operations = get(server, "operations").await?;
+    let body = get(server, "operations").await?;
     if server.json {
-        return io.print(operations);
+        return print_json(&body, io);
     }
-    let mut lines: Vec<(u64, String)> = operations
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(number, operation)| {
-            (
-                number.parse().unwrap_or_default(),
-                describe_operation(number, operation),
-            )
-        })
-        .collect();
-    lines.sort_unstable();
-    lines.iter().try_for_each(|(_, line)| io.print(line))
+    let operations: OperationList = parse(&body)?;
+    let mut lines = operations
+        .iter()
+        .map(|(number, operation)| describe_operation(*number, operation));
+    lines.try_for_each(|line| io.print(line))
+}
+
+/// The operations of a [`ClusterReport`] as the server sent them, for `--json`.
+#[derive(Deserialize)]
+struct RawOperations {
+    operations: BTreeMap<u64, Value>,
 }
 
 /// Waits for the end of an operation, and fails over to other nodes while the given one is unavailable.
@@ -280,8 +267,8 @@ async fn wait(server: &Server, number: u64, io: &mut IoStreams) -> Result<(), Fa
     let mut urls = VecDeque::from([given.clone()]);
     let mut shown = String::new();
     loop {
-        let report: Value = match server.call(Request::get(&urls[0]), "").await {
-            Ok(response) => parse(response.body())?,
+        let body = match server.call(Request::get(&urls[0]), "").await {
+            Ok(response) => response.into_body(),
             // Another node's advertised address may be unusable from here, or missing from its certificate.
             Err(failure) if failure.is_unreachable() || failure.is_transient() || urls[0] != given => {
                 if urls.len() == 1 {
@@ -293,9 +280,8 @@ async fn wait(server: &Server, number: u64, io: &mut IoStreams) -> Result<(), Fa
             }
             Err(failure) => return Err(failure),
         };
-        let addresses = array(&report["nodes"])
-            .iter()
-            .filter_map(|node| node["address"].as_str());
+        let report: ClusterReport = parse(&body)?;
+        let addresses = report.nodes.iter().map(|node| &node.address);
         let others = addresses.filter_map(|address| target::at_node(&server.url, address, "/cluster/nodes").ok());
         urls.truncate(1);
         for url in others.chain([given.clone()]) {
@@ -303,26 +289,28 @@ async fn wait(server: &Server, number: u64, io: &mut IoStreams) -> Result<(), Fa
                 urls.push_back(url);
             }
         }
-        let operation = &report["operations"][number.to_string()];
-        if operation.is_null() && report["writes_available"] == false {
-            // Without a quorum the node may not know it.
-            rt::sleep(POLL_INTERVAL).await;
-            continue;
-        }
-        if operation.is_null() {
+        let Some(operation) = report.operations.get(&number) else {
+            if report.verdict.is_some_and(|verdict| !verdict.writes_available) {
+                // Without a quorum the node may not know it.
+                rt::sleep(POLL_INTERVAL).await;
+                continue;
+            }
             return Err(Failure::refused(
                 "operation_not_found",
                 format!("operation {number} not found"),
             ));
-        }
-        let state = operation["state"].as_str().unwrap_or_default();
-        if state != "running" {
-            let line = describe_operation(&number.to_string(), operation);
-            return match state {
-                "done" if server.json => io.print(operation),
-                "done" => io.print(line),
-                _ => Err(Failure::refused("operation_not_done", line)),
+        };
+        if operation.state == OperationState::Done {
+            return match server.json {
+                true => io.print(&parse::<RawOperations>(&body)?.operations[&number]),
+                false => io.print(describe_operation(number, operation)),
             };
+        }
+        if operation.state != OperationState::Running {
+            return Err(Failure::refused(
+                "operation_not_done",
+                describe_operation(number, operation),
+            ));
         }
         show(server, progress(server, &report, operation).await, &mut shown, io)?;
         rt::sleep(POLL_INTERVAL).await;
@@ -339,33 +327,25 @@ fn show(server: &Server, line: String, shown: &mut String, io: &mut IoStreams) -
 }
 
 /// The progress of the open operation.
-async fn progress(server: &Server, report: &Value, operation: &Value) -> String {
-    if operation["do"] == "restart" {
-        let turn = &operation["turn"]["node"];
-        let now = if turn.is_null() {
-            String::new()
-        } else {
-            format!(", node {turn} restarts")
-        };
-        return format!("restarted: {}{now}", array(&operation["restarted"]).len());
+async fn progress(server: &Server, report: &ClusterReport, operation: &Operation) -> String {
+    if operation.action == Action::Restart {
+        let current = operation.turn.map(|turn| format!("; restarting node {}", turn.node));
+        return format!(
+            "nodes restarted: {}{}",
+            operation.restarted.len(),
+            current.unwrap_or_default()
+        );
     }
-    let groups = array(&report["groups"]);
-    let done = groups.iter().filter(|group| group["as_wanted"] == true).count();
-    let mut text = format!("{done} of {} groups are done", groups.len());
+    let done = report.groups.iter().filter(|group| group.as_wanted).count();
+    let mut text = format!("{done} of {} groups are done", report.groups.len());
     // Only the new node knows how much it has received.
-    let node = array(&report["nodes"])
-        .iter()
-        .find(|node| node["node"] == operation["node"]);
-    if let Some(address) = node.and_then(|node| node["address"].as_str())
-        && let Ok(target) = target::at_node(&server.url, address, "/cluster/status")
+    if let Some(node) = report.nodes.iter().find(|node| Some(node.node) == operation.node)
+        && let Ok(target) = target::at_node(&server.url, &node.address, "/cluster/status")
         && let Ok(response) = server.call(Request::get(target), "").await
-        && let Ok(status) = parse::<Value>(response.body())
+        && let Ok(NodeProgress { groups }) = parse(response.body())
     {
-        let received: u64 = array(&status["groups"])
-            .iter()
-            .filter_map(|group| group["snapshot_bytes"].as_u64())
-            .sum();
-        text += &format!(", node {} has received {} MiB", operation["node"], received >> 20);
+        let received: u64 = groups.iter().map(|group| group.snapshot_bytes).sum();
+        text += &format!(", node {} has received {} MiB", node.node, received >> 20);
     }
     text
 }

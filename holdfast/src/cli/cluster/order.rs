@@ -5,33 +5,26 @@ use std::io::{BufRead, BufReader, Write as _};
 use bytes::Bytes;
 use clap::Args;
 use http::{Request, Response};
-use serde::Deserialize;
-use serde_json::Value;
+use node::admin_api::{Accepted, Checked, Order};
 
-use super::{parse, url};
+use super::{parse, print_json, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// Options of the orders that can reduce fault tolerance.
 #[derive(Args, Debug)]
 pub(super) struct Confirmation {
-    /// Print the warnings, or why the operation would be rejected, and change nothing.
+    /// Check the operation and print its warnings or errors, without starting it.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation after a warning. Without a terminal none is asked for.
+    /// Do not prompt for confirmation after a warning. There is no prompt without a terminal.
     #[arg(long, short = 'y')]
     yes: bool,
-}
-
-/// The body of `/cluster/operations/check`.
-#[derive(Debug, Deserialize)]
-struct Checked {
-    warnings: Vec<String>,
 }
 
 /// Checks an order, and submits it unless that is a dry run or the operator declines.
 pub(super) async fn check_and_submit(
     server: &Server,
-    order: &Value,
+    order: &Order,
     confirmation: &Confirmation,
     is_interactive: bool,
     io: &mut IoStreams,
@@ -50,7 +43,7 @@ pub(super) async fn check_and_submit(
     }
     if confirmation.dry_run {
         return match server.json {
-            true => io.print(parse::<Value>(response.body())?),
+            true => print_json(response.body(), io),
             false => io.print("dry run: the operation would be accepted"),
         };
     }
@@ -61,20 +54,21 @@ pub(super) async fn check_and_submit(
     submit(server, order, io).await
 }
 
-pub(super) async fn submit(server: &Server, order: &Value, io: &mut IoStreams) -> Result<(), Failure> {
-    let accepted: Value = parse(post(server, "operations", order).await?.body())?;
+pub(super) async fn submit(server: &Server, order: &Order, io: &mut IoStreams) -> Result<(), Failure> {
+    let response = post(server, "operations", order).await?;
     if server.json {
-        return io.print(accepted);
+        return print_json(response.body(), io);
     }
-    let number = &accepted["operation"];
+    let Accepted { operation: number, .. } = parse(response.body())?;
     io.print(format_args!(
         "operation {number} is running in the background; follow it with: holdfast cluster operations --wait {number}"
     ))
 }
 
-async fn post(server: &Server, path: &str, order: &Value) -> Result<Response<Bytes>, Failure> {
+async fn post(server: &Server, path: &str, order: &Order) -> Result<Response<Bytes>, Failure> {
     let request = Request::post(url(server, path)?).header("content-type", "application/json");
-    server.call(request, order.to_string()).await
+    let body = serde_json::to_string(order).expect("an order has only numbers and strings");
+    server.call(request, body).await
 }
 
 fn confirm(io: &mut IoStreams) -> std::io::Result<bool> {

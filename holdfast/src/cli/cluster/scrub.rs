@@ -2,126 +2,100 @@
 
 use http::Request;
 use net::rt;
-use serde::Deserialize;
-use serde_json::Value;
+use node::admin_api::{ClusterScrub, NodeScrub, ScrubState};
 
-use super::{POLL_INTERVAL, get, parse, size, table, url};
+use super::{POLL_INTERVAL, get, parse, print_json, size, table, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// For how many polls in a row a node that has started its scrub may be unreachable.
 const POLLS_WHILE_UNREACHABLE: u32 = 10;
 
-/// The body of `/cluster/scrub`.
-#[derive(Debug, Deserialize)]
-struct Scrubs {
-    nodes: Vec<NodeScrub>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct NodeScrub {
-    node: u64,
-    state: String,
-    error: String,
-    bytes: u64,
-    found: u64,
-    repaired: u64,
-    corrupt: u64,
-}
-
 pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
     let response = server.call(Request::post(url(server, "scrub")?), "").await;
-    let response = response.map_err(|failure| failure.of_new_route("scrubbing"))?;
-    let mut body: Value = parse(response.body())?;
-    let started = Scrubs::of(&body)?.in_state("running");
+    let mut body = response
+        .map_err(|failure| failure.of_new_route("scrubbing"))?
+        .into_body();
+    let mut scrub: ClusterScrub = parse(&body)?;
+    let running = scrub.nodes.iter().filter(|node| node.state == ScrubState::Running);
+    let started: Vec<_> = running.map(|node| node.node).collect();
     let mut polls_while_unreachable = 0;
-    let scrubs = loop {
-        let scrubs = Scrubs::of(&body)?;
-        let has_started = |state| scrubs.in_state(state).iter().any(|node| started.contains(node));
-        let is_unreachable = has_started("unreachable");
+    loop {
+        let of_started = || scrub.nodes.iter().filter(|node| started.contains(&node.node));
+        let is_running = of_started().any(|node| node.state == ScrubState::Running);
+        let is_unreachable = of_started().any(|node| matches!(node.state, ScrubState::Unreachable { .. }));
         polls_while_unreachable = if is_unreachable { polls_while_unreachable + 1 } else { 0 };
-        if !has_started("running") && (!is_unreachable || polls_while_unreachable > POLLS_WHILE_UNREACHABLE) {
-            break scrubs;
+        if !is_running && (!is_unreachable || polls_while_unreachable > POLLS_WHILE_UNREACHABLE) {
+            break;
         }
         rt::sleep(POLL_INTERVAL).await;
         body = get(server, "scrub").await?;
-    };
-    let rows = scrubs.nodes.iter().map(|node| node.cells(started.contains(&node.node)));
+        scrub = parse(&body)?;
+    }
     if server.json {
-        io.print(&body)?;
+        print_json(&body, io)?;
     } else {
+        let rows = scrub.nodes.iter().map(|node| cells(node, started.contains(&node.node)));
         io.print(table(rows.collect()).join("\n"))?;
         io.stdout.flush().map_err(Failure::local)?;
     }
-    scrubs.verdict(&started)
+    verdict(&scrub, &started)
 }
 
-impl Scrubs {
-    fn of(body: &Value) -> Result<Self, Failure> {
-        Self::deserialize(body).map_err(|error| Failure::invalid_response(&format!("malformed scrub state: {error}")))
+/// Succeeds if every node has finished the scrub that this command started, and has no corruption left.
+fn verdict(scrub: &ClusterScrub, started: &[u64]) -> Result<(), Failure> {
+    let is_corrupt = |node: &&NodeScrub| matches!(node.state, ScrubState::Finished(report) if report.corrupt > 0);
+    if let Some(NodeScrub { node, .. }) = scrub.nodes.iter().find(is_corrupt) {
+        let message = format!(
+            "node {node} has corrupt records that no reachable replica can repair: see docs/monitoring.md#a-journal-is-corrupt"
+        );
+        return Err(Failure::refused("corrupt", message));
     }
-
-    fn in_state(&self, state: &str) -> Vec<u64> {
-        let nodes = self.nodes.iter().filter(|node| node.state == state);
-        nodes.map(|node| node.node).collect()
-    }
-
-    /// Succeeds if every node has finished the scrub that this command started, and has no corruption left.
-    fn verdict(&self, started: &[u64]) -> Result<(), Failure> {
-        if let Some(NodeScrub { node, .. }) = self.nodes.iter().find(|node| node.corrupt > 0) {
-            let message = format!(
-                "node {node} has corrupt records that no reachable replica can repair: see docs/monitoring.md#a-journal-is-corrupt"
-            );
-            return Err(Failure::refused("corrupt", message));
+    let is_verified = |node: &NodeScrub| matches!(node.state, ScrubState::Finished(_)) && started.contains(&node.node);
+    match scrub.nodes.iter().find(|node| !is_verified(node)) {
+        Some(NodeScrub { node, .. }) => {
+            let message = format!("node {node} was not verified; run the scrub again when it is available");
+            Err(Failure::refused("scrub_incomplete", message))
         }
-        let is_incomplete = |node: &&NodeScrub| node.state != "finished" || !started.contains(&node.node);
-        match self.nodes.iter().find(is_incomplete) {
-            Some(NodeScrub { node, .. }) => {
-                let message = format!("node {node} was not verified: scrub again when it is available");
-                Err(Failure::refused("scrub_incomplete", message))
-            }
-            None => Ok(()),
-        }
+        None => Ok(()),
     }
 }
 
-impl NodeScrub {
-    fn cells(&self, has_started: bool) -> Vec<String> {
-        let node = format!("node {}", self.node);
-        let reason = match self.state.as_str() {
-            "unsupported" => "it runs an earlier version".to_owned(),
-            "unreachable" | "failed" => self.error.clone(),
-            // Its result is of an earlier request.
-            _ if !has_started => "it was unreachable when the scrub began".to_owned(),
-            "finished" => {
-                return vec![
-                    node,
-                    format!("verified {}", size(self.bytes)),
-                    format!("found {}", self.found),
-                    format!("repaired {}", self.repaired),
-                    format!("corrupt {}", self.corrupt),
-                ];
-            }
-            _ => "it restarted during the scrub".to_owned(),
-        };
-        vec![node, format!("not verified: {reason}")]
-    }
+fn cells(scrub: &NodeScrub, has_started: bool) -> Vec<String> {
+    let node = format!("node {}", scrub.node);
+    let reason = match &scrub.state {
+        ScrubState::Unsupported => "it runs an earlier version",
+        ScrubState::Unreachable { error } | ScrubState::Failed { error } => error,
+        ScrubState::Unknown => "it reports an unknown state",
+        // Its result is of an earlier request.
+        _ if !has_started => "it was unreachable when the scrub began",
+        ScrubState::Finished(report) => {
+            return vec![
+                node,
+                format!("verified {}", size(report.bytes)),
+                format!("found {}", report.found),
+                format!("repaired {}", report.repaired),
+                format!("corrupt {}", report.corrupt),
+            ];
+        }
+        ScrubState::Idle | ScrubState::Running => "it restarted during the scrub",
+    };
+    vec![node, format!("not verified: {reason}")]
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn a_scrub_succeeds_only_if_every_node_is_verified_and_intact() {
-        let finished = |corrupt| json!({ "node": 2, "state": "finished", "found": 3, "corrupt": corrupt });
+        let finished = |node, corrupt| json!({ "node": node, "state": "finished", "segments": 1, "bytes": 9, "found": 3, "repaired": 2, "corrupt": corrupt });
         let table = [
             // node 2, the nodes that started, the error code
-            (finished(0), &[1, 2][..], None),
-            (finished(1), &[1, 2], Some("corrupt")),
-            (finished(0), &[1], Some("scrub_incomplete")),
+            (finished(2, 0), &[1, 2][..], None),
+            (finished(2, 1), &[1, 2], Some("corrupt")),
+            (finished(2, 0), &[1], Some("scrub_incomplete")),
             (json!({ "node": 2, "state": "idle" }), &[1, 2], Some("scrub_incomplete")),
             (
                 json!({ "node": 2, "state": "unsupported" }),
@@ -130,8 +104,8 @@ mod tests {
             ),
         ];
         for (second, started, expected) in table {
-            let body = json!({ "nodes": [{ "node": 1, "state": "finished" }, second] });
-            let failure = Scrubs::of(&body).unwrap().verdict(started).err();
+            let body = json!({ "nodes": [finished(1, 0), second] });
+            let failure = verdict(&serde_json::from_value(body.clone()).unwrap(), started).err();
             let code = failure.map(|failure| failure.to_json()["code"].clone());
             assert_eq!(code, expected.map(Value::from), "{body}");
         }

@@ -6,6 +6,7 @@ use clap::Parser;
 use net::rt;
 use node::{
     Node,
+    admin_api::NodeProgress,
     config::{Cluster, Config},
 };
 
@@ -92,6 +93,10 @@ fn with_cluster(test: impl AsyncFnOnce(&[Node])) {
 #[test]
 fn status_and_scrub_report_each_failure() {
     with_cluster(async |nodes| {
+        let status = serde_json::to_value(nodes[0].status()).unwrap();
+        let progress: NodeProgress = serde_json::from_value(status).expect("a part of the status");
+        assert_eq!(progress.groups.len(), nodes[0].groups().count() as usize);
+
         let scrub = run(&nodes[1], "scrub", None).await;
         assert_eq!(scrub.code, 0, "{}", text(&scrub));
         assert_eq!(text(&scrub).matches("corrupt 0").count(), 3, "{}", text(&scrub));
@@ -100,7 +105,7 @@ fn status_and_scrub_report_each_failure() {
         for node in &nodes[..2] {
             let status = until_status(node, "unhealthy: tolerates no failure").await;
             assert_eq!(status.code, 1);
-            assert!(status.err.contains("node 3 does not answer"), "{}", status.err);
+            assert!(status.err.contains("node 3 is unreachable"), "{}", status.err);
         }
         let scrub = run(&nodes[0], "scrub", None).await;
         assert_eq!(scrub.code, 1);

@@ -32,14 +32,9 @@ pub(super) async fn watch(service: &Service) {
                     event = "clock_skew",
                     peer,
                     ahead_ms,
-                    "the clock of another node differs: streams expire by the leader's clock. Synchronise them, as with NTP"
+                    "clock skew detected; streams expire by the leader's clock, so synchronize the clocks, for example with NTP"
                 ),
-                Some(_) => tracing::info!(
-                    event = "clock_agrees",
-                    peer,
-                    ahead_ms,
-                    "the clock of another node agrees again"
-                ),
+                Some(_) => tracing::info!(event = "clock_agrees", peer, ahead_ms, "clock skew resolved"),
                 None => {}
             }
         }

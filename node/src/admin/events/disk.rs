@@ -30,8 +30,8 @@ pub(super) async fn watch(service: &Service) {
         let measured = journal.clone();
         match rt::offload(async move { measured.refresh_space().await }).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "the free space of the disk is not known"),
-            Err(error) => tracing::debug!(%error, "the free space of the disk was not measured"),
+            Ok(Err(error)) => tracing::debug!(%error, "failed to read free disk space"),
+            Err(error) => tracing::debug!(%error, "the task that reads free disk space failed"),
         }
         if let Some(space) = journal.space() {
             log(service, space, &mut is_filling, &mut refuses);
@@ -59,7 +59,7 @@ fn log(service: &Service, space: Space, is_filling: &mut Change<bool>, refuses: 
     };
     let changed = is_filling.update(used_percent >= limit, now);
     if changed.is_some_and(|changed| changed.to) {
-        tracing::warn!(event = "disk_filling", used_percent, free, total, "the disk is filling");
+        tracing::warn!(event = "disk_filling", used_percent, free, total, "disk usage is high");
     }
     let reserve = service.config.journal.reserve;
     match refuses.update(service.groups.journal().is_short_of_space(), now) {
@@ -68,13 +68,13 @@ fn log(service: &Service, space: Space, is_filling: &mut Change<bool>, refuses: 
             free,
             reserve,
             changes = changed.changes,
-            "the disk is nearly full: appends are refused, deletes and trims are not"
+            "disk nearly full; rejecting appends, but still accepting deletes and trims"
         ),
         Some(changed) => tracing::info!(
             event = "appends_accepted",
             free,
             changes = changed.changes,
-            "the disk has room again: appends are accepted"
+            "disk space is available again; accepting appends"
         ),
         None => {}
     }

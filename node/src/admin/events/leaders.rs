@@ -100,14 +100,14 @@ fn log(changed: &Changed<Leader>, group: u32, term: u64) {
             group,
             last = from,
             term,
-            "a group has no leader"
+            "group has no leader"
         ),
         Leader::Node(leader) if changed.from == Leader::Missing => tracing::info!(
             event = "group_serves_again",
             group,
             leader,
             term,
-            "a group serves again"
+            "group has a leader again"
         ),
         Leader::Node(to) => tracing::info!(
             event = "leader_changed",

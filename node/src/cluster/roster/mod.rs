@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use operation::{Operation, OrderError};
-pub use operation::{OperationState, Order};
+pub(crate) use operation::{Operation, list};
+pub use operation::{OperationState, Order, OrderError, Turn};
 
 use crate::identity::{BootstrapRecord, Member, UniqueId, epoch, node_number};
 
@@ -67,7 +67,7 @@ pub(crate) struct RosterNode {
 /// What a node is to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Role {
+pub enum Role {
     /// Vote and lead.
     Active,
     /// Keep copies, but neither vote nor lead.
@@ -167,10 +167,9 @@ impl Roster {
     }
 
     fn node(&self, number: u64) -> Result<&RosterNode, OrderError> {
-        self.nodes.get(&number).ok_or_else(|| {
-            let nodes: Vec<String> = self.nodes.keys().map(u64::to_string).collect();
-            let nodes = nodes.join(", ");
-            OrderError::NoSuchNode { node: number, nodes }
+        self.nodes.get(&number).ok_or_else(|| OrderError::NoSuchNode {
+            node: number,
+            nodes: self.nodes.keys().copied().collect(),
         })
     }
 
@@ -180,35 +179,26 @@ impl Roster {
     /// When the order makes no sense, or another operation is open.
     pub(crate) fn order(&mut self, order: Order, applicant: Option<Applicant>, now_ms: u64) -> Result<u64, OrderError> {
         if let Some((number, open)) = self.open() {
-            let order = open.order.to_string();
+            let order = open.order.clone();
             return Err(OrderError::Busy { number, order });
         }
         let number = order.node().unwrap_or_default();
         let before = self.nodes.get(&number).cloned();
-        let nothing = |text: String| Err(OrderError::Nothing(text));
         // It may have asked before it became a member, and have left since.
         let applicant = applicant.filter(|applicant| !self.knows(applicant.data));
         match (&order, applicant) {
             (Order::Add { .. }, Some(applicant)) if before.is_none() => self.seat(number, applicant),
-            (Order::Add { .. }, _) => {
-                return nothing(format!(
-                    "node {number} is in the cluster already, or has not asked to join"
-                ));
-            }
+            (Order::Add { .. }, _) => return Err(OrderError::NoJoinRequest(number)),
             (Order::Replace { .. }, applicant) => {
                 let old = self.node(number)?.data;
-                let Some(applicant) = applicant else {
-                    return nothing(format!(
-                        "node {number} has not been started with another data directory: start it with an empty one first"
-                    ));
-                };
+                let applicant = applicant.ok_or(OrderError::NoNewDirectory(number))?;
                 self.former.insert(old, number);
                 self.seat(number, applicant);
             }
             (Order::Remove { lost, .. }, _) => {
                 self.node(number)?;
                 if self.nodes.len() == 1 {
-                    return nothing(format!("node {number} is the only one: it cannot be removed"));
+                    return Err(OrderError::OnlyNode(number));
                 }
                 self.set_role(number, Role::Leaving);
                 if *lost {
@@ -216,16 +206,16 @@ impl Roster {
                 }
             }
             (Order::Drain { .. } | Order::Activate { .. }, _) => {
-                let role = match order {
-                    Order::Drain { .. } => Role::Drained,
-                    _ => Role::Active,
+                let (role, unchanged) = match order {
+                    Order::Drain { .. } => (Role::Drained, OrderError::AlreadyDrained(number)),
+                    _ => (Role::Active, OrderError::AlreadyActive(number)),
                 };
                 let is_active = |node: &&RosterNode| node.role == Role::Active;
                 if self.node(number)?.role == role {
-                    return nothing(format!("node {number} is so already"));
+                    return Err(unchanged);
                 }
                 if role == Role::Drained && self.nodes.values().filter(is_active).count() == 1 {
-                    return nothing(format!("node {number} is the only one that votes"));
+                    return Err(OrderError::OnlyActiveNode(number));
                 }
                 self.set_role(number, role);
             }
@@ -402,7 +392,7 @@ pub(crate) mod tests {
             assert_eq!(roster.former.contains_key(&UniqueId(99)), has_new, "{order}");
             assert!(!roster.former.contains_key(&UniqueId(33)), "{order}");
             let ended = roster.set_state(operation, OperationState::Running, 4).unwrap_err();
-            assert!(ended.to_string().contains("it is cancelled"), "{ended}");
+            assert!(ended.to_string().contains("is already cancelled"), "{ended}");
         }
     }
 
@@ -417,7 +407,7 @@ pub(crate) mod tests {
         assert!(!roster.record().members.contains_key(&1));
         // It cannot come back with the same directory.
         let error = roster.order(Order::Add { node: 1 }, applicant(11), 3).unwrap_err();
-        assert!(error.to_string().contains("has not asked"), "{error}");
+        assert!(error.to_string().contains("has not requested"), "{error}");
     }
 
     #[test]
@@ -427,16 +417,16 @@ pub(crate) mod tests {
         let table = [
             (
                 one.order(Order::Remove { node: 1, lost: false }, None, 1),
-                "the only one",
+                "the only node",
             ),
-            (one.order(Order::Drain { node: 1 }, None, 1), "the only one that votes"),
+            (one.order(Order::Drain { node: 1 }, None, 1), "the only active node"),
             (
                 three.order(Order::Remove { node: 7, lost: true }, None, 1),
-                "has the nodes 1, 2, 3",
+                "has nodes 1, 2, 3",
             ),
-            (three.order(Order::Activate { node: 2 }, None, 1), "so already"),
+            (three.order(Order::Activate { node: 2 }, None, 1), "already active"),
             (three.order(Order::Add { node: 2 }, applicant(5), 1), "already"),
-            (three.order(Order::Add { node: 4 }, None, 1), "has not asked"),
+            (three.order(Order::Add { node: 4 }, None, 1), "has not requested"),
         ];
         for (result, expected) in table {
             let error = result.unwrap_err().to_string();

@@ -113,7 +113,7 @@ pub(crate) struct Operation {
     pub(crate) note: Option<String>,
     /// The node before, to which a cancelled operation returns. `None`: it was not there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) before: Option<RosterNode>,
+    pub(crate) before: Option<RosterNode>,
     /// Nodes that were restarted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) restarted: Vec<u64>,
@@ -139,12 +139,12 @@ impl Operation {
 
 /// A node's turn to restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Turn {
+pub struct Turn {
     /// The node.
-    pub(crate) node: u64,
+    pub node: u64,
     /// The process that ends; none before it has noted that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) process: Option<u32>,
+    pub process: Option<u32>,
 }
 
 /// The state of an operation.
@@ -178,37 +178,61 @@ impl OperationState {
     }
 }
 
-/// Why an order cannot be taken. The texts are for operators.
+/// Why the roster rejects a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum OrderError {
+pub enum OrderError {
     /// There is no such node.
-    #[error("there is no node {node}: the cluster has the nodes {nodes}")]
+    #[error("node {node} not found; the cluster has nodes {}", list(.nodes))]
     NoSuchNode {
         /// The node.
         node: u64,
-        /// Those that there are.
-        nodes: String,
+        /// The nodes of the cluster.
+        nodes: Vec<u64>,
     },
     /// There is no such operation.
-    #[error("there is no operation {0}: `holdfast cluster operations` lists them")]
+    #[error("operation {0} not found; list operations with `holdfast cluster operations`")]
     NoSuchOperation(u64),
-    /// One at a time.
-    #[error("operation {number} ({order}) is not finished: wait for it, or cancel it first")]
+    /// No operation is running or paused.
+    #[error("no operation is in progress")]
+    NoOpenOperation,
+    /// Only one operation runs at a time.
+    #[error("operation {number} ({order}) is not finished; wait for it or cancel it first")]
     Busy {
         /// The open operation.
         number: u64,
         /// What it does.
-        order: String,
+        order: Order,
     },
-    /// The operation has ended.
-    #[error("operation {number} has ended: it is {}", state.name())]
+    /// The operation is not in a state that allows the change.
+    #[error("operation {number} is already {}", state.name())]
     Ended {
         /// The operation.
         number: u64,
         /// Its state.
         state: OperationState,
     },
-    /// Nothing would change.
-    #[error("{0}")]
-    Nothing(String),
+    /// The node cannot be added.
+    #[error("node {0} is already a member, or has not requested to join")]
+    NoJoinRequest(u64),
+    /// There is no directory to replace the node's with.
+    #[error("node {0} has no new data directory; start it with an empty one first")]
+    NoNewDirectory(u64),
+    /// The cluster would have no node.
+    #[error("cannot remove node {0}: it is the only node of the cluster")]
+    OnlyNode(u64),
+    /// The cluster would have no voter.
+    #[error("cannot drain node {0}: it is the only active node")]
+    OnlyActiveNode(u64),
+    /// The node is drained already.
+    #[error("node {0} is already drained")]
+    AlreadyDrained(u64),
+    /// The node is active already.
+    #[error("node {0} is already active")]
+    AlreadyActive(u64),
+}
+
+/// Nodes, separated by commas.
+pub(crate) fn list(nodes: &[u64]) -> String {
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    nodes.join(", ")
 }

@@ -33,7 +33,10 @@ impl Roster {
         if let Some(turn) = operation.turn {
             if now_ms.saturating_sub(operation.changed_ms) > RETURN_MS {
                 operation.state = OperationState::Paused;
-                operation.note = Some(format!("node {} has not come back: start it, then resume", turn.node));
+                operation.note = Some(format!(
+                    "node {} has not come back; start it, then resume the operation",
+                    turn.node
+                ));
             }
             return Ok(());
         }
@@ -78,7 +81,7 @@ impl Roster {
             operation.state = OperationState::Paused;
             operation.changed_ms = now_ms;
             operation.note = Some(format!(
-                "node {node} was not stopped: {reason}; correct that, then resume"
+                "node {node} was not stopped: {reason}; fix the cause, then resume the operation"
             ));
         }
         Ok(())
@@ -98,7 +101,7 @@ impl Roster {
                 let node = turn.node;
                 operation.state = OperationState::Paused;
                 operation.note = Some(format!(
-                    "node {node} came back with version {runs}, not {version}: install that one there, then resume"
+                    "node {node} restarted with version {runs}, not {version}; install the expected version, then resume the operation"
                 ));
             }
             _ => operation.restarted.push(turn.node),

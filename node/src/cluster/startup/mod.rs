@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use super::{
     MembershipSettings,
+    extension::HelloExtension,
     handshake_result::{HandshakeResult, evaluate},
     identity_file::{Identity, Mismatch},
-    shared_settings::SharedSettings,
+    rejection::Rejection,
 };
 use crate::identity::{BootstrapRecord, Hello, Member, node_number};
 
@@ -49,7 +50,7 @@ pub(super) enum Data {
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     pub(super) hello: Hello,
-    pub(super) settings: SharedSettings,
+    pub(super) extension: HelloExtension,
 }
 
 /// What other nodes have responded.
@@ -70,8 +71,8 @@ pub(super) struct Responses {
 pub(super) enum Step {
     /// Exit: the directory does not match the configuration.
     Mismatch(Mismatch),
-    /// Exit: the text says why, and what to do.
-    Refuse(String),
+    /// Exit: other nodes forbid the use of the directory.
+    Refuse(Rejection),
     /// Ask the nodes at these addresses who they are.
     Ask(BTreeSet<String>),
     /// Open the journal and the index.
@@ -102,23 +103,28 @@ pub enum Denied {
     NoPeers,
     /// The data of an earlier quarantine is still there.
     #[error(
-        "this node was rebuilt before, so its disk may be failing: replace the disk, or delete the directory `damaged` in the data \
-         directory, and start the node again"
+        "this node was rebuilt before, so its disk may be failing; replace the disk or delete `damaged` in the data directory, then \
+         restart the node"
     )]
     Occupied,
     /// The peers did not confirm a quorum.
     #[error(
-        "the data stays in place, because it may hold the last copy of acknowledged writes: no peer confirmed that a healthy quorum \
-         has every group without this node ({0}). Start the other nodes, then this one. If a quorum is lost for good, see \
+        "the data was not quarantined, because it may hold the last copy of acknowledged writes: no peer confirmed that every group has \
+         a healthy quorum without this node ({0}). Start the other nodes, then this one. If the quorum is permanently lost, see \
          `holdfast recover`"
     )]
     Unconfirmed(String),
 }
 
 impl Peer {
+    pub(super) fn new(hello: Hello, extension: &[u8]) -> Self {
+        let extension = HelloExtension::from_bytes(extension);
+        Self { hello, extension }
+    }
+
     /// Whether this node proves that a cluster of this name has been bootstrapped: it is a member, or has quarantined the data of one.
     pub(super) fn shows_cluster(&self, name: &str) -> bool {
-        let has_history = self.hello.bootstrap.is_some() || self.settings.replaces.is_some();
+        let has_history = self.hello.bootstrap.is_some() || self.extension.replaces.is_some();
         has_history && !name.is_empty() && self.hello.cluster_name == name
     }
 }
@@ -172,25 +178,18 @@ fn before_opening(
     let node = node_number(identity.node_id);
     for (address, peer) in responses.peers() {
         if peer.hello.data == identity.data {
-            return Step::Refuse(running_elsewhere(node, address));
+            let address = address.clone();
+            return Step::Refuse(Rejection::AlreadyRunning { node, address });
         }
         if is_renamed && peer.shows_cluster(&identity.cluster_name) {
-            return Step::Refuse(format!(
-                "this data directory belongs to a single node, and the node at {address} shows that a cluster `{}` exists already: two \
-                 histories cannot be merged. To join that cluster, start node {node} with an empty data directory",
-                identity.cluster_name
-            ));
+            return Step::Refuse(Rejection::ClusterExists {
+                node,
+                address: address.clone(),
+                cluster_name: identity.cluster_name.clone(),
+            });
         }
     }
     Step::Open
-}
-
-/// Why a copy of the directory of a running node is rejected.
-pub(super) fn running_elsewhere(node: u64, address: &str) -> String {
-    format!(
-        "node {node} is already running at {address} with this data directory, so this one is a copy. To add a node, give it its own \
-         `server.node_id` and an empty data directory; to move node {node}, stop it before you copy its directory"
-    )
 }
 
 fn with_corrupt_data(identity: &Identity, has_quarantine: bool, responses: &Responses) -> Step {
@@ -225,27 +224,22 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
             Ok(peer) if (peer.hello.node_id, peer.hello.data) == (me.node_id, me.data) => continue,
             Ok(peer) => peer,
             Err(reason) => {
-                obstacles.push(format!("{route} does not answer: {reason}"));
+                obstacles.push(format!("{route} is unreachable: {reason}"));
                 continue;
             }
         };
         match evaluate(&me, &peer.hello) {
             HandshakeResult::Join(record) if restores => {
-                return Step::Refuse(format!(
-                    "node {} was to restore a cluster, but node {} belongs to cluster {}, which has it among its members: start all \
-                     nodes of the restored cluster with empty data directories, or remove the data directory of this one if you want \
-                     it to join that cluster",
-                    me.node_id, peer.hello.node_id, record.cluster
-                ));
-            }
-            HandshakeResult::Join(_) => return Step::Join(route.clone()),
-            HandshakeResult::NotAdmitted(why) if restores => return Step::Refuse(why),
-            HandshakeResult::NotAdmitted(_) if peer.settings.is_closed => obstacles.push(format!(
-                "the node at {route} admits no other nodes, because it has no `cluster.routes`: list this node there, and restart it"
+                return Step::Refuse(Rejection::RestoreByMember { node: node_number(me.node_id), peer: node_number(peer.hello.node_id), cluster: record.cluster });
+}
+HandshakeResult::Join(_) => return Step::Join(route.clone()),
+            HandshakeResult::NotAdmitted(why) if restores => return Step::Refuse(Rejection::RestoreBesideCluster(why)),
+            HandshakeResult::NotAdmitted(_) if peer.extension.is_closed => obstacles.push(format!(
+                "the node at {route} admits no other nodes, because it has no `cluster.routes`; add this node to that setting and restart it"
             )),
             HandshakeResult::NotAdmitted(why) | HandshakeResult::Rejected(why) => obstacles.push(why),
             HandshakeResult::Accepted | HandshakeResult::NotBootstrapped => {
-                obstacles.extend(peer.settings.replaces.map(|_| quarantined(peer.hello.node_id)));
+                obstacles.extend(peer.extension.replaces.map(|_| quarantined(peer.hello.node_id)));
                 obstacles.extend(find_conflict(&members, &peer.hello));
                 members.insert(peer.hello.node_id, peer.hello.member());
             }
@@ -255,7 +249,7 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
     if me.bootstrap_node_id != me.node_id && !has_member {
         obstacles.insert(
             0,
-            format!("node {} has yet to bootstrap the cluster", me.bootstrap_node_id),
+            format!("node {} has not bootstrapped the cluster yet", me.bootstrap_node_id),
         );
     }
     // A restore is the operator's statement that the earlier cluster is lost, and the S3 bucket fences what is left of it.
@@ -263,8 +257,9 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
         obstacles.extend(identity.replaces().map(|_| quarantined(me.node_id)));
         obstacles.extend(responses.witness.as_ref().map(|witness| existed(&me, witness)));
         if routes.is_empty() && !me.cluster_name.is_empty() && responses.waited < LISTEN_FOR {
-            obstacles
-                .push("this node has no routes, and first waits for members of an existing cluster to connect".into());
+            obstacles.push(
+                "this node has no routes, and is waiting for connections from members of an existing cluster".into(),
+            );
         }
     }
     if obstacles.is_empty() {
@@ -276,7 +271,7 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
 
 fn quarantined(node: u64) -> String {
     format!(
-        "node {node} has quarantined data of this cluster in its directory `damaged`, so no new cluster is bootstrapped: start the \
+        "node {node} has quarantined data of this cluster in its directory `damaged`, so no new cluster is bootstrapped; start the \
          members that still have their data, or restore the cluster"
     )
 }
@@ -284,8 +279,8 @@ fn quarantined(node: u64) -> String {
 fn existed(me: &Hello, witness: &Peer) -> String {
     let (node, other) = (me.node_id, &witness.hello);
     format!(
-        "node {} at {} has shown that the cluster `{}` exists, so no second one is bootstrapped. If the directory of node {node} is \
-         lost: `holdfast cluster replace {node}`. To start over, empty all data directories, then restart this node",
+        "node {} at {} reports that cluster `{}` already exists, so no second one is bootstrapped. If the directory of node {node} is \
+         lost, run `holdfast cluster replace {node}`. To start over, empty all data directories, then restart this node",
         node_number(other.node_id),
         other.advertise,
         me.cluster_name
@@ -299,13 +294,13 @@ fn find_conflict(members: &BTreeMap<u64, Member>, them: &Hello) -> Option<String
         && known.data != them.data
     {
         return Some(format!(
-            "the nodes at {} and {address} both have node id {id}: give each its own",
+            "the nodes at {} and {address} both have node id {id}; `server.node_id` must be unique",
             known.address
         ));
     }
     let mut others = members.iter().filter(|(other, _)| **other != id);
     let (twin, _) = others.find(|(_, member)| member.address == *address)?;
     Some(format!(
-        "nodes {twin} and {id} both advertise {address}: give each its own `server.advertise`"
+        "nodes {twin} and {id} both advertise {address}; `server.advertise` must be unique"
     ))
 }

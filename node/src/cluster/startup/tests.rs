@@ -36,8 +36,7 @@ fn settings(node_id: u64) -> MembershipSettings {
 }
 
 fn peer(hello: Hello) -> Peer {
-    let settings = SharedSettings::default();
-    Peer { hello, settings }
+    Peer::new(hello, &[])
 }
 
 fn answers<const N: usize>(answers: [Result<Hello, String>; N]) -> Responses {
@@ -101,7 +100,7 @@ fn the_bootstrap_node_waits_until_every_obstacle_is_gone() {
     let table = [
         (
             answers([Ok(hello(2)), silent()]),
-            "r1:1 does not answer: connection refused",
+            "r1:1 is unreachable: connection refused",
         ),
         (
             answers([
@@ -138,7 +137,7 @@ fn the_bootstrap_node_waits_until_every_obstacle_is_gone() {
                 cluster_name: "test".into(),
                 ..hello(2)
             })]),
-            "belongs to the cluster `test`",
+            "belongs to cluster `test`",
         ),
         (answers([Ok(Hello { groups: 5, ..hello(2) })]), "5 groups"),
         (
@@ -158,7 +157,7 @@ fn the_bootstrap_node_waits_until_every_obstacle_is_gone() {
 fn other_nodes_never_create_a_cluster() {
     waits_for(
         step(identity(2), &answers([Ok(hello(1)), Ok(hello(3))])),
-        "node 1 has yet to bootstrap",
+        "node 1 has not bootstrapped",
     );
 }
 
@@ -182,7 +181,7 @@ fn a_node_that_restores_a_cluster_joins_no_other() {
     let Step::Refuse(why) = step(restoring(), &some) else {
         panic!("must refuse")
     };
-    assert!(why.contains("was to restore a cluster"), "{why}");
+    assert!(matches!(why, Rejection::RestoreByMember { .. }), "{why}");
 }
 
 #[test]
@@ -199,7 +198,7 @@ fn a_bootstrap_node_that_lost_its_disk_creates_no_cluster_and_waits() {
         answers([Ok(other.clone()), silent()]),
         answers([Ok(hello(3)), Ok(other.clone())]),
     ] {
-        waits_for(step(empty.clone(), &some), "node 1 took part in cluster");
+        waits_for(step(empty.clone(), &some), "node 1 is already a member of cluster");
     }
 }
 
@@ -209,7 +208,10 @@ fn a_node_that_is_no_member_waits_to_be_admitted() {
         bootstrap: Some(cluster(&[1, 2])),
         ..hello(1)
     };
-    waits_for(step(identity(3), &answers([Ok(member)])), "node 3 has asked to join");
+    waits_for(
+        step(identity(3), &answers([Ok(member)])),
+        "node 3 has requested to join",
+    );
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -377,7 +379,7 @@ impl Case {
             },
             Response::SameDirectory => hello(1),
         });
-        peer.settings.replaces = (response == Response::Quarantined).then_some(UniqueId(6));
+        peer.extension.replaces = (response == Response::Quarantined).then_some(UniqueId(6));
         Ok(peer)
     }
 

@@ -1,7 +1,7 @@
 //! The cluster as a whole over HTTP: its nodes, and operations that change them.
 //!
-//! Without rules of access, orders are taken only on `server.second_listen` or, where that is not set, from the machine itself; and never
-//! from a web page, which could send them from an operator's browser.
+//! Without access rules, requests that change the cluster are accepted only on `server.second_listen` or, if that is not set, from the
+//! same host; and never from a web page, which could send them from an operator's browser.
 
 use bytes::Bytes;
 use http::{Method, StatusCode, header, request::Parts};
@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::context::Context;
 use crate::{
+    admin_api::{Accepted, Acknowledged, Checked, Order},
     http::{
         body,
         connection::ConnectionInfo,
@@ -17,7 +18,7 @@ use crate::{
         response::{self, HttpResult},
         routes::ClusterPath,
     },
-    operations::{Order, OrderError, OrderRefused},
+    operations::{OrderError, OrderRefused},
     replication::Unavailable,
 };
 
@@ -44,7 +45,8 @@ pub(super) async fn cluster(
         }
         ClusterPath::CheckOrder => {
             let order = read_order(cx, head, body).await?;
-            json!({ "warnings": operations.preview(&order).await.map_err(refused)? })
+            let warnings = operations.preview(&order).await.map_err(refused)?;
+            json!(Checked { warnings })
         }
         ClusterPath::Scrub => {
             let start = head.method == Method::POST;
@@ -54,18 +56,24 @@ pub(super) async fn cluster(
         }
         ClusterPath::SetState(number, state) => {
             operations.set_state(number, state).await.map_err(refused)?;
-            json!({ "operation": number })
+            let accepted = Accepted {
+                operation: number,
+                warnings: Vec::new(),
+            };
+            json!(accepted)
         }
         ClusterPath::TransferLeader => {
             cx.node.groups.give_up_leadership(&Unavailable {
                 full: cx.node.leaders.full_members(),
                 ..Unavailable::default()
             });
-            json!({ "status": "other nodes take over the groups that this one leads, as far as they can" })
+            let status = "transferring leadership of this node's groups to other nodes where possible".into();
+            json!(Acknowledged { status })
         }
         ClusterPath::Flush => {
             cx.node.groups.flush_now();
-            json!({ "status": "the index is flushed, and the log purged as far as nothing needs it" })
+            let status = "flushing the index and purging log entries that are no longer needed".into();
+            json!(Acknowledged { status })
         }
         ClusterPath::Nodes => json!(operations.report().await.map_err(refused)?),
         ClusterPath::Operations => json!(operations.list().await.map_err(refused)?),
@@ -84,7 +92,7 @@ async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -
     };
     let (order, _held) = body::collect(body, limits, &cx.bodies.budget).await?;
     serde_json::from_slice(&order).map_err(|error| {
-        let message = format!("an order is JSON such as {{\"do\":\"replace\",\"node\":3}}: {error}");
+        let message = format!("invalid operation: {error}; expected JSON such as {{\"do\":\"replace\",\"node\":3}}");
         ErrorCode::BadOrder.with_message(message)
     })
 }
@@ -94,7 +102,7 @@ fn check_operator(head: &Parts) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ErrorCode::OperatorOnly.with_message(
-        "orders are taken at server.second_listen, or, where that is not set, from the machine of the node itself",
+        "admin requests are accepted only on server.second_listen or, if that is not set, from the node's own host",
     ))
 }
 

@@ -17,13 +17,22 @@ mod verdict;
 pub(crate) use survey::{HEALTH, answer_health};
 pub use verdict::ClusterHealth;
 
-use super::Operations;
+use super::{Operations, error::QuorumError};
 
 impl Operations {
     /// The health of the cluster, from fresh reports of its members.
     pub(crate) async fn health(&self) -> ClusterHealth {
         match self.report().await {
-            Ok(report) => report.health,
+            Ok(report) => {
+                let verdict = report.verdict.unwrap_or_default();
+                ClusterHealth {
+                    is_healthy: verdict.is_healthy,
+                    tolerated_failures: verdict.tolerated_failures,
+                    writes_available: verdict.writes_available,
+                    problems: report.problems,
+                    warnings: report.warnings,
+                }
+            }
             Err(error) => ClusterHealth {
                 problems: vec![error.to_string()],
                 ..ClusterHealth::default()
@@ -36,7 +45,7 @@ impl Operations {
     ///
     /// # Errors
     /// The first group that has none, and why.
-    pub(crate) async fn confirm_quorum_without(&self, member: u64) -> Result<(), String> {
+    pub(crate) async fn confirm_quorum_without(&self, member: u64) -> Result<(), QuorumError> {
         verdict::quorum_without(&survey::survey(&self.service).await, member)
     }
 }

@@ -1,73 +1,20 @@
 //! The body of `/cluster/nodes`: health, nodes, groups and operations.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
-use serde::Serialize;
-
 use super::{
-    survey::{DiskCondition, Survey, survey},
-    verdict::{ClusterHealth, group_tolerance, is_former, total_lag, verdict},
+    survey::{Survey, survey},
+    verdict::{group_tolerance, is_former, total_lag, verdict},
 };
 use crate::{
-    cluster::roster::{Operation, Role, Roster, quorum::has_quorum},
+    admin_api::{ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, Verdict},
+    cluster::roster::{Roster, quorum::has_quorum},
     identity::node_number,
     operations::{Operations, OrderRefused},
 };
 
-const ROSTER_UNKNOWN: &str = "this node has not read the roster since its start: roles and operations are unknown";
-
-/// The state of the cluster.
-#[derive(Debug, Serialize)]
-pub(crate) struct ClusterReport {
-    #[serde(flatten)]
-    pub(super) health: ClusterHealth,
-    nodes: Vec<NodeReport>,
-    groups: Vec<GroupReport>,
-    operations: BTreeMap<u64, Operation>,
-}
-
-#[derive(Debug, Serialize)]
-struct NodeReport {
-    node: u64,
-    member: u64,
-    address: String,
-    role: Role,
-    /// Whether this node reaches it.
-    reachable: bool,
-    version: Option<String>,
-    /// Committed entries that it has not applied, over all groups.
-    lag: Option<u64>,
-    disk: DiskCondition,
-    free_bytes: Option<u64>,
-    corrupt_records: Option<u64>,
-}
-
-#[derive(Debug, Serialize)]
-struct GroupReport {
-    group: u32,
-    leader: Option<u64>,
-    voters: BTreeSet<u64>,
-    learners: BTreeSet<u64>,
-    /// Voters and learners by member: a node that is being replaced has two.
-    members: Vec<GroupMember>,
-    tolerated_failures: usize,
-    /// Whether these are the members that it is to have.
-    as_wanted: bool,
-    /// What it waits for, if this node leads it and its members change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    waits_for: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct GroupMember {
-    node: u64,
-    member: u64,
-    voter: bool,
-    /// Whether it was replaced or removed.
-    former: bool,
-    lag: Option<u64>,
-}
+const ROSTER_UNKNOWN: &str =
+    "this node has not read the cluster membership since it started; roles and operations are unknown";
 
 impl Operations {
     /// Surveys the cluster.
@@ -95,10 +42,16 @@ impl Operations {
         let mut health = verdict(&survey, &roster, &as_wanted);
         health.warnings.extend(warning);
         Ok(ClusterReport {
-            health,
+            verdict: Some(Verdict {
+                is_healthy: health.is_healthy,
+                tolerated_failures: health.tolerated_failures,
+                writes_available: health.writes_available,
+            }),
+            problems: health.problems,
+            warnings: health.warnings,
             nodes: node_reports(&survey, &roster),
             groups: groups.collect(),
-            operations: roster.operations,
+            operations: Operation::list(roster.operations),
         })
     }
 
@@ -123,7 +76,7 @@ fn node_reports(survey: &Survey, roster: &Roster) -> Vec<NodeReport> {
             node: *number,
             member: node.member,
             address: node.address.clone(),
-            role: node.role,
+            role: Extensible::Known(node.role),
             reachable: report.is_some(),
             version: report.and_then(|report| report.version.clone()),
             lag: total_lag(survey, node.member, node.role),

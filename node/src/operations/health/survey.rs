@@ -13,6 +13,7 @@ use net::rt::{self, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    admin_api::DiskCondition,
     peer::{NotExecuted, PeerErrorKind},
     replication::Leader,
     service::{Service, error::is_unknown_kind},
@@ -41,23 +42,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 struct Request {
     /// For each group, how many entries are committed. `None`: no leader has confirmed that.
     committed: Vec<Option<u64>>,
-}
-
-/// The condition of a member's disk.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum DiskCondition {
-    Ok,
-    /// Less than `journal.reserve` is free.
-    NearlyFull,
-    /// It stores no replicated appends.
-    Full,
-    /// It does not complete writes.
-    Stalled,
-    /// The member runs another version.
-    #[default]
-    #[serde(other)]
-    Unknown,
 }
 
 /// What a member reports of itself.

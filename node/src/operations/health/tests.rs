@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    survey::{DiskCondition, GroupSurvey, MemberReport, ReplicaReport, Survey},
+    survey::{GroupSurvey, MemberReport, ReplicaReport, Survey},
     verdict::{ClusterHealth, quorum_without, verdict},
 };
+use crate::admin_api::DiskCondition;
 use crate::cluster::roster::{Order, Role, Roster, tests::roster};
 
 type Change = fn(&mut Cluster);
@@ -98,7 +99,7 @@ fn a_healthy_cluster_tolerates_what_its_voters_allow() {
 #[test]
 fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
     let table: [(Change, &str); 9] = [
-        (|it| it.stop(3), "node 3 does not answer"),
+        (|it| it.stop(3), "node 3 is unreachable"),
         (
             |it| it.report(3).replicas[1].applied -= 1,
             "node 3 has not caught up in group 1 (lag 1)",
@@ -114,13 +115,13 @@ fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
         ),
         (
             |it| it.report(3).corrupt_records = Some(2),
-            "node 3 has corrupt records that are not repaired: 2",
+            "node 3 has unrepaired corrupt records: 2",
         ),
         (|it| it.report(3).is_shutting_down = true, "node 3 is shutting down"),
         (|it| it.report(2).unreachable = [3].into(), "node 2 cannot reach node 3"),
         (
             Cluster::replace_three,
-            "the old member of node 3 is gone, but is still a voter of all groups",
+            "the old member of node 3 was replaced or removed, but is still a voter of all groups",
         ),
     ];
     for (defect, problem) in table {
@@ -145,7 +146,7 @@ fn other_problems_leave_the_tolerance_unchanged() {
         it.roster.order(order, None, 1).unwrap();
     };
     let table: [(Change, &str); 5] = [
-        (|it| it.stop(4), "node 4 does not answer"),
+        (|it| it.stop(4), "node 4 is unreachable"),
         (|it| it.report(4).replicas[0].applied = 0, "node 4 has not caught up"),
         (|it| it.as_wanted[2] = false, "the membership change of group 2"),
         (

@@ -4,23 +4,22 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
-
-use super::survey::{DiskCondition, MemberReport, Survey};
+use super::survey::{MemberReport, Survey};
 use crate::{
+    admin_api::DiskCondition,
     cluster::roster::{
         Role, Roster,
         quorum::{has_quorum, tolerated_failures},
     },
     identity::node_number,
+    operations::error::QuorumError,
     service::reachability::RECOVERY_HINT,
 };
 
 /// The health of a cluster.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
     /// Whether there is no problem.
-    #[serde(rename = "healthy")]
     pub is_healthy: bool,
     /// How many more nodes, whichever they are, may fail before a group loses its quorum.
     pub tolerated_failures: usize,
@@ -82,22 +81,21 @@ pub(super) fn group_tolerance(survey: &Survey, group: usize) -> usize {
 ///
 /// # Errors
 /// The first group that has none, and why.
-pub(super) fn quorum_without(survey: &Survey, member: u64) -> Result<(), String> {
+pub(super) fn quorum_without(survey: &Survey, member: u64) -> Result<(), QuorumError> {
     for (number, group) in survey.groups.iter().enumerate() {
         if group.committed.is_none() {
-            return Err(format!("group {number} has no leader"));
+            return Err(QuorumError::NoLeader { group: number });
         }
         let mut intact = intact_members(survey, number);
         intact.remove(&member);
         if !has_quorum(&group.voters, &intact) {
             let voters: BTreeSet<u64> = group.voters.iter().flatten().copied().collect();
-            return Err(format!(
-                "group {number} has no healthy quorum without node {}: only {} of its {} voters would be reachable, caught up \
-                 and free of corruption",
-                node_number(member),
-                voters.intersection(&intact).count(),
-                voters.len()
-            ));
+            return Err(QuorumError::TooFewIntact {
+                group: number,
+                node: node_number(member),
+                intact: voters.intersection(&intact).count(),
+                voters: voters.len(),
+            });
         }
     }
     Ok(())
@@ -179,7 +177,7 @@ fn former_voters(survey: &Survey, roster: &Roster) -> Vec<String> {
         })?;
         let number = node_number(member);
         Some(format!(
-            "the old member of node {number} is gone, but is still a voter of {groups}"
+            "the old member of node {number} was replaced or removed, but is still a voter of {groups}"
         ))
     };
     former.into_iter().filter_map(problem).collect()
@@ -188,7 +186,7 @@ fn former_voters(survey: &Survey, roster: &Roster) -> Vec<String> {
 /// What is wrong with a node, each as the predicate of a sentence.
 fn defects(survey: &Survey, member: u64, role: Role) -> Vec<String> {
     let Some(report) = survey.reports.get(&member) else {
-        return vec!["does not answer".to_owned()];
+        return vec!["is unreachable".to_owned()];
     };
     let disk = match report.disk {
         DiskCondition::Ok | DiskCondition::Unknown => None,
@@ -210,7 +208,7 @@ fn defects(survey: &Survey, member: u64, role: Role) -> Vec<String> {
     let defects = [
         report.is_shutting_down.then(|| "is shutting down".to_owned()),
         disk.map(str::to_owned),
-        corrupt.map(|records| format!("has corrupt records that are not repaired: {records}")),
+        corrupt.map(|records| format!("has unrepaired corrupt records: {records}")),
         behind.map(|groups| format!("has not caught up in {groups} (lag {lag})")),
     ];
     defects.into_iter().flatten().chain(diverged).collect()

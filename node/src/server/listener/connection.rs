@@ -26,7 +26,7 @@ use crate::{
 
 /// The response to a plain request on a TLS port. It ends with the connection.
 const NOT_ENCRYPTED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
-    This port takes encrypted requests only: write https:// instead of http://\n";
+    This port requires TLS; use https:// instead of http://\n";
 
 /// The most concurrent requests of a restricted HTTP/2 connection.
 const RESTRICTED_STREAMS_MAX: u32 = 4;
@@ -137,12 +137,12 @@ impl Connections {
             Ok(identified) => identified,
             Err(Unidentified::Rejected(reason, cause)) => return self.counts.reject(reason, address, cause),
             Err(Unidentified::Ended(error)) => {
-                return tracing::debug!(%error, from = %address, "a connection ended before its first request");
+                return tracing::debug!(%error, from = %address, "connection closed before its first request");
             }
         };
         let (io, protocol) = match sniffed {
             Sniffed::Peer(_) if !self.accepts_peers => {
-                let cause = "a peer connected, and this node has no [cluster]";
+                let cause = "a peer connected, but this node has no [cluster] section";
                 return self.counts.reject(Rejection::Peer, address, cause);
             }
             Sniffed::Peer(io) => {
@@ -156,7 +156,7 @@ impl Connections {
             Sniffed::Http2(io) => (io, Protocol::Http2),
         };
         if !self.http.initialized() {
-            return tracing::debug!("a connection was closed: this node is starting");
+            return tracing::debug!("connection closed: this node is still starting");
         }
         let info = ConnectionInfo {
             from_operator,
@@ -183,8 +183,8 @@ impl Connections {
         };
         match served {
             None | Some(Ok(())) => {}
-            Some(Err(error)) if error.is_client_fault() => tracing::trace!(%error, "a connection ended"),
-            Some(Err(error)) => tracing::debug!(%error, "a connection ended"),
+            Some(Err(error)) if error.is_client_fault() => tracing::trace!(%error, "connection closed with an error"),
+            Some(Err(error)) => tracing::debug!(%error, "connection closed with an error"),
         }
     }
 
@@ -198,7 +198,7 @@ impl Connections {
         match rt::race(rt::race(self.shutdown.begun(), pending.evicted()), work).await {
             Either::Left(Either::Left(())) => None,
             Either::Left(Either::Right(())) => {
-                let cause = "too many connections have not sent a request yet, and this was the oldest";
+                let cause = "too many pending connections; evicted the oldest";
                 self.counts.reject(Rejection::Evicted, address, cause);
                 None
             }
@@ -309,7 +309,7 @@ impl Connections {
     fn reject(&self, restriction: Restriction, client: Client) -> NotAdmitted {
         match restriction {
             Restriction::ConnectionLimit => {
-                let cause = format_args!("http.max_connections ({}) is reached", self.counts.max);
+                let cause = format_args!("http.max_connections ({}) reached", self.counts.max);
                 self.counts.reject(Rejection::Limit, client.address, cause);
                 NotAdmitted::ConnectionLimit
             }

@@ -1,0 +1,77 @@
+//! The extension of a hello: what a node sends in a handshake besides the fixed fields. JSON, so that later versions can add keys.
+
+use serde::{Deserialize, Serialize};
+
+use super::{object_stores::StoreName, shared_settings::SharedSettings, starts::Start};
+use crate::identity::{Exclusion, Restore, UniqueId};
+
+/// Each field has its own reader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct HelloExtension {
+    /// The sender's settings, which are only compared: see `shared_settings`.
+    #[serde(rename = "shared")]
+    pub(super) settings: SharedSettings,
+    /// The sender's current start: see `starts`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) start: Option<Start>,
+    /// In a join request, the quarantined data directory that the sender's replaces: see `refill`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replaces: Option<UniqueId>,
+    /// The last restore of the sender's cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) restore: Option<Restore>,
+    /// The sender's object store: see `object_stores`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) store: Option<StoreName>,
+    /// Whether the sender ignores join requests: see `admission`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_closed: bool,
+    /// Why the receiver must exit: see `exclusion`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) exclusion: Option<Exclusion>,
+}
+
+impl HelloExtension {
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        // All keys are strings, so this cannot fail.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// What a peer sent; empty if it is of an older version, or the JSON is invalid.
+    pub(super) fn from_bytes(bytes: &[u8]) -> Self {
+        serde_json::from_slice(bytes).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::shared_settings::tests::settings;
+
+    #[test]
+    fn the_extension_keeps_its_format() {
+        let golden = concat!(
+            r#"{"shared":{"raft.lease":"500ms"},"start":{"count":2,"token":20,"former":10},"#,
+            r#""replaces":"00000000000000000000000000000005","restore":{"count":1,"origin":"00000000000000000000000000000006"},"#,
+            r#""store":{"s3":"streams/prod"},"is_closed":true,"exclusion":"has_left"}"#
+        );
+        let extension = HelloExtension::from_bytes(golden.as_bytes());
+        assert_eq!(String::from_utf8(extension.to_bytes()).unwrap(), golden);
+        assert_eq!(HelloExtension::default().to_bytes(), br#"{"shared":{}}"#);
+    }
+
+    #[test]
+    fn other_versions_are_compatible() {
+        let ours = HelloExtension {
+            settings: settings(&[("raft.lease", "500ms")]),
+            ..HelloExtension::default()
+        };
+        assert_eq!(HelloExtension::from_bytes(&ours.to_bytes()), ours);
+        let newer = br#"{"shared":{"raft.lease":"500ms"},"unknown":[1]}"#;
+        assert_eq!(HelloExtension::from_bytes(newer), ours);
+        for older in [&b""[..], b"{}", b"[", b"\xff"] {
+            assert_eq!(HelloExtension::from_bytes(older), HelloExtension::default());
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Why a node does not start, or stops by itself.
+
+use std::{io, sync::Arc};
+
+use crate::{
+    cluster::{BootstrapError, Excluded, IdentityError},
+    config::ConfigProblem,
+    replication,
+};
+
+/// Why a node does not start. The message says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration is invalid.
+    #[error("the configuration is invalid: {}", list(.0))]
+    Config(Vec<ConfigProblem>),
+    /// The data directory is not this node's.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The data cannot be used.
+    #[error(transparent)]
+    Data(#[from] replication::StartError),
+    /// The address is not available.
+    #[error("cannot listen on {address}: {error}. Stop the process that uses this address, or change `server.listen`")]
+    Listen {
+        /// The address.
+        address: String,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+}
+
+impl StartError {
+    pub(super) fn listen((address, error): (String, io::Error)) -> Self {
+        Self::Listen { address, error }
+    }
+
+    /// Whether the data is damaged, so that only other nodes have all of it. See [`refill`](crate::cluster::refill).
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Data(error) if error.is_damage())
+    }
+}
+
+fn list(problems: &[ConfigProblem]) -> String {
+    problems
+        .iter()
+        .map(ConfigProblem::to_string)
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Why a node stops by itself.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Ending {
+    /// It cannot continue.
+    #[error(transparent)]
+    Failed(#[from] FatalError),
+    /// It must be started again, with the same settings and data directory.
+    #[error(transparent)]
+    StartAgain(#[from] RestartReason),
+}
+
+impl Ending {
+    /// Whether the node exits because its cluster has continued without its data directory.
+    #[must_use]
+    pub fn has_left_cluster(&self) -> bool {
+        matches!(
+            self,
+            Self::Failed(FatalError::Excluded(
+                Excluded::Removed { .. } | Excluded::Superseded { .. }
+            ))
+        )
+    }
+}
+
+impl From<StartError> for Ending {
+    fn from(error: StartError) -> Self {
+        Self::Failed(FatalError::Start(Arc::new(error)))
+    }
+}
+
+/// Why a node cannot continue.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum FatalError {
+    /// It did not start.
+    #[error("failed to start: {0}")]
+    Start(Arc<StartError>),
+    /// It cannot bootstrap or join its cluster.
+    #[error(transparent)]
+    Bootstrap(Arc<BootstrapError>),
+    /// Its data directory can never be a member again.
+    #[error(transparent)]
+    Excluded(Excluded),
+    /// Its journal or one of its groups has failed.
+    #[error("{0}")]
+    Replication(String),
+    /// A restored or recovered cluster has taken over its S3 bucket.
+    #[error("{0}")]
+    TakenOver(String),
+}
+
+impl From<BootstrapError> for FatalError {
+    fn from(error: BootstrapError) -> Self {
+        match error {
+            BootstrapError::Rejected(excluded) => Self::Excluded(excluded),
+            error => Self::Bootstrap(Arc::new(error)),
+        }
+    }
+}
+
+/// Why a node must be started again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum RestartReason {
+    /// It has joined a cluster, and has a new member id.
+    #[error("this node was added to the cluster; restarting as a member")]
+    Joined,
+    /// It is its turn in a rolling restart.
+    #[error("restarting as part of a rolling restart")]
+    RollingRestart,
+    /// Its data is marked for quarantine: see [`request_quarantine`](super::request_quarantine).
+    #[error("restarting to quarantine corrupt data")]
+    Quarantine,
+}

@@ -1,0 +1,85 @@
+//! Graceful shutdown of a node: transfers leadership, drains requests, and stops its parts in the reverse order of their start.
+
+use std::time::Duration;
+
+use net::rt::{self, Instant};
+
+use super::{
+    error::{Ending, FatalError, RestartReason},
+    lifecycle::Lifecycle,
+    listener::Listener,
+    notices,
+};
+use crate::{operations::Operations, service::Service};
+
+/// The pause between two checks whether this node leads a group again.
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+
+/// How long other nodes may take to reconnect before they count as gone.
+const RECONNECT: Duration = Duration::from_millis(1500);
+
+pub(super) async fn shutdown(service: &Service, listener: &Listener, lifecycle: &Lifecycle, drain: Duration) {
+    if lifecycle.begun.is_begun() {
+        return lifecycle.done.begun().await;
+    }
+    lifecycle.begun.begin();
+    listener.close();
+    service.tails.end();
+    let began = Instant::now();
+    let deadline = began + drain;
+    let notices = &lifecycle.notices;
+    notices.leave();
+    // If all nodes shut down at once, they know it before the first transfer.
+    notices.send(&service.peers).await;
+    let unavailable = || {
+        let mut unavailable = notices.unavailable();
+        if began.elapsed() >= RECONNECT {
+            let connected_nodes = notices::connected_nodes(&service.peers);
+            let known = service.peers.known().into_keys();
+            unavailable
+                .gone
+                .extend(known.filter(|node| !connected_nodes.contains(node)));
+        }
+        unavailable
+    };
+    loop {
+        let handed_over = service.groups.transfer_all(deadline, &unavailable).await;
+        let check_again = deadline.min(Instant::now() + CHECK_EVERY);
+        let drained = rt::timeout_at(check_again, listener.drained()).await.is_ok();
+        if drained {
+            notices.drained();
+        }
+        notices.send(&service.peers).await;
+        // Other nodes that are shutting down may need this one for their remaining requests.
+        if handed_over && drained && !notices.is_needed(&service.peers) {
+            break;
+        }
+        if Instant::now() >= deadline {
+            if !handed_over {
+                tracing::warn!(
+                    event = "drain_timeout",
+                    "drain timed out before leadership of all groups was transferred"
+                );
+            }
+            if !drained {
+                tracing::warn!(event = "drain_timeout", "drain timed out with requests in flight");
+            }
+            break;
+        }
+    }
+    listener.cut();
+    service.peers.shutdown();
+    service.groups.shutdown().await;
+    lifecycle.done.begin();
+}
+
+/// Waits until the node must stop, and returns the reason.
+pub(super) async fn fatal(service: &Service, operations: &Operations, lifecycle: &Lifecycle) -> Ending {
+    let failed = async { Ending::from(FatalError::Replication(service.groups.fatal().await.to_string())) };
+    let asked = async {
+        operations.must_restart().await;
+        Ending::from(RestartReason::RollingRestart)
+    };
+    let ended = async { rt::race(lifecycle.ending(), asked).await.into_inner() };
+    rt::race(failed, ended).await.into_inner()
+}

@@ -1,0 +1,134 @@
+//! The background tasks of a node.
+
+use std::sync::Arc;
+
+use net::{rng::RngSource, rt};
+
+use super::{
+    error::{FatalError, RestartReason},
+    leadership::{balance, repeat_notice, watch_disk},
+    lifecycle::Lifecycle,
+    usage_exchange,
+};
+use crate::{
+    admin::events,
+    backup::{self, restore::RestoringBootstrap},
+    cluster::{GroupBootstrap, Joined},
+    config::ColdBackend,
+    objects::{self, Store},
+    operations::Operations,
+    recovery::RecoveringBootstrap,
+    service::{Service, buckets, forks, reachability},
+    tiering,
+};
+
+/// Spawns all tasks. Their order and the names of their random streams determine every simulated run.
+pub(super) fn spawn_all(
+    service: &Arc<Service>,
+    operations: &Arc<Operations>,
+    lifecycle: &Arc<Lifecycle>,
+    rng: &RngSource,
+) {
+    spawn_until_shutdown(service, "join", join_cluster(service.clone(), lifecycle.clone()));
+    if !service.access.is_open() {
+        spawn_until_shutdown(service, "usage", usage_exchange::tell(service.clone()));
+        spawn_until_shutdown(service, "quotas", service.quotas.clone().forget_idle());
+    }
+    spawn_until_shutdown(service, "operations", operations.clone().run());
+    spawn_until_shutdown(service, "buckets", buckets::finish_deletions(service.buckets.clone()));
+    spawn_until_shutdown(service, "uploads", service.reader.clone().drop_stalled_uploads());
+    spawn_until_shutdown(service, "forks", forks::reconcile(service.forks.clone()));
+    if let Some(store) = &service.cold {
+        spawn_for_object_store(service, lifecycle, store, rng);
+    }
+    spawn_monitors(service, lifecycle);
+    let balancing = balance(service.clone(), lifecycle.clone(), rng.stream("balance"));
+    spawn_until_shutdown(service, "balance", balancing);
+}
+
+/// Tiering, backup and fencing.
+fn spawn_for_object_store(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>, store: &Arc<Store>, rng: &RngSource) {
+    if service.groups.has_objects() {
+        store.expect_objects();
+    }
+    let tiering = tiering::run_worker(service.clone(), store.clone(), rng.stream("cold"));
+    spawn_until_shutdown(service, "cold", tiering);
+    if service.config.cold.has_backup() {
+        let backing_up = backup::back_up_groups(service.clone(), store.clone(), rng.stream("records"));
+        spawn_until_shutdown(service, "records", backing_up);
+    }
+    // Also without backups: an earlier one can still be restored, and must not run beside this cluster.
+    if service.config.cold.backend == ColdBackend::S3 {
+        spawn_until_shutdown(
+            service,
+            "signs",
+            backup::send_heartbeats(service.clone(), store.clone()),
+        );
+        let watching = watch_owner(service.clone(), lifecycle.clone(), store.clone());
+        spawn_until_shutdown(service, "owner", watching);
+    }
+}
+
+/// The tasks that watch peers, leaders and the disk.
+fn spawn_monitors(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>) {
+    spawn_until_shutdown(service, "reachability", reachability::watch(service.leaders.clone()));
+    spawn_until_shutdown(service, "stalled disk", watch_disk(service.clone(), lifecycle.clone()));
+    drop(rt::spawn("notices", repeat_notice(service.clone(), lifecycle.clone())));
+    spawn_until_shutdown(service, "events", events::report(service.clone()));
+    let shut_down = lifecycle.done.clone();
+    let disk_space = events::monitor_disk_space(service.clone());
+    drop(rt::spawn("disk space", async move {
+        // Also during the shutdown, which waits for the last appends.
+        rt::race(shut_down.begun(), disk_space).await;
+    }));
+}
+
+/// Spawns a task that ends with the node, if not before.
+fn spawn_until_shutdown(service: &Service, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    let begun = service.shutdown.clone();
+    drop(rt::spawn(name, async move {
+        rt::race(begun.begun(), task).await;
+    }));
+}
+
+/// Joins the cluster, however long that takes.
+async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
+    let (groups, membership) = (service.groups.clone(), service.membership.clone());
+    let store = service.cold.clone();
+    let filled = tokio::sync::Mutex::default();
+    let bootstrap: Box<dyn GroupBootstrap> = match membership.pending_recovery() {
+        Some(pending) => Box::new(RecoveringBootstrap {
+            groups,
+            membership,
+            pending,
+            store: store.filter(|_| service.config.cold.backend == ColdBackend::S3),
+            filled,
+        }),
+        None => Box::new(RestoringBootstrap {
+            groups,
+            membership,
+            store,
+            filled,
+        }),
+    };
+    match service.membership.join_cluster(&service.peers, &*bootstrap).await {
+        Ok(Joined::StartAgain) => lifecycle.end(RestartReason::Joined),
+        Ok(Joined::Serving) => {
+            tracing::info!("this node is a member of the cluster");
+            if let (Some(cold), Some(cluster)) = (&service.cold, service.membership.status().cluster) {
+                cold.set_cluster(cluster.0);
+            }
+            lifecycle.end(FatalError::Excluded(service.membership.wait_for_exclusion().await));
+        }
+        Err(error) => lifecycle.end(FatalError::from(error)),
+    }
+}
+
+/// Stops this node when a restored or recovered cluster has taken over its objects.
+async fn watch_owner(service: Arc<Service>, lifecycle: Arc<Lifecycle>, store: Arc<Store>) {
+    let every = objects::heartbeat_every(service.config.cold.record_every);
+    let may_be_ours = |data| service.membership.awaits_roster() || service.membership.is_member_directory(data);
+    let because = objects::wait_for_new_owner(store, every, may_be_ours).await.to_string();
+    tracing::error!(because, "the cluster was restored elsewhere");
+    lifecycle.end(FatalError::TakenOver(because));
+}
