@@ -29,15 +29,20 @@ pub struct CommitLoop {
     current: Option<(u64, Arc<dyn File>)>,
     /// The next segment's file, created in advance, and how many bytes of it are preallocated.
     spare: Option<(u64, Arc<dyn File>, u64)>,
+    /// The highest segment whose directory entry is durable.
+    durable_name: u64,
 }
 
 impl CommitLoop {
     pub(super) fn new(shared: Arc<Shared>, chain: u32) -> CommitLoop {
+        // Recovery has synced the directory.
+        let durable_name = shared.state().durable.segment;
         CommitLoop {
             shared,
             chain,
             current: None,
             spare: None,
+            durable_name,
         }
     }
 
@@ -61,7 +66,7 @@ impl CommitLoop {
         };
         self.shared.wake_all();
         if let Err(error) = &result {
-            tracing::error!(event = "journal_failed", %error, waiting = callbacks.len(), "the journal is poisoned");
+            tracing::error!(event = "journal_failed", %error, waiting = callbacks.len(), "journal failed; no further writes are accepted");
         }
         for done in callbacks {
             done(Err(result.clone().err().unwrap_or(JournalError::Closed)));
@@ -90,6 +95,10 @@ impl CommitLoop {
                 while self.commit().await? {}
                 self.shared.state().seal(&self.shared.options);
                 while self.commit().await? {}
+                debug_assert!(
+                    self.shared.state().oldest_wait().is_none(),
+                    "the journal closed without completing an accepted append"
+                );
                 return Ok(());
             } else {
                 self.shared.work.notified().await;
@@ -107,6 +116,16 @@ impl CommitLoop {
             }
             return Ok(false);
         };
+        // Recovery takes any record as proof that all earlier batches and segments were synced.
+        debug_assert_eq!(
+            first.follows(),
+            self.shared.state().durable,
+            "a batch is written before the previous one is durable"
+        );
+        debug_assert!(
+            batch.iter().all(|item| item.at.segment == first.at.segment),
+            "a batch spans two segments"
+        );
         let (file, new) = self.file(first).await?;
         let chain = self.chain;
         let pieces = self.encode(&batch);
@@ -125,8 +144,13 @@ impl CommitLoop {
                 .disk
                 .sync_dir(&self.shared.folder)
                 .await
-                .context("sync the folder of", name)?;
+                .context("sync the directory of", name)?;
+            self.durable_name = first.at.segment;
         }
+        debug_assert!(
+            first.at.segment <= self.durable_name,
+            "a batch is acknowledged before the directory entry of {name} is durable"
+        );
         for done in self.shared.complete_batch(batch.len()) {
             done(Ok(()));
         }
@@ -153,9 +177,15 @@ impl CommitLoop {
         if is_full != shared.space.is_exhausted() {
             shared.space.set_exhausted(is_full);
             if is_full {
-                tracing::error!(event = "disk_full", "the disk is full: writes wait until there is room");
+                tracing::error!(
+                    event = "disk_full",
+                    "disk full; writes are blocked until space is freed"
+                );
             } else {
-                tracing::info!(event = "disk_has_room", "the disk has room again: writes go on");
+                tracing::info!(
+                    event = "disk_has_room",
+                    "disk space is available again; resuming writes"
+                );
             }
         }
         if !is_full {
@@ -194,6 +224,10 @@ impl CommitLoop {
             (state.queue.front().cloned(), state.tail)
         };
         if let (Some(seal), Some((segment, file))) = (seal, self.current.clone()) {
+            debug_assert!(
+                seal.at.segment == segment && seal.at == self.shared.state().durable,
+                "a seal must directly follow the durable records of the current segment"
+            );
             // Not synced: it begins the next batch, which writes it again. If it reaches the disk earlier, it proves that the last
             // batch was synced.
             let chain = self.chain;
@@ -212,7 +246,8 @@ impl CommitLoop {
             let name = self.shared.segment_name(next);
             self.sync(&file, name).await?;
             let synced = self.shared.disk.sync_dir(&self.shared.folder).await;
-            synced.context("sync the folder of", name)?;
+            synced.context("sync the directory of", name)?;
+            self.durable_name = next;
             self.spare = Some((next, file, preallocated));
         }
         Ok(())
@@ -229,6 +264,10 @@ impl CommitLoop {
         let name = self.shared.segment_name(segment);
         let (file, new, grows) = match (&first.content, &self.spare) {
             (Content::Record { .. }, _) => {
+                debug_assert!(
+                    self.current.is_none(),
+                    "only the recovered segment is continued without a header"
+                );
                 let file = self.shared.disk.open(&name.to_string()).await;
                 (file.context("open", name)?, false, self.shared.space.grows())
             }

@@ -19,7 +19,7 @@ pub enum JournalError {
     },
     /// A write or a sync failed earlier. The journal accepts nothing more: a retried sync may report success for lost data, so
     /// the node must end.
-    #[error("the journal is poisoned and takes nothing more: {reason}")]
+    #[error("the journal rejects writes after an earlier failure: {reason}")]
     Poisoned {
         /// The first error.
         reason: Arc<str>,
@@ -29,11 +29,11 @@ pub enum JournalError {
     Closed,
     /// Synced bytes are missing or have changed.
     #[error(
-        "the journal is damaged in segment {segment:016x} at byte {offset}: {what}. Acknowledged records may be lost here, \
-         so the node does not start. Leave it stopped and keep its data directory: its peers, if it has any, hold every \
-         acknowledged record while a majority of them runs. Do not start it empty or from an older copy, which have forgotten what it \
-         voted and acknowledged; only a copy made after it last stopped may take the directory's place. \
-         `holdfast journal inspect` shows what is left"
+        "the journal is corrupt in segment {segment:016x} at byte {offset}: {what}. Acknowledged records may be \
+         lost, so the node cannot start. Leave it stopped and keep its data directory; in a cluster, a running \
+         quorum of the other nodes has every acknowledged record. Do not start it with an empty directory or an \
+         older copy, which would lack its votes and acknowledged writes. Only a copy made after the node last \
+         stopped is safe. Run `holdfast journal inspect` for details"
     )]
     Damaged {
         /// The segment.
@@ -45,7 +45,8 @@ pub enum JournalError {
     },
     /// The file has a format version that this program doesn't know.
     #[error(
-        "journal segment {segment:016x} has format version {found}; this program reads version {known}. Use the program that wrote it"
+        "journal segment {segment:016x} has format version {found}, but this binary supports version {known}. Use \
+         the Holdfast version that wrote it"
     )]
     Version {
         /// The segment.
@@ -56,13 +57,15 @@ pub enum JournalError {
         known: u16,
     },
     /// The file belongs to another journal.
-    #[error("journal segment {segment:016x} belongs to another journal: this is not the data directory of this node")]
+    #[error(
+        "journal segment {segment:016x} belongs to another journal; check that this is the node's own data directory"
+    )]
     Foreign {
         /// The segment.
         segment: u64,
     },
     /// A read from a segment that was freed.
-    #[error("journal segment {} was freed; nothing at byte {} can be read any more", .position.segment, .position.offset)]
+    #[error("journal segment {} was freed; cannot read at byte {}", .position.segment, .position.offset)]
     Freed {
         /// The position of the read.
         position: Position,
@@ -74,7 +77,7 @@ pub enum JournalError {
         position: Position,
     },
     /// The record is larger than [`MAX_PAYLOAD`](super::MAX_PAYLOAD).
-    #[error("a record of {bytes} bytes is larger than the journal takes ({max})")]
+    #[error("a record of {bytes} bytes exceeds the journal's limit of {max} bytes")]
     TooLarge {
         /// The size of its payload.
         bytes: u64,
@@ -82,7 +85,7 @@ pub enum JournalError {
         max: u64,
     },
     /// The segment can't be freed, because it is still written to or doesn't exist.
-    #[error("journal segment {segment:016x} cannot be freed: {why}")]
+    #[error("cannot free journal segment {segment:016x}: {why}")]
     NotFreeable {
         /// The segment.
         segment: u64,

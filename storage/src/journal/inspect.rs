@@ -169,8 +169,9 @@ pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Resul
                 .is_ok() =>
         {
             let damage = format!(
-                "the journal is damaged in segment {segment:016x} at byte {offset}: {what}. If the node needs these bytes, it repairs \
-                 them from another replica; otherwise they remain until the segment is freed"
+                "the journal is corrupt in segment {segment:016x} at byte {offset}: {what}. The node repairs this \
+                 data from another replica if it is still needed; otherwise the corruption remains until the \
+                 segment is freed"
             );
             (None, Vec::new(), Some(damage))
         }
@@ -294,13 +295,10 @@ impl Segment {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes: u64 = self.segments.iter().map(|segment| segment.end).sum();
-        let identity = self.identity.as_deref().unwrap_or("unknown identity");
+        let identity = self.identity.as_deref().unwrap_or("(unknown id)");
         let name = if self.folder.is_empty() { "." } else { &self.folder };
         let count = self.segments.len();
-        writeln!(
-            f,
-            "{name}: journal of {identity}, {count} segments, {bytes} bytes written"
-        )?;
+        writeln!(f, "{name}: journal {identity}, {count} segments, {bytes} bytes written")?;
         for (first, last) in &self.freed {
             writeln!(f, "freed   {first:016x} to {last:016x}")?;
         }
@@ -311,12 +309,12 @@ impl fmt::Display for Report {
             let (segment, offset) = (from.segment, from.offset);
             writeln!(
                 f,
-                "unfinished: {bytes} bytes from byte {offset} of {segment:016x} on, never acknowledged"
+                "torn tail: {bytes} unacknowledged bytes at byte {offset} of segment {segment:016x}"
             )?;
         }
         match &self.damage {
-            Some(damage) => writeln!(f, "DAMAGED: {damage}"),
-            None => writeln!(f, "whole"),
+            Some(damage) => writeln!(f, "CORRUPT: {damage}"),
+            None => writeln!(f, "no corruption found"),
         }
     }
 }
@@ -326,9 +324,11 @@ impl fmt::Display for Ends {
         match self {
             Ends::Sealed => write!(f, "sealed"),
             Ends::Open => write!(f, "open"),
-            Ends::NotBegun => write!(f, "not begun"),
+            Ends::NotBegun => write!(f, "unused"),
             Ends::Torn { what, proof: None } => write!(f, "torn: {what}"),
-            Ends::Torn { what, proof: Some(at) } => write!(f, "damaged: {what}; byte {at} proves it was synced"),
+            Ends::Torn { what, proof: Some(at) } => {
+                write!(f, "corrupt: {what}; the record at byte {at} proves that it was synced")
+            }
         }
     }
 }

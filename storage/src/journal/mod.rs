@@ -245,7 +245,7 @@ impl Journal {
                     segment = tail.from.segment,
                     offset = tail.from.offset,
                     bytes = tail.bytes,
-                    "removed an unfinished tail from the journal"
+                    "discarded unacknowledged data at the end of the journal"
                 );
             }
             let shared = Arc::new(Shared {

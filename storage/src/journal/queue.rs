@@ -52,6 +52,14 @@ impl QueuedItem {
         }
     }
 
+    /// The end of the item before this one. For a segment header, that is the end of the previous segment.
+    pub(super) fn follows(&self) -> Position {
+        match &self.content {
+            Content::SegmentHeader { previous, .. } => *previous,
+            Content::Record { .. } => self.at,
+        }
+    }
+
     /// `len` bytes from `offset` of the file on, if they are part of the payload.
     fn payload_range(&self, offset: u64, len: u64) -> Option<Bytes> {
         let Content::Record { header, payload } = &self.content else {
@@ -238,6 +246,10 @@ impl JournalState {
         for record in repeated {
             self.push(record, REPEATED);
         }
+        debug_assert_eq!(
+            self.tail.at.offset, checkpoint_end,
+            "the segment header misstates the end of the checkpoint"
+        );
     }
 
     /// Adds a record at the start of a batch of its own, which proves that everything before is synced: a `Seal`, or the `End` of
@@ -265,6 +277,15 @@ impl JournalState {
         header.flags = flags;
         let Position { segment, offset } = self.tail.at;
         self.enqueue(Content::Record { header, payload });
+        let reserved = if header.kind == RecordKind::End {
+            0
+        } else {
+            RECORD_HEADER_LEN
+        };
+        debug_assert!(
+            self.tail.at.offset + reserved <= self.tail.capacity,
+            "segment {segment} has no space left for its End record"
+        );
         self.tail.sealed = false;
         RecordLocation {
             position: Position::new(segment, offset + RECORD_HEADER_LEN),
@@ -273,8 +294,16 @@ impl JournalState {
     }
 
     fn enqueue(&mut self, content: Content) {
+        debug_assert!(
+            matches!(self.status, Status::Open | Status::Closing),
+            "an item was queued after the commit loop stopped"
+        );
         let at = self.tail.at;
         let item = QueuedItem { at, content };
+        debug_assert!(
+            at.offset.is_multiple_of(8) && u32::try_from(at.offset + item.size()).is_ok(),
+            "the format cannot store an item at {at:?}"
+        );
         self.tail.at.offset += item.size();
         self.queued_bytes += item.size();
         self.queue.push_back(Arc::new(item));
@@ -283,6 +312,10 @@ impl JournalState {
     /// Calls `done` when everything in the queue is durable.
     pub(super) fn add_waiter(&mut self, done: Callback, since: Duration) {
         let upto = self.completed + self.queue.len() as u64;
+        debug_assert!(
+            self.waiters.back().is_none_or(|last| last.upto <= upto),
+            "waiters must complete in the order of their appends"
+        );
         self.waiters.push_back(Waiter { upto, since, done });
     }
 
@@ -318,10 +351,19 @@ impl JournalState {
     /// Removes the first `count` items, which are durable. Returns the callbacks that waited for them.
     pub(super) fn complete_batch(&mut self, count: usize) -> Vec<Callback> {
         for item in self.queue.drain(..count) {
+            debug_assert_eq!(
+                item.follows(),
+                self.durable,
+                "the durable part of the journal has a gap"
+            );
             self.queued_bytes -= item.size();
             self.totals.bytes += item.size();
             self.durable = Position::new(item.at.segment, item.at.offset + item.size());
         }
+        debug_assert!(
+            !self.queue.is_empty() || (self.durable == self.tail.at && self.queued_bytes == 0),
+            "the queue is empty, but not everything is durable"
+        );
         self.completed += count as u64;
         self.totals.records += count as u64;
         self.totals.syncs += u64::from(count > 0);

@@ -121,13 +121,12 @@ impl Shared {
         let at = position.offset - RECORD_HEADER_LEN;
         let seed = format::seed(&self.options.identity, position.segment);
         let damaged = |what| JournalError::damaged(position.segment, at, what);
-        let (header, _) =
-            RecordHeader::decode(bytes, seed, at).ok_or_else(|| damaged("the header of a record is not valid"))?;
+        let (header, _) = RecordHeader::decode(bytes, seed, at).ok_or_else(|| damaged("invalid record header"))?;
         if header.payload_len != payload_len {
             return Err(JournalError::Nowhere { position });
         }
         if crc32c::crc32c(&bytes[RECORD_HEADER_LEN as usize..]) != header.payload_crc {
-            return Err(damaged("a record's payload does not match its checksum"));
+            return Err(damaged("record payload checksum mismatch"));
         }
         Ok(bytes.slice(RECORD_HEADER_LEN as usize..(RECORD_HEADER_LEN + u64::from(payload_len)) as usize))
     }
@@ -152,7 +151,7 @@ impl Shared {
         let bytes = read.context("read", self.segment_name(from.segment))?;
         if bytes.len() < len {
             let end = from.offset + bytes.len() as u64;
-            let what = "the file ends here, and did not when it was written";
+            let what = "the segment file is truncated";
             return Err(JournalError::damaged(from.segment, end, what));
         }
         Ok(bytes)

@@ -162,7 +162,7 @@ async fn last_batch(last: &LastSegment, seed: u32, name: &str) -> Result<Bytes, 
             return Ok(bytes);
         }
     }
-    let what = "its last batch cannot be read as it was a moment before";
+    let what = "the last batch was valid, but failed verification when it was read again";
     Err(JournalError::damaged(last.id, last.start, what))
 }
 
@@ -198,7 +198,12 @@ async fn repair(
 ) -> Result<(), JournalError> {
     if let Some(last) = last {
         let (file, name) = (&last.file, verifier.name(last.id));
+        debug_assert!(
+            last.trailing.proof.is_none(),
+            "recovery discards a tail that was synced"
+        );
         for &(from, to) in &last.trailing.blocks {
+            debug_assert!(from >= last.end, "recovery overwrites valid records with zeros");
             for at in (from..to).step_by(ZEROS) {
                 let zeros = Bytes::from(vec![0; ZEROS.min((to - at) as usize)]);
                 file.write_at(at, vec![zeros]).await.context("write to", &name)?;
@@ -217,13 +222,17 @@ async fn repair(
         file.sync().await.context("sync", &name)?;
     }
     for &id in obsolete {
+        debug_assert!(
+            last.is_none_or(|last| id > last.id || last.checkpoint.freed.contains(id)),
+            "recovery deletes segment {id}, which is neither freed nor unacknowledged"
+        );
         let name = verifier.name(id);
         verifier.disk.remove(&name).await.context("remove", &name)?;
     }
     if last.is_some() || !obsolete.is_empty() {
         // The file names, too, may be only in the page cache.
         let synced = verifier.disk.sync_dir(verifier.folder).await;
-        synced.context("sync the folder of", verifier.name(1))?;
+        synced.context("sync the directory of", verifier.name(1))?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use super::{
     error::{JournalError, WithContext},
     format,
     queue::{Callback, PreparedRecord},
+    record::RecordLocation,
 };
 
 impl Journal {
@@ -26,13 +27,22 @@ impl Journal {
         }
         let shared = self.shared();
         let (done, recorded) = oneshot::channel();
-        shared.record_freed(ids, Box::new(move |result| drop(done.send(result))))?;
+        let record = shared.record_freed(ids, Box::new(move |result| drop(done.send(result))))?;
         shared.work.notify_one();
         recorded.await.unwrap_or(Err(JournalError::Closed))?;
         {
             let mut state = shared.state();
+            debug_assert!(
+                record.position < state.durable,
+                "segments are removed before the record that frees them is durable"
+            );
             let mut open_files = shared.open_files();
             for id in ids {
+                // Recovery reports a missing file as corruption, unless a later segment records that it was freed.
+                debug_assert!(
+                    state.checkpoint.freed.contains(*id) && *id < state.durable.segment,
+                    "segment {id} is removed while recovery still needs it"
+                );
                 state.segments.remove(id);
                 open_files.pop(id);
             }
@@ -42,13 +52,13 @@ impl Journal {
             shared.disk.remove(&name).await.context("remove", &name)?;
         }
         let synced = shared.disk.sync_dir(&shared.folder).await;
-        synced.context("sync the folder of", shared.segment_name(0))
+        synced.context("sync the directory of", shared.segment_name(0))
     }
 }
 
 impl Shared {
     /// Appends the record, under the same lock that checks the segments, since each such record holds the whole set.
-    fn record_freed(&self, ids: &[u64], done: Callback) -> Result<(), JournalError> {
+    fn record_freed(&self, ids: &[u64], done: Callback) -> Result<RecordLocation, JournalError> {
         let now = self.options.clock.now();
         let mut state = self.state();
         if let Some(refusal) = state.refusal() {
@@ -56,9 +66,9 @@ impl Shared {
         }
         for &id in ids {
             let why = match state.segments.get(&id) {
-                None => "there is no such segment",
-                Some(segment) if segment.freeing => "it is being freed already",
-                Some(_) if id >= state.durable.segment => "it is still written to",
+                None => "it does not exist",
+                Some(segment) if segment.freeing => "it is already being freed",
+                Some(_) if id >= state.durable.segment => "it is still being written",
                 Some(_) => continue,
             };
             return Err(JournalError::NotFreeable { segment: id, why });
@@ -68,8 +78,8 @@ impl Shared {
             state.segments.get_mut(id).expect("checked above").freeing = true;
         }
         let record = state.checkpoint.freed.record();
-        state.place(&self.options, PreparedRecord::new(record));
+        let location = state.place(&self.options, PreparedRecord::new(record));
         state.add_waiter(done, now);
-        Ok(())
+        Ok(location)
     }
 }

@@ -39,7 +39,7 @@ impl Journal {
         let bytes = self.read(at, 0, RECORD_HEADER_LEN as usize).await?;
         let seed = format::seed(&self.shared().options.identity, at.segment);
         let header = RecordHeader::decode(&bytes, seed, at.offset);
-        let what = "the header of a record is not valid";
+        let what = "invalid record header";
         let (header, _) = header.ok_or_else(|| JournalError::damaged(at.segment, at.offset, what))?;
         Ok(header.payload_crc)
     }
@@ -92,6 +92,10 @@ impl Shared {
     async fn perform_rewrite(&self, pieces: Vec<(Position, Bytes)>) -> Result<Result<(), JournalError>, JournalError> {
         let mut files = BTreeMap::new();
         for (position, bytes) in pieces {
+            debug_assert!(
+                position <= self.state().durable,
+                "a repair overwrites data that is not durable"
+            );
             let file = match self.file(position).await {
                 Ok(file) => file,
                 Err(JournalError::Freed { .. }) => continue,

@@ -79,30 +79,28 @@ impl<'a> RecordScanner<'a> {
         }
         let offset = self.offset;
         if offset + RECORD_HEADER_LEN > self.file_len {
-            return Ok(Step::Invalid(
-                "the file ends here without the record that ends a segment",
-            ));
+            return Ok(Step::Invalid("end of file without an end-of-segment record"));
         }
         self.fill_buffer(offset, RECORD_HEADER_LEN).await?;
         let bytes = self.buffered(offset, RECORD_HEADER_LEN);
         let Some((header, crc)) = RecordHeader::decode(bytes, self.seed, offset) else {
             let empty = bytes.iter().all(|&byte| byte == 0);
             return Ok(Step::Invalid(if empty {
-                "zeros where a record should be"
+                "zeros instead of a record"
             } else {
-                "the header of a record is not valid"
+                "invalid record header"
             }));
         };
         if !self.continues_batch(&header) {
-            return Ok(Step::Invalid("a record of another batch"));
+            return Ok(Step::Invalid("record from an unexpected batch"));
         }
         if offset + header.size() > self.file_len {
-            return Ok(Step::Invalid("a record is cut off by the end of the file"));
+            return Ok(Step::Invalid("truncated record at the end of the file"));
         }
         let len = u64::from(header.payload_len);
         self.fill_buffer(offset + RECORD_HEADER_LEN, padded(len)).await?;
         if crc32c::crc32c(self.buffered(offset + RECORD_HEADER_LEN, padded(len))) != header.payload_crc {
-            return Ok(Step::Invalid("a record's payload does not match its checksum"));
+            return Ok(Step::Invalid("record payload checksum mismatch"));
         }
         self.advance(&header, crc);
         let from = (offset + RECORD_HEADER_LEN - self.buffer_at) as usize;
@@ -146,7 +144,7 @@ impl<'a> RecordScanner<'a> {
         self.buffer = self.file.read_at(offset, len.max(ahead) as usize).await?;
         self.buffer_at = offset;
         if (self.buffer.len() as u64) < len {
-            let error = "the file is shorter than its length";
+            let error = "unexpected end of file";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, error));
         }
         Ok(())

@@ -32,7 +32,7 @@ pub(super) struct LastSegment {
     pub(super) invalid: Option<&'static str>,
     pub(super) sealed: bool,
     pub(super) chain: u32,
-    checkpoint: Checkpoint,
+    pub(super) checkpoint: Checkpoint,
     pub(super) trailing: Trailing,
 }
 
@@ -136,7 +136,7 @@ impl Verifier<'_> {
             return Err(JournalError::Foreign { segment });
         }
         if header.segment != segment {
-            let what = format!("its header is that of segment {}", header.segment);
+            let what = format!("the segment header belongs to segment {}", header.segment);
             return Err(JournalError::damaged(segment, 0, what));
         }
         Ok(Some(header))
@@ -151,7 +151,7 @@ impl Verifier<'_> {
             if trailing.proof.is_some() && self.on_corruption == OnCorruption::Salvage {
                 return Ok(Newest::Last(Box::new(self.scan(id, file).await?)));
             }
-            check_unsynced(id, 0, "its header is not valid", &trailing)?;
+            check_unsynced(id, 0, "invalid segment header", &trailing)?;
             return Ok(Newest::Uncommitted(trailing.end()));
         };
         let last = self.scan(id, file).await?;
@@ -173,7 +173,7 @@ impl Verifier<'_> {
         };
         let checkpoint_end = match self.header(id, &*file).await? {
             Some(header) => header.checkpoint_end.into(),
-            None if self.on_corruption == OnCorruption::Fail => return Err(followed(id, 0, "its header is not valid")),
+            None if self.on_corruption == OnCorruption::Fail => return Err(followed(id, 0, "invalid segment header")),
             // Unknown, but the segment must have a valid record.
             None => SEGMENT_HEADER_LEN + 1,
         };
@@ -277,7 +277,7 @@ impl Verifier<'_> {
                 && before + 1 == id
                 && found != (header.previous, header.previous_end.into(), header.previous_chain)
             {
-                let what = "it does not end as the next segment says";
+                let what = "the end of the segment does not match the header of the next segment";
                 return Err(JournalError::damaged(before, end, what));
             }
             replay.coverage.begin_segment();
@@ -300,7 +300,7 @@ impl Verifier<'_> {
             replay.verified.segments.insert(id, Segment::new(scanner.offset));
         }
         replay.coverage.uncovered.map_or(Ok(()), |at| {
-            let what = "records are unreadable that may include a vote, and no checkpoint follows them";
+            let what = "unreadable records may include a vote, and no checkpoint follows them";
             Err(JournalError::damaged(at.segment, at.offset, what))
         })
     }
@@ -316,7 +316,7 @@ impl Verifier<'_> {
             return Ok(Some(header));
         }
         if self.on_corruption == OnCorruption::Fail {
-            return Err(followed(id, 0, "its header is not valid"));
+            return Err(followed(id, 0, "invalid segment header"));
         }
         let corrected = correct_segment_header(file, &self.options.identity, id).await;
         let Some((header, correction)) = corrected.context("read", self.name(id))? else {
@@ -416,15 +416,15 @@ fn recovered(segment: u64, record: ScannedRecord) -> RecoveredRecord {
 /// An error if a later record proves that the invalid bytes at `offset` were synced once.
 fn check_unsynced(segment: u64, offset: u64, why: &str, trailing: &Trailing) -> Result<(), JournalError> {
     trailing.proof.map_or(Ok(()), |proof| {
-        let what = format!("{why}, but it was synced: see byte {proof}");
+        let what = format!("{why}, in data that was synced (proven by the record at byte {proof})");
         Err(JournalError::damaged(segment, offset, what))
     })
 }
 
 fn followed(segment: u64, offset: u64, why: &str) -> JournalError {
-    JournalError::damaged(segment, offset, format!("{why}, and there is a later segment"))
+    JournalError::damaged(segment, offset, format!("{why}, and a later segment exists"))
 }
 
 fn missing(segment: u64) -> JournalError {
-    JournalError::damaged(segment, 0, "its file is missing, and was not freed")
+    JournalError::damaged(segment, 0, "the segment file is missing, but was never freed")
 }

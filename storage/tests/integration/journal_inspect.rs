@@ -58,7 +58,7 @@ fn a_healthy_journal_is_summarised_in_a_few_lines() {
         "segment 0000000000000001",
         "group 2:",
         "entries 1 to 3",
-        "whole",
+        "no corruption found",
     ] {
         assert!(text.contains(part), "{part} is missing:\n{text}");
     }
@@ -81,7 +81,7 @@ fn damage_is_reported_with_its_position() {
         report.damage.as_ref().unwrap().contains("segment 0000000000000001"),
         "{report}"
     );
-    assert!(report.to_string().contains("DAMAGED"));
+    assert!(report.to_string().contains("CORRUPT"));
 }
 
 #[test]
