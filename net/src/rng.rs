@@ -64,7 +64,7 @@ pub(crate) fn os_random_u64() -> u64 {
         match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
             Ok(8) => return u64::from_ne_bytes(bytes),
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the operating system returned no random numbers: {error}"),
+            Err(error) => panic!("cannot read random numbers from the operating system: {error}"),
         }
     }
 }

@@ -44,20 +44,20 @@ pub trait ColdStore: Send + Sync + 'static {
 pub fn check_key(key: &str) -> Result<(), ColdError> {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"._=-".contains(&byte);
     let wrong = if key.len() > KEY_LEN_MAX {
-        "is too long"
+        "it is too long"
     } else if key.split('/').any(str::is_empty) {
-        "has an empty part"
+        "it has an empty path segment"
     } else if key.split('/').any(|part| part.starts_with('.')) {
-        "has a part that begins with a dot"
+        "a path segment starts with a dot"
     } else if key.split('/').any(|part| part.len() > 200) {
-        "has a part that is too long"
+        "a path segment is too long"
     } else if !key.bytes().all(|byte| is_valid(byte) || byte == b'/') {
-        "holds a character that not every store takes"
+        "it contains an unsupported character"
     } else {
         return Ok(());
     };
     Err(ColdError::Io(io::Error::new(
         io::ErrorKind::InvalidInput,
-        format!("the object key {key:?} {wrong}"),
+        format!("invalid object key {key:?}: {wrong}"),
     )))
 }

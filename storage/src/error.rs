@@ -6,13 +6,13 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum ColdError {
     /// An object of this name exists.
-    #[error("an object of that name exists")]
+    #[error("object already exists")]
     Exists,
     /// The object doesn't exist.
-    #[error("no such object")]
+    #[error("object not found")]
     NotFound,
     /// The request failed. Whether a write took effect is unknown.
-    #[error("cold store: {0}")]
+    #[error("object store: {0}")]
     Io(#[from] io::Error),
 }
 

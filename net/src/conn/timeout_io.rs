@@ -68,7 +68,7 @@ impl<T> TimeoutIo<T> {
             return result;
         }
         ready!(self.poll_wait(cx, self.timeout));
-        let stalled = format!("the client has not read for {:?}", self.timeout);
+        let stalled = format!("write timed out: the client has not read for {:?}", self.timeout);
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, stalled)))
     }
 

@@ -159,7 +159,7 @@ forward_writes!(impl[T: AsyncWrite + Unpin] for Carried<T>);
 
 fn parse(addr: &str) -> io::Result<SocketAddr> {
     addr.parse()
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("`{addr}` is not an address")))
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("invalid address `{addr}`")))
 }
 
 impl AsyncRead for TcpStream {

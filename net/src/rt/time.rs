@@ -212,7 +212,7 @@ impl<F: Future> Future for Timeout<F> {
 
 /// The deadline passed before the future was ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the deadline passed")]
+#[error("deadline exceeded")]
 pub struct Elapsed;
 
 impl From<Elapsed> for std::io::Error {

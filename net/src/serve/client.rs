@@ -73,7 +73,7 @@ pub trait Secure: Send + Sync {
 
 /// A call without a response.
 #[derive(Debug, thiserror::Error)]
-#[error("{trouble}{}", if *sent { ", after the request was sent, or part of it" } else { ", before anything was sent" })]
+#[error("{trouble}{}", if *sent { " (the request may have been sent)" } else { " (the request was not sent)" })]
 pub struct CallError {
     /// False only if the server received nothing of the request.
     pub sent: bool,
@@ -96,19 +96,19 @@ impl CallError {
 #[derive(Debug, thiserror::Error)]
 pub enum CallErrorKind {
     /// The request's target isn't `http://authority/path`, or `https://…` if the client has TLS.
-    #[error("`{0}` is not a valid target")]
+    #[error("invalid request URL `{0}`")]
     Target(Uri),
     /// Connecting failed.
-    #[error("no connection: {0}")]
+    #[error("cannot connect: {0}")]
     Connect(#[source] io::Error),
     /// The deadline passed.
-    #[error("no answer in time")]
+    #[error("request timed out")]
     Deadline,
     /// The connection broke, or the response isn't HTTP.
-    #[error("the connection broke: {0}")]
+    #[error("connection error: {0}")]
     Connection(#[source] hyper::Error),
     /// The response body is longer than [`ClientOptions::answer_bytes_max`].
-    #[error("the response is longer than {0} bytes")]
+    #[error("the response exceeds the limit of {0} bytes")]
     TooLong(usize),
 }
 

@@ -84,7 +84,7 @@ impl Windows {
 
 /// A connection that ended with an error.
 #[derive(Debug, thiserror::Error)]
-#[error("the connection broke: {0}")]
+#[error("connection error: {0}")]
 pub struct ServeError(#[from] hyper::Error);
 
 impl ServeError {

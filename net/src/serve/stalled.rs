@@ -149,7 +149,7 @@ impl<F: Future<Output = ()>> Future for Stream<F> {
             let sleep = this.sleep.get_or_insert_with(|| rt::sleep_until(since + *this.timeout));
             ready!(Pin::new(&mut *sleep).poll(cx));
             if since + *this.timeout <= rt::Instant::now() {
-                tracing::debug!(timeout = ?this.timeout, "stream reset: the client does not read the response");
+                tracing::debug!(timeout = ?this.timeout, "resetting HTTP/2 stream: the client is not reading the response");
                 return Poll::Ready(());
             }
             sleep.reset(since + *this.timeout);

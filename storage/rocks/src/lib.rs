@@ -155,7 +155,7 @@ impl RocksIndex {
         let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
         match *db {
             Some(_) => Ok(OpenDb(db)),
-            None => Err(io::Error::other("the index could not be reopened: restart the node")),
+            None => Err(io::Error::other("failed to reopen the index; restart the node")),
         }
     }
 
@@ -242,7 +242,7 @@ fn write_without_log(db: &DB, batch: WriteBatch) -> io::Result<()> {
 impl Drop for RocksIndex {
     fn drop(&mut self) {
         if let Err(error) = self.write_recent(&mut self.writes()) {
-            tracing::warn!(%error, "cannot write the last rows of the index: the next start replays them from the journal");
+            tracing::warn!(%error, "failed to flush the index at shutdown; the next start replays the missing rows from the journal");
         }
     }
 }
@@ -390,23 +390,23 @@ fn io_error(doing: &str) -> impl Fn(rocksdb::Error) -> io::Error {
     move |error| {
         let text = error.as_ref();
         let (kind, why) = classify(&error.kind(), text);
-        io::Error::new(kind, format!("could not {doing}: {why} ({text})"))
+        io::Error::new(kind, format!("cannot {doing}: {why} ({text})"))
     }
 }
 
 /// The standard kind of an error of RocksDB, and its cause. RocksDB reports `errno` only as text.
 fn classify(kind: &ErrorKind, text: &str) -> (io::ErrorKind, &'static str) {
     match kind {
-        ErrorKind::Corruption => (io::ErrorKind::InvalidData, "its files are damaged"),
+        ErrorKind::Corruption => (io::ErrorKind::InvalidData, "its files are corrupt"),
         ErrorKind::IOError if text.contains("No space left") => (io::ErrorKind::StorageFull, "the disk is full"),
         // The C libraries differ in the beginning of the text.
         ErrorKind::IOError if text.contains("uota exceeded") => {
             (io::ErrorKind::QuotaExceeded, "the disk quota is exhausted")
         }
         ErrorKind::IOError if text.contains("lock") && text.contains("LOCK") => {
-            (io::ErrorKind::ResourceBusy, "another process has it open")
+            (io::ErrorKind::ResourceBusy, "it is locked by another process")
         }
-        _ => (io::ErrorKind::Other, "RocksDB refused"),
+        _ => (io::ErrorKind::Other, "RocksDB error"),
     }
 }
 

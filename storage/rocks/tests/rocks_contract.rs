@@ -101,7 +101,7 @@ fn opening_an_open_index_is_an_error_that_says_so() {
         .map(|_| ())
         .unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ResourceBusy, "{error}");
-    assert!(error.to_string().contains("another process has it open"), "{error}");
+    assert!(error.to_string().contains("locked by another process"), "{error}");
 }
 
 #[test]

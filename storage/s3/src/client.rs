@@ -64,7 +64,7 @@ pub(super) fn build(options: &S3Options, mut config: config::Builder) -> io::Res
     }
     if config.clone().build().region().is_none() {
         if options.endpoint.is_none() {
-            let error = "no region for the S3 bucket: set it in the configuration, or as AWS_REGION";
+            let error = "the S3 region is not set; set `s3.region` or AWS_REGION";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
         }
         config = config.region(Region::new(REGION_ANY));
@@ -110,7 +110,12 @@ fn http_client(roots: TrustStore) -> io::Result<SharedHttpClient> {
 /// invalid.
 #[expect(clippy::disallowed_methods, reason = "read once at the start, in production only")]
 fn read_trust_store(file: &Path) -> io::Result<TrustStore> {
-    let at = |kind, what: String| io::Error::new(kind, format!("the certificates in {}: {what}", file.display()));
+    let at = |kind, what: String| {
+        io::Error::new(
+            kind,
+            format!("cannot load CA certificates from {}: {what}", file.display()),
+        )
+    };
     let pem = std::fs::read(file).map_err(|error| at(error.kind(), error.to_string()))?;
     // Editors may save the file with a byte order mark, which would hide its first certificate.
     let pem = String::from_utf8_lossy(&pem).replace('\u{feff}', "\n").into_bytes();
@@ -121,7 +126,7 @@ fn read_trust_store(file: &Path) -> io::Result<TrustStore> {
         roots.add(certificate).map_err(|error| bad(error.to_string()))?;
     }
     if roots.is_empty() {
-        return Err(bad("there are none; a PEM file of at least one is needed".to_owned()));
+        return Err(bad("the file contains no PEM certificate".to_owned()));
     }
     Ok(TrustStore::empty().with_pem_certificate(pem))
 }
@@ -138,7 +143,7 @@ mod tests {
         let refused = || read_trust_store(&file).unwrap_err().to_string();
         assert!(refused().contains("ca.pem"), "a missing one");
         std::fs::write(&file, "no PEM").unwrap();
-        assert!(refused().contains("at least one is needed"));
+        assert!(refused().contains("no PEM certificate"));
         std::fs::write(&file, "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();
         assert!(refused().contains("ca.pem"), "one that is no certificate");
     }

@@ -1,6 +1,6 @@
 //! Error messages for failed requests: what happened, and what to do.
 
-use std::{error::Error, fmt, io};
+use std::{error::Error, io};
 
 use aws_credential_types::provider::error::CredentialsError;
 use aws_sdk_s3::{
@@ -46,16 +46,9 @@ impl FailureCause {
 }
 
 /// The message of a permission error that is due to the time: the credentials or the signature have expired.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 struct Expired(String);
-
-impl fmt::Display for Expired {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl Error for Expired {}
 
 /// An error response of the store.
 #[derive(Debug)]
@@ -122,7 +115,7 @@ impl BucketAddress {
             }
             _ => self.describe_no_response(error),
         };
-        let text = format!("{request} of {key} in the bucket {}: {text}", self.bucket);
+        let text = format!("{request} of {key} in S3 bucket {}: {text}", self.bucket);
         match error.code() {
             Some(code) if code == CLOCK_SKEW_CODE || EXPIRED_CODES.contains(&code) => {
                 ColdError::Io(io::Error::new(kind, Expired(text)))
@@ -135,58 +128,66 @@ impl BucketAddress {
     fn describe(&self, response: &ErrorResponse<'_>) -> (io::ErrorKind, String) {
         use io::ErrorKind::{InvalidInput, NotFound, Other, PermissionDenied, ResourceBusy, StorageFull, Unsupported};
         let BucketAddress { bucket, endpoint } = self;
-        let no_bucket =
-            format!("there is no bucket {bucket} at {endpoint}: create it, or correct its name or the endpoint");
-        let unknown_key = format!("{endpoint} does not know the access key id: correct it, or make a new key");
-        let nothing = format!("nothing is there; is {endpoint} the endpoint of an S3 store?");
+        let no_bucket = format!(
+            "S3 bucket {bucket} does not exist at {endpoint}; create it, or correct the bucket name or the \
+                 endpoint"
+        );
+        let unknown_key = format!("unknown access key id at {endpoint}; correct it, or create a new key");
+        let nothing = format!("not found; check that {endpoint} is an S3 endpoint");
         let other_region = match response.region {
-            Some(region) => format!("the bucket is in the region {region}: set this one"),
-            None => "the bucket is in another region, or at another endpoint: correct them".to_owned(),
+            Some(region) => format!("the bucket is in region {region}; configure that region"),
+            None => {
+                "the bucket is in another region or at another endpoint; correct the region or the endpoint".to_owned()
+            }
         };
         let (kind, text) = match (response.status, response.code) {
             (_, "NoSuchBucket") => (NotFound, &*no_bucket),
             (_, "InvalidAccessKeyId") => (PermissionDenied, &*unknown_key),
             (_, "SignatureDoesNotMatch") => (
                 PermissionDenied,
-                "the secret does not belong to the access key id: correct it; if it is right, a proxy changes the requests (the \
-                 host or the path)",
+                "signature mismatch; check the secret access key, and that no proxy rewrites the host or path of \
+                 requests",
             ),
             (_, CLOCK_SKEW_CODE) => (
                 PermissionDenied,
-                "the clock of this machine and the store's are more than 15 minutes apart: set it, and keep it with NTP",
+                "the local clock differs from the object store's by more than 15 minutes; synchronize it with NTP",
             ),
             (_, code) if EXPIRED_CODES.contains(&code) => (
                 PermissionDenied,
-                "the session credentials have expired or are not valid: renew them where they come from",
+                "the session credentials are expired or invalid; renew them",
             ),
             (_, "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion")
             | (301 | 307, _) => (InvalidInput, &*other_region),
             // These three precede the rule for every other 403: Ceph reports an exceeded quota with that status.
             (_, "QuotaExceeded" | "XMinioStorageFull" | "XMinioAdminBucketQuotaExceeded" | "ServiceQuotaExceeded")
-            | (507, _) => (StorageFull, "the store is full, or the quota is: make room"),
+            | (507, _) => (
+                StorageFull,
+                "the object store is full or its quota is exceeded; free space or raise the quota",
+            ),
             (_, "SlowDown" | "Throttling" | "RequestLimitExceeded" | "ServiceUnavailable") | (429 | 503, _) => {
-                (ResourceBusy, "the store asks to be asked less often")
+                (ResourceBusy, "the object store is throttling requests")
             }
             (_, "InvalidObjectState") => (
                 Other,
-                "the object was moved to an archive: restore it, and remove the lifecycle rule that archives objects",
+                "the object is archived; restore it, and remove the lifecycle rule that archives objects",
             ),
             (_, "AccessDenied" | "AllAccessDisabled") | (401 | 403, _) => (
                 PermissionDenied,
-                "the policy of the credentials or of the bucket forbids this: allow s3:ListBucket on the bucket, and s3:PutObject, \
-                 s3:GetObject, s3:DeleteObject and s3:AbortMultipartUpload on its objects (and the KMS key, if there is one)",
+                "access denied by the user or bucket policy; allow s3:ListBucket on the bucket, s3:PutObject, \
+                 s3:GetObject, s3:DeleteObject and s3:AbortMultipartUpload on its objects, and access to the KMS \
+                 key if one is used",
             ),
             (_, "NotImplemented") | (501, _) => (
                 Unsupported,
-                "the store does not support this request: docs/cold.md lists the required ones",
+                "the object store does not support this request; see docs/cold.md for the requirements",
             ),
             (409, _) => (
                 ResourceBusy,
-                "another client writes or deletes this object at the same time",
+                "conflict with a concurrent write or deletion of this object",
             ),
             (404, _) => (NotFound, &*nothing),
-            (500.., _) => (Other, "the store failed"),
-            _ => (Other, "the store refused"),
+            (500.., _) => (Other, "internal error of the object store"),
+            _ => (Other, "the object store rejected the request"),
         };
         (kind, text.to_owned())
     }
@@ -197,13 +198,13 @@ impl BucketAddress {
         let (endpoint, why) = (&self.endpoint, with_causes(error));
         match causes(error).find_map(|cause| cause.downcast_ref()) {
             Some(CredentialsError::ProviderError(_) | CredentialsError::ProviderTimedOut(_)) => {
-                let text = format!("the provider of the credentials does not answer, or fails ({why})");
+                let text = format!("the credentials provider is unreachable or failed ({why})");
                 return (Other, text);
             }
             Some(_) => {
                 let text = format!(
-                    "no credentials: set an access key in the configuration, or give some by AWS_ACCESS_KEY_ID and \
-                     AWS_SECRET_ACCESS_KEY, a profile, a web identity or the machine's role ({why})"
+                    "no credentials found; configure an access key, set AWS_ACCESS_KEY_ID and \
+                     AWS_SECRET_ACCESS_KEY, or use a profile, a web identity or an instance role ({why})"
                 );
                 return (PermissionDenied, text);
             }
@@ -219,22 +220,25 @@ impl BucketAddress {
         match error {
             _ if is_timeout => (
                 TimedOut,
-                format!("no answer from {endpoint} in time: is it up, and can it be reached from here? ({why})"),
+                format!(
+                    "request to {endpoint} timed out; check that it is running and reachable from this host ({why})"
+                ),
             ),
-            _ if why.contains("certificate") => (
+            _ if causes(error).any(is_certificate_error) => (
                 PermissionDenied,
                 format!(
-                    "the certificate of {endpoint} is not trusted: for a private certificate authority, set its file ({why})"
+                    "the TLS certificate of {endpoint} is not trusted; for a private certificate authority, set \
+                     `s3.ca_file` ({why})"
                 ),
             ),
             SdkError::DispatchFailure(_) => (
                 kind,
-                format!("{endpoint} cannot be reached, or closes the connection ({why})"),
+                format!("{endpoint} is unreachable or closed the connection ({why})"),
             ),
-            SdkError::ConstructionFailure(_) => (InvalidInput, format!("the request cannot be made ({why})")),
+            SdkError::ConstructionFailure(_) => (InvalidInput, format!("cannot build the request ({why})")),
             _ => (
                 kind,
-                format!("the response of {endpoint} is incomplete, or not that of an S3 store ({why})"),
+                format!("incomplete or invalid S3 response from {endpoint} ({why})"),
             ),
         }
     }
@@ -242,6 +246,17 @@ impl BucketAddress {
 
 fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |&error| error.source())
+}
+
+/// Whether TLS rejected the server's certificate. [`io::Error::source`] skips the error that it wraps, so this unwraps it.
+fn is_certificate_error(error: &(dyn Error + 'static)) -> bool {
+    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(inner) => is_certificate_error(inner),
+        None => matches!(
+            error.downcast_ref(),
+            Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented)
+        ),
+    }
 }
 
 /// The messages of an error and its causes. None of them contains a secret.

@@ -38,7 +38,8 @@ use storage::{
 pub use self::error::FailureCause;
 use self::error::{BucketAddress, cold_error, error_response, with_causes};
 pub use self::first_put_probe::ProbedOnFirstPut;
-pub use self::options::{Encryption, S3Options, Secret};
+pub use self::options::{Encryption, OptionsError, S3Options, Secret};
+use self::range::RangeError;
 
 /// The most keys in one response of S3.
 const PAGE_KEYS_MAX: usize = 1000;
@@ -101,7 +102,7 @@ impl S3ColdStore {
         }
         let client = client::build(&options, config)?;
         let sleep = client.config().sleep_impl();
-        let sleep = sleep.ok_or_else(|| invalid("the configuration of the SDK has no timer (sleep_impl)"))?;
+        let sleep = sleep.ok_or_else(|| invalid("the SDK configuration has no timer (sleep_impl)"))?;
         let region = client.config().region().map_or("", |region| region.as_ref());
         let address = BucketAddress {
             endpoint: options.endpoint.unwrap_or_else(|| format!("AWS ({region})")),
@@ -154,22 +155,22 @@ impl S3ColdStore {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let bad = |kind, what: String| {
+        let bad = |error: RangeError| {
             let BucketAddress { bucket, endpoint } = &self.address;
             cold_error(
-                kind,
-                format!("GetObject of {full} in the bucket {bucket} at {endpoint}: {what}"),
+                error.kind(),
+                format!("GetObject of {full} in S3 bucket {bucket} at {endpoint}: {error}"),
             )
         };
-        let length = range::body_length(response.content_range(), response.content_length(), &requested)
-            .map_err(|what| bad(io::ErrorKind::InvalidData, what))?;
+        let length =
+            range::body_length(response.content_range(), response.content_length(), &requested).map_err(bad)?;
         let body = pin!(read_body(response.body, length));
         match select(body, self.sleep.sleep(self.body_timeout)).await {
-            Either::Left((body, _)) => body.map_err(|what| bad(io::ErrorKind::UnexpectedEof, what)),
-            Either::Right(_) => {
-                let what = format!("its {length} bytes did not come within {:?}", self.body_timeout);
-                Err(bad(io::ErrorKind::TimedOut, what))
-            }
+            Either::Left((body, _)) => body.map_err(bad),
+            Either::Right(_) => Err(bad(RangeError::TimedOut {
+                length,
+                timeout: self.body_timeout,
+            })),
         }
     }
 
@@ -194,8 +195,8 @@ impl S3ColdStore {
                 let is_next = full.starts_with(&prefix) && last.as_deref().is_none_or(|last| full > last);
                 let Some(key) = full.strip_prefix(&self.prefix).filter(|_| is_next) else {
                     let text = format!(
-                        "ListObjectsV2 of {prefix} in the bucket {}: {full} follows {last:?}: this store does not list in the order \
-                         of keys",
+                        "ListObjectsV2 of {prefix} in S3 bucket {}: {full} follows {last:?}; the object store must \
+                         list keys in lexicographic order",
                         self.address.bucket
                     );
                     return Err(cold_error(io::ErrorKind::InvalidData, text));
@@ -251,25 +252,27 @@ impl ColdStore for S3ColdStore {
 }
 
 /// Reads a body of exactly `length` bytes, or returns why it has another length.
-async fn read_body(mut body: ByteStream, length: usize) -> Result<Bytes, String> {
+async fn read_body(mut body: ByteStream, length: usize) -> Result<Bytes, RangeError> {
     let mut bytes = BytesMut::with_capacity(length);
     loop {
         let received = bytes.len();
         match body.try_next().await {
             Ok(Some(chunk)) if chunk.len() <= length - received => bytes.extend_from_slice(&chunk),
-            Ok(Some(_)) => return Err(format!("more than the promised {length} bytes came")),
+            Ok(Some(_)) => return Err(RangeError::Overlong { length }),
             Ok(None) if received == length => return Ok(bytes.freeze()),
-            Ok(None) => return Err(format!("{received} bytes came of {length}")),
+            Ok(None) => return Err(RangeError::Truncated { received, length }),
             Err(error) => {
-                return Err(format!(
-                    "{received} bytes came of {length}, then: {}",
-                    with_causes(&error)
-                ));
+                let cause = with_causes(&error);
+                return Err(RangeError::Interrupted {
+                    received,
+                    length,
+                    cause,
+                });
             }
         }
     }
 }
 
-fn invalid(what: impl Into<String>) -> ColdError {
-    cold_error(io::ErrorKind::InvalidInput, what)
+fn invalid(what: impl fmt::Display) -> ColdError {
+    cold_error(io::ErrorKind::InvalidInput, what.to_string())
 }

@@ -67,22 +67,22 @@ impl S3Options {
     /// Checks the options.
     ///
     /// # Errors
-    /// What is wrong with them, in words.
-    pub fn check(&self) -> Result<(), String> {
+    /// The first problem found.
+    pub fn check(&self) -> Result<(), OptionsError> {
         let endpoint = self.endpoint.as_deref().unwrap_or("https://");
         let timeouts = [self.connect_timeout, self.attempt_timeout, self.operation_timeout];
         Err(if self.bucket.is_empty() || self.bucket.contains('/') {
-            format!("{:?} is no name of a bucket", self.bucket)
+            OptionsError::BucketName(self.bucket.clone())
         } else if !endpoint.starts_with("http://") && !endpoint.starts_with("https://") {
-            format!("the endpoint {endpoint:?} must begin with http:// or https://")
+            OptionsError::Endpoint(endpoint.to_owned())
         } else if self.access_key_id.is_some() != self.secret_access_key.is_some() {
-            "an access key has an id and a secret: give both, or neither for the standard chain".to_owned()
+            OptionsError::IncompleteAccessKey
         } else if self.session_token.is_some() && self.access_key_id.is_none() {
-            "a session token goes with an access key: give that, too, or neither".to_owned()
+            OptionsError::TokenWithoutAccessKey
         } else if self.attempts == 0 {
-            "a request must be sent at least once: attempts is 0".to_owned()
+            OptionsError::ZeroAttempts
         } else if timeouts.iter().any(Duration::is_zero) {
-            "a timeout of zero lets nothing pass".to_owned()
+            OptionsError::ZeroTimeout
         } else {
             return Ok(());
         })
@@ -93,6 +93,29 @@ impl S3Options {
         let endpoint = self.endpoint.as_deref();
         endpoint.is_none_or(|endpoint| endpoint.starts_with("https://"))
     }
+}
+
+/// Why [`S3Options`] are invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum OptionsError {
+    /// The bucket name is empty or contains a slash.
+    #[error("invalid S3 bucket name {0:?}: it must not be empty or contain `/`")]
+    BucketName(String),
+    /// The endpoint has no HTTP scheme.
+    #[error("invalid S3 endpoint {0:?}: it must begin with http:// or https://")]
+    Endpoint(String),
+    /// Only one of the access key id and the secret is set.
+    #[error("set both the access key id and the secret access key, or neither to use the default credential chain")]
+    IncompleteAccessKey,
+    /// A session token is set without an access key.
+    #[error("a session token requires an access key; set one, or remove the token")]
+    TokenWithoutAccessKey,
+    /// The number of attempts is zero.
+    #[error("the number of attempts per S3 request must be at least 1")]
+    ZeroAttempts,
+    /// A timeout is zero.
+    #[error("S3 timeouts must be greater than zero")]
+    ZeroTimeout,
 }
 
 /// The server-side encryption of new objects.
@@ -148,22 +171,22 @@ mod tests {
     fn invalid_options_are_errors_that_name_the_problem() {
         type Spoil = fn(&mut S3Options);
         let cases: [(Spoil, &str); 7] = [
-            (|o| o.bucket = String::new(), "no name of a bucket"),
+            (|o| o.bucket = String::new(), "invalid S3 bucket name"),
             (|o| o.endpoint = Some("host:9000".to_owned()), "must begin with http"),
-            (|o| o.access_key_id = Some("id".to_owned()), "give both"),
-            (|o| o.secret_access_key = Some("s".to_owned().into()), "give both"),
+            (|o| o.access_key_id = Some("id".to_owned()), "set both"),
+            (|o| o.secret_access_key = Some("s".to_owned().into()), "set both"),
             (
                 |o| o.session_token = Some("t".to_owned().into()),
-                "goes with an access key",
+                "requires an access key",
             ),
-            (|o| o.attempts = 0, "at least once"),
+            (|o| o.attempts = 0, "at least 1"),
             (|o| o.attempt_timeout = Duration::ZERO, "zero"),
         ];
         assert_eq!(S3Options::new("bucket").check(), Ok(()));
         for (spoil, words) in cases {
             let mut options = S3Options::new("bucket");
             spoil(&mut options);
-            let error = options.check().unwrap_err();
+            let error = options.check().unwrap_err().to_string();
             assert!(error.contains(words), "{error}");
         }
     }

@@ -64,8 +64,8 @@ impl S3ColdStore {
             (PutOutcome::Stored | PutOutcome::NoSuchUpload(_), PutOutcome::Exists) if found == "first" => Ok(()),
             (first, second) => {
                 let text = format!(
-                    "the store does not keep to `If-None-Match: *` when an upload in parts is completed: the first of two to \
-                     one name ended as {first:?}, the second as {second:?}"
+                    "the object store does not enforce `If-None-Match: *` on multipart uploads: two uploads of the \
+                     same key returned {first:?} and {second:?}"
                 );
                 Err(cold_error(io::ErrorKind::Unsupported, text))
             }
@@ -92,23 +92,25 @@ impl S3ColdStore {
             // The response to the winner was lost, and its retry found its own object.
             [] if bodies.contains(&found) => {}
             [] => {
-                let text = format!("the object {key} was there before: give the probe an unused name");
+                let text = format!("the probe object {key} already exists; use another probe name");
                 return Err(cold_error(io::ErrorKind::AlreadyExists, text));
             }
             _ => {
                 let count = winners.len();
-                return Err(self.overwrites(&format!("{count} of {WRITERS} concurrent puts of one name succeeded")));
+                return Err(self.overwrites(&format!(
+                    "{count} of {WRITERS} concurrent writes of the same key succeeded"
+                )));
             }
         }
         match put(0, Bytes::from_static(b"too late")).await {
             Err(ColdError::Exists) => {}
-            Ok(()) => return Err(self.overwrites("a name that was taken could be written again")),
+            Ok(()) => return Err(self.overwrites("an existing object was overwritten")),
             Err(error) => return Err(error),
         }
         let listed = self.retry_throttled(0, || self.list(key, None, 10)).await?;
         match listed.iter().any(|listed| listed == key) {
             true => Ok(()),
-            false => Err(self.unfit("it does not list an object that was just written")),
+            false => Err(self.unfit("a newly written object is missing from its listing")),
         }
     }
 
@@ -133,12 +135,13 @@ impl S3ColdStore {
 
     fn unfit(&self, reason: &str) -> ColdError {
         let endpoint = &self.address.endpoint;
-        let text = format!("the store at {endpoint} must not be used: {reason}; use one that fulfils docs/cold.md");
+        let text =
+            format!("the object store at {endpoint} must not be used: {reason}; see docs/cold.md for the requirements");
         cold_error(io::ErrorKind::Unsupported, text)
     }
 
     /// The error of a store where nodes would overwrite each other's objects.
     fn overwrites(&self, reason: &str) -> ColdError {
-        self.unfit(&format!("it does not keep to `If-None-Match: *` ({reason})"))
+        self.unfit(&format!("it does not enforce `If-None-Match: *` ({reason})"))
     }
 }

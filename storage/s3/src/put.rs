@@ -189,5 +189,5 @@ impl S3ColdStore {
 }
 
 fn length(full: &str, pieces: &Pieces) -> Result<i64, ColdError> {
-    i64::try_from(pieces.len()).map_err(|_| invalid(format!("the object {full} is too long")))
+    i64::try_from(pieces.len()).map_err(|_| invalid(format!("object {full} is too large")))
 }

@@ -1,6 +1,47 @@
 //! Check of the response to a range request, so that an incomplete body is detected.
 
-use std::ops::Range;
+use std::{io, ops::Range, time::Duration};
+
+/// Why the response to a range request is unusable.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum RangeError {
+    #[error("requested bytes {requested:?}, but the object store returned the whole object")]
+    Ignored { requested: Range<u64> },
+    #[error("invalid Content-Range {0:?}")]
+    InvalidHeader(String),
+    #[error("requested bytes {requested:?}, but the object store returned {content_range:?} with length {length:?}")]
+    Mismatch {
+        requested: Range<u64>,
+        content_range: String,
+        length: Option<u64>,
+    },
+    #[error("a body of {0} bytes does not fit into memory")]
+    TooLarge(u64),
+    #[error("the body exceeds its declared length of {length} bytes")]
+    Overlong { length: usize },
+    #[error("the body ended after {received} of {length} bytes")]
+    Truncated { received: usize, length: usize },
+    #[error("reading the body failed after {received} of {length} bytes: {cause}")]
+    Interrupted {
+        received: usize,
+        length: usize,
+        cause: String,
+    },
+    #[error("reading the body of {length} bytes timed out after {timeout:?}")]
+    TimedOut { length: usize, timeout: Duration },
+}
+
+impl RangeError {
+    pub(super) fn kind(&self) -> io::ErrorKind {
+        match self {
+            Self::Ignored { .. } | Self::InvalidHeader(_) | Self::Mismatch { .. } | Self::TooLarge(_) => {
+                io::ErrorKind::InvalidData
+            }
+            Self::Overlong { .. } | Self::Truncated { .. } | Self::Interrupted { .. } => io::ErrorKind::UnexpectedEof,
+            Self::TimedOut { .. } => io::ErrorKind::TimedOut,
+        }
+    }
+}
 
 /// The length of the body for the range `requested`, which isn't empty. Only the end of the object may make it shorter.
 ///
@@ -10,31 +51,34 @@ pub(super) fn body_length(
     content_range: Option<&str>,
     length: Option<i64>,
     requested: &Range<u64>,
-) -> Result<usize, String> {
+) -> Result<usize, RangeError> {
     let length = length.and_then(|length| u64::try_from(length).ok());
     let Some(content_range) = content_range else {
         return match length {
             // Some stores respond like this if the object is empty or the range covers it.
             Some(length) if length == 0 || (requested.start == 0 && length <= requested.end) => fit(length),
-            _ => Err(format!(
-                "requested the bytes {requested:?}, the store returned the whole object"
-            )),
+            _ => Err(RangeError::Ignored {
+                requested: requested.clone(),
+            }),
         };
     };
-    let (first, last, total) = parse(content_range).ok_or_else(|| format!("{content_range:?} is no range of bytes"))?;
+    let (first, last, total) =
+        parse(content_range).ok_or_else(|| RangeError::InvalidHeader(content_range.to_owned()))?;
     let end = requested.end.min(total);
     let count = end.saturating_sub(requested.start);
     let is_requested = first == requested.start && last.checked_add(1) == Some(end);
     if !is_requested || length.is_some_and(|length| length != count) {
-        return Err(format!(
-            "requested the bytes {requested:?}, the store returned {content_range:?} in {length:?} bytes"
-        ));
+        return Err(RangeError::Mismatch {
+            requested: requested.clone(),
+            content_range: content_range.to_owned(),
+            length,
+        });
     }
     fit(count)
 }
 
-fn fit(length: u64) -> Result<usize, String> {
-    usize::try_from(length).map_err(|_| format!("{length} bytes do not fit into memory"))
+fn fit(length: u64) -> Result<usize, RangeError> {
+    usize::try_from(length).map_err(|_| RangeError::TooLarge(length))
 }
 
 /// Parses `bytes 3-7/20` into the first byte, the last byte and the length of the object, which is `u64::MAX` if it is unknown (`*`).

@@ -144,12 +144,17 @@ async fn a_request_is_repeated_after_slow_down() {
 #[tokio::test]
 async fn repeated_failures_are_returned_with_their_kind() {
     let cases = [
-        ("503 Slow Down", "SlowDown", io::ErrorKind::ResourceBusy, "less often"),
+        (
+            "503 Slow Down",
+            "SlowDown",
+            io::ErrorKind::ResourceBusy,
+            "throttling requests",
+        ),
         (
             "500 Internal Server Error",
             "InternalError",
             io::ErrorKind::Other,
-            "the store failed",
+            "internal error of the object store",
         ),
     ];
     for (status, code, kind, words) in cases {
@@ -168,12 +173,12 @@ async fn repeated_failures_are_returned_with_their_kind() {
 #[tokio::test]
 async fn permission_errors_say_what_to_do() {
     let cases = [
-        ("InvalidAccessKeyId", "does not know the access key id"),
-        ("SignatureDoesNotMatch", "the secret does not belong"),
+        ("InvalidAccessKeyId", "unknown access key id"),
+        ("SignatureDoesNotMatch", "check the secret access key"),
         ("AccessDenied", "s3:PutObject, s3:GetObject, s3:DeleteObject"),
-        ("RequestTimeTooSkewed", "the clock of this machine"),
+        ("RequestTimeTooSkewed", "the local clock"),
         ("ExpiredToken", "renew them"),
-        ("SomethingNew", "the policy"),
+        ("SomethingNew", "bucket policy"),
     ];
     for (code, words) in cases {
         let fake = ScriptedStore::new(move |_, _| refuse("403 Forbidden", code)).await;
@@ -209,7 +214,7 @@ async fn the_error_for_a_wrong_region_names_the_right_one() {
     })
     .await;
     let error = io_error(open(fake.options()).await.list("", None, 1).await.unwrap_err());
-    assert!(error.to_string().contains("in the region eu-north-1"), "{error}");
+    assert!(error.to_string().contains("in region eu-north-1"), "{error}");
 }
 
 #[tokio::test]
@@ -217,7 +222,7 @@ async fn a_404_of_another_server_is_not_a_missing_object() {
     let fake =
         ScriptedStore::new(|_, _| answer("404 Not Found", "content-type: text/html\r\n", "<html>nginx</html>")).await;
     let error = io_error(open(fake.options()).await.get_range("a", 0..1).await.unwrap_err());
-    assert!(error.to_string().contains("the endpoint of an S3 store"), "{error}");
+    assert!(error.to_string().contains("is an S3 endpoint"), "{error}");
     let fake = ScriptedStore::new(|_, _| refuse("404 Not Found", "NoSuchKey")).await;
     let got = open(fake.options()).await.get_range("a", 0..1).await;
     assert!(matches!(got, Err(ColdError::NotFound)), "{got:?}");
@@ -282,7 +287,7 @@ async fn a_store_that_does_not_respond_is_a_timeout() {
     });
     let error = io_error(cold.await.put_if_absent("a", pieces()).await.unwrap_err());
     assert_eq!(error.kind(), io::ErrorKind::TimedOut, "{error}");
-    assert!(error.to_string().contains("no answer from http://127.0.0.1"), "{error}");
+    assert!(error.to_string().contains("request to http://127.0.0.1"), "{error}");
 
     let headers = "content-length: 10\r\ncontent-range: bytes 0-9/20\r\n";
     let slow = ScriptedStore::new(move |_, _| Reply::Stall(raw("206 Partial Content", headers, "0123"))).await;
@@ -310,7 +315,7 @@ async fn the_error_for_an_unreachable_store_names_its_address() {
     let error = io_error(cold.await.list("", None, 1).await.unwrap_err());
     assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused, "{error}");
     assert!(
-        error.to_string().contains(&format!("{endpoint} cannot be reached")),
+        error.to_string().contains(&format!("{endpoint} is unreachable")),
         "{error}"
     );
 }
@@ -365,7 +370,7 @@ async fn a_conflict_is_retried_with_pauses_of_the_configured_timer() {
     let fake = ScriptedStore::new(move |_, _| conflict()).await;
     let cold = S3ColdStore::with_config(fake.options(), outside(&sleep)).unwrap();
     let error = io_error(cold.put_if_absent("a", pieces()).await.unwrap_err());
-    assert!(error.to_string().contains("at the same time"), "{error}");
+    assert!(error.to_string().contains("concurrent write"), "{error}");
     assert_eq!(fake.requests().len(), 5);
     assert_eq!(longer(&sleep), [200, 200, 400, 800].map(Duration::from_millis));
 }
@@ -462,7 +467,7 @@ async fn foreign_objects_are_ignored_and_unsorted_lists_refused() {
         };
         let after = (keys == ["a", "x"]).then_some("p/a");
         let error = io_error(open(options).await.list("p/", after, 9).await.unwrap_err());
-        assert!(error.to_string().contains("in the order of keys"), "{error}");
+        assert!(error.to_string().contains("lexicographic order"), "{error}");
     }
 }
 
@@ -552,12 +557,12 @@ async fn the_probe_refuses_a_store_that_overwrites_objects() {
     type MayWrite = fn(usize) -> bool;
     let fits: [(MayWrite, Option<&str>); 4] = [
         (|writes| writes < 1, None),
-        (|_| true, Some("8 of 8 concurrent puts of one name succeeded")),
+        (|_| true, Some("8 of 8 concurrent writes of the same key succeeded")),
         (
             |writes| writes < 2,
-            Some("2 of 8 concurrent puts of one name succeeded"),
+            Some("2 of 8 concurrent writes of the same key succeeded"),
         ),
-        (|_| false, Some("no such object")),
+        (|_| false, Some("object not found")),
     ];
     for (may_write, refused) in fits {
         let fake = store(may_write).await;
@@ -656,10 +661,7 @@ async fn the_probe_tolerates_a_lost_response() {
 async fn a_store_that_fails_the_multipart_probe_gets_whole_objects() {
     let begun = "<InitiateMultipartUploadResult><UploadId>7</UploadId></InitiateMultipartUploadResult>";
     let done = "<CompleteMultipartUploadResult></CompleteMultipartUploadResult>";
-    for (may_end, words) in [
-        (false, "AbortMultipartUpload"),
-        (true, "when an upload in parts is completed"),
-    ] {
+    for (may_end, words) in [(false, "AbortMultipartUpload"), (true, "on multipart uploads")] {
         let fake = ScriptedStore::new(move |_, request| match request.method() {
             "POST" if request.query("uploadId").is_some() => answer("200 OK", "", done),
             "POST" => answer("200 OK", "", begun),

@@ -167,7 +167,7 @@ async fn the_error_for_a_missing_bucket_names_it() {
         assert!(
             error
                 .to_string()
-                .contains("there is no bucket missing at http://127.0.0.1"),
+                .contains("S3 bucket missing does not exist at http://127.0.0.1"),
             "{error}"
         );
     }
@@ -189,5 +189,5 @@ async fn a_private_certificate_is_trusted_only_with_its_ca_file() {
     assert!(error.to_string().contains("is not trusted"), "{error}");
     // The server has no bucket, but its error shows that it was reached.
     let error = io_error(trusting("ca.pem").list("", None, 1).await.unwrap_err());
-    assert!(error.to_string().contains("there is no bucket"), "{error}");
+    assert!(error.to_string().contains("does not exist"), "{error}");
 }

@@ -85,7 +85,7 @@ impl LocalDisk {
     fn path(&self, path: &str) -> io::Result<PathBuf> {
         let is_plain = |part: &str| !matches!(part, "" | "." | "..");
         if !path.is_empty() && !path.split('/').all(is_plain) {
-            let error = format!("not a path within the directory: {path:?}");
+            let error = format!("path {path:?} is outside the data directory");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
         }
         Ok(self.root.join(path))
