@@ -38,10 +38,10 @@ pub(crate) struct VerifyArgs {
     source: BackupSource,
     #[command(flatten)]
     settings: ConfigArgs,
-    /// Scratch folder, which must not exist yet. Default: one in the system's temporary folder.
+    /// Scratch directory, which must not exist. Default: a new directory in the system's temporary directory.
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
-    /// List every stream with the byte up to which it would be restored.
+    /// List every stream with the offset up to which it would be restored.
     #[arg(long)]
     streams: bool,
 }
@@ -49,14 +49,14 @@ pub(crate) struct VerifyArgs {
 /// The cluster to restore, and its bucket.
 #[derive(Args)]
 struct BackupSource {
-    /// The bucket, as s3://bucket/prefix. Endpoint and access key come from the section `s3` of the configuration or from the
-    /// environment. Default: the bucket of the configuration.
+    /// Location of the backup, as s3://bucket/prefix. The endpoint and credentials come from the `s3` section of the configuration
+    /// or from the environment. Default: the configured S3 bucket.
     #[arg(long, value_name = "S3-URL")]
     from: Option<String>,
-    /// The cluster, if the bucket holds several.
+    /// Cluster id, required if the S3 bucket contains several clusters.
     #[arg(long, value_name = "NUMBER")]
     cluster: Option<String>,
-    /// Print JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -72,15 +72,15 @@ impl BackupSource {
                 && (configured, config.s3.prefix.as_deref().unwrap_or_default()) != (&bucket, &prefix)
             {
                 return Err(Failure::refused(format!(
-                    "the configuration names another bucket or prefix than {from}. A restored cluster goes on in the bucket it \
-                     comes from: write that in the section `s3`"
+                    "{from} differs from the configured S3 bucket or prefix. A restored cluster continues to use \
+                     the S3 bucket of its backup; set `s3.bucket` and `s3.prefix` accordingly"
                 )));
             }
             config.s3.bucket = Some(bucket);
             config.s3.prefix = (!prefix.is_empty()).then_some(prefix);
         } else if config.s3.bucket.is_none() {
             return Err(Failure::refused(
-                "no bucket is given: name it with `--from s3://bucket/prefix` or in the section `s3`",
+                "no S3 bucket specified; pass `--from s3://bucket/prefix`, or set `s3.bucket`",
             ));
         }
         Ok(checked)
@@ -88,7 +88,7 @@ impl BackupSource {
 
     fn cluster(&self) -> Result<Option<UniqueId>, Failure> {
         let cluster = self.cluster.as_deref().map(str::parse).transpose();
-        cluster.map_err(|error: &str| Failure::refused(format!("--cluster: {error}")))
+        cluster.map_err(|error: &str| Failure::refused(format!("invalid value for --cluster: {error}")))
     }
 }
 
@@ -107,7 +107,7 @@ fn parse_s3_url(url: &str) -> Result<(String, String), Failure> {
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     if bucket.is_empty() {
         return Err(Failure::refused(format!(
-            "--from: {url} has not the form s3://bucket/prefix"
+            "invalid value for --from: {url}; expected s3://bucket/prefix"
         )));
     }
     Ok((bucket.to_owned(), prefix.to_owned()))
@@ -119,8 +119,8 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let config = &checked.config;
     if config.cold.backend != ColdBackend::S3 {
         return Err(Failure::refused(
-            "a restored cluster continues to use its bucket, which this configuration does not: write `backend = \"s3\"` in the \
-             section `cold`, and the bucket in the section `s3`",
+            "a restored cluster continues to use its S3 bucket; set `cold.backend = \"s3\"` and `s3.bucket` in the \
+             configuration",
         ));
     }
     let (cluster, json) = (args.source.cluster()?, args.source.json);
@@ -139,10 +139,10 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     }
     print(format_args!("{found}\n"))?;
     print(format_args!(
-        "Start node {} with the same settings (`holdfast serve`): it restores the cluster into {}, and logs every fork whose \
-         source lacks bytes that the fork had inherited. Start the other nodes with empty data directories; they copy \
-         everything from this one. The data directories of the lost nodes are not used: keep them until you know that nothing \
-         is missing, and never start them again.",
+        "Start node {} with the same configuration (`holdfast serve`). It restores the cluster into {}, and logs \
+         each fork that has lost inherited data. Then start the other nodes with empty data directories; they \
+         replicate from this node. Never start the old nodes again, but keep their data directories until you have \
+         checked the restored data.",
         config.server.node_id, config.server.data_dir
     ))
 }
@@ -159,7 +159,10 @@ pub(crate) fn verify(args: VerifyArgs) -> Result<(), Failure> {
         None => std::env::temp_dir().join(format!("holdfast-verify-{:016x}", rt::random_u64())),
     };
     if exists(&scratch) {
-        let message = format!("{} exists already: name a folder that does not", scratch.display());
+        let message = format!(
+            "scratch directory {} already exists; specify a new path",
+            scratch.display()
+        );
         return Err(Failure::refused(message));
     }
     let verified = rt::block_on_and_shut_down(
@@ -194,7 +197,7 @@ pub(crate) fn verify(args: VerifyArgs) -> Result<(), Failure> {
         Ok(())
     } else {
         Err(Failure::failed(
-            "the backup is incomplete: not everything could be restored",
+            "the backup is incomplete: some data cannot be restored",
         ))
     }
 }
@@ -210,7 +213,7 @@ pub(crate) fn exists(path: &Path) -> bool {
 )]
 fn remove(scratch: &Path) {
     if let Err(error) = fs::remove_dir_all(scratch) {
-        let message = format!("the scratch folder {} could not be removed: {error}", scratch.display());
+        let message = format!("failed to remove the scratch directory {}: {error}", scratch.display());
         Notice::new(Level::WARN, "scratch_left", message).print();
     }
 }
@@ -224,8 +227,8 @@ fn print_result(verified: &Verified) -> Result<(), Failure> {
     }
     let checked = verified.checked;
     print(format_args!(
-        "{} streams. {} bytes in {} runs of {} objects were read and match their checksums, except those listed below; {} more \
-         bytes are stored in the backups of the groups.",
+        "{} streams. Checked {} bytes in {} ranges of {} objects; any errors are listed below. The group backups \
+         hold another {} bytes.",
         checked.streams, checked.bytes, checked.runs, checked.objects, checked.written_bytes
     ))?;
     for problem in &verified.problems {
@@ -233,12 +236,12 @@ fn print_result(verified: &Verified) -> Result<(), Failure> {
     }
     for fork in &verified.forks {
         print(format_args!(
-            "  {} would begin at byte {}: the backup of its source {} is older, and lacks the bytes before that",
+            "  fork {} would start at byte {}: the backup of its source {} is older and lacks the preceding data",
             fork.name, fork.to, fork.source
         ))?;
     }
     if verified.problems.is_empty() {
-        print("Everything could be restored.")?;
+        print("The backup is complete and can be restored.")?;
     }
     Ok(())
 }

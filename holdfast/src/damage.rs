@@ -1,4 +1,4 @@
-//! Damaged data of a node that the others can fill again: it is set aside before the start.
+//! Quarantine of a node's corrupt data before startup, so that the node can be rebuilt from its peers.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -20,7 +20,7 @@ pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(
     let aside = data_dir.join(refill::FOLDER);
     let failed = |error: io::Error| {
         Failure::refused(format!(
-            "the damaged data of this node cannot be set aside in {}: {error}",
+            "cannot quarantine the corrupt data in {}: {error}",
             aside.display()
         ))
     };
@@ -32,7 +32,8 @@ pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(
     }
     refill::set_aside(disk.clone()).await.map_err(failed)?;
     let text = format!(
-        "damaged data is set aside in {}, and the other nodes fill this one again: delete that folder afterwards",
+        "quarantined the corrupt data in {}; this node is now rebuilt from its peers. Delete that directory \
+         afterwards",
         aside.display()
     );
     let fields = json!({ "folder": aside });

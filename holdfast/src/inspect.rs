@@ -17,7 +17,7 @@ use crate::{Failure, print, print_json};
 pub(crate) fn inspect(dir: &Path, json: bool, segment: Option<u64>) -> Result<(), Failure> {
     // `.` has no name, which is needed below.
     let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_path_buf());
-    let no_journal = || Failure::failed(format!("there is no journal in {}", dir.display()));
+    let no_journal = || Failure::failed(format!("no journal found in {}", dir.display()));
     let (root, folder) = if dir.join("journal").is_dir() {
         (dir.as_path(), "journal")
     } else {
@@ -38,7 +38,7 @@ pub(crate) fn inspect(dir: &Path, json: bool, segment: Option<u64>) -> Result<()
         && report.segments.iter().all(|found| found.id != segment)
     {
         return Err(Failure::failed(format!(
-            "this journal has no segment {segment}: run the command without --segment to list them"
+            "segment {segment} not found; run the command without --segment to list the segments"
         )));
     }
     if json {

@@ -75,7 +75,7 @@ impl NodeBucket {
         if let Some(description) = self.unrecorded
             && let Err(error) = record(disk, description).await
         {
-            tracing::warn!(%error, "cannot write the file `{LAST_BUCKET}`; the next start tries again");
+            tracing::warn!(%error, "failed to write the file `{LAST_BUCKET}`; will retry at the next start");
         }
     }
 }
@@ -123,7 +123,7 @@ async fn open_and_probe(s3: &S3, prior_use: PriorUse) -> Result<(Arc<dyn ColdSto
         Ok(Ok(())) => return Ok((with_multipart(cold, &name).await, true)),
         Ok(Err(error)) if starts_despite(FailureCause::of(&error), prior_use) => error.to_string(),
         Ok(Err(error)) => return Err(Failure::refused(error)),
-        Err(rt::Elapsed) => format!("the probe did not finish within {PROBE_TIMEOUT:?}"),
+        Err(rt::Elapsed) => format!("the probe timed out after {PROBE_TIMEOUT:?}"),
     };
     tracing::warn!(
         event = "s3_probe_failed",
@@ -138,9 +138,12 @@ async fn with_multipart(cold: S3ColdStore, name: &str) -> Arc<dyn ColdStore> {
     let reason = match rt::timeout(PROBE_TIMEOUT, cold.probe_multipart(name)).await {
         Ok(Ok(())) => return Arc::new(cold),
         Ok(Err(error)) => error.to_string(),
-        Err(rt::Elapsed) => format!("no answer within {PROBE_TIMEOUT:?}"),
+        Err(rt::Elapsed) => format!("the probe timed out after {PROBE_TIMEOUT:?}"),
     };
-    tracing::info!(reason, "large objects are put whole, without multipart uploads");
+    tracing::info!(
+        reason,
+        "multipart uploads are disabled; large objects are uploaded in a single request"
+    );
     Arc::new(cold.without_multipart())
 }
 

@@ -33,7 +33,7 @@ pub(super) const BACKUP: Kind = Kind {
 const SECTION: Kind = Kind {
     magic: b"HFRS",
     version: 1,
-    name: "section of a backup",
+    name: "backup section",
 };
 
 /// The longest name of a section, with its slash: the last part of a state, with all numbers at their longest.
@@ -116,11 +116,11 @@ pub(super) fn frames(section: &Bytes) -> Result<Vec<Bytes>, BadObject> {
     let mut frames = Vec::with_capacity(lens.len());
     for (len, crc32c) in lens {
         if rest.len() < len as usize {
-            return Err(BadObject::Damaged("it is cut off".into()));
+            return Err(BadObject::Damaged("truncated".into()));
         }
         let frame = rest.split_to(len as usize);
         if crc32c::crc32c(&frame) != crc32c {
-            return Err(BadObject::Damaged("a frame does not match its checksum".into()));
+            return Err(BadObject::Damaged("frame checksum mismatch".into()));
         }
         frames.push(frame);
     }

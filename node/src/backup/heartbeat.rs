@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use net::rt::{self, Instant};
 
-use crate::objects::{HEARTBEAT, Heartbeat, Store, heartbeat_every, heartbeat_prefix, packed};
+use crate::objects::{HEARTBEAT, Heartbeat, Store, StoreError, heartbeat_every, heartbeat_prefix, packed};
 use crate::service::Service;
 
 /// The shortest upload timeout; mostly it ends when the next heartbeat is due.
@@ -26,7 +26,10 @@ pub(crate) async fn send_heartbeats(service: Arc<Service>, store: Arc<Store>) {
             continue;
         };
         if let Err(because) = heartbeats.give(&store, term, every, service.groups.now_ms(0)).await {
-            tracing::warn!(because, "a heartbeat could not be sent for now");
+            tracing::warn!(
+                because = because.to_string(),
+                "failed to write a heartbeat to the object store; will retry"
+            );
         }
     }
 }
@@ -42,7 +45,7 @@ struct HeartbeatSender {
 
 impl HeartbeatSender {
     /// Sends one, and deletes the one before.
-    async fn give(&mut self, store: &Store, term: u64, every: Duration, at_ms: u64) -> Result<(), String> {
+    async fn give(&mut self, store: &Store, term: u64, every: Duration, at_ms: u64) -> Result<(), StoreError> {
         let Some(cluster) = store.cluster() else { return Ok(()) };
         if self.term != term {
             *self = Self {

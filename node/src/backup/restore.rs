@@ -6,11 +6,13 @@
 //!
 //! | file | holds |
 //! |---|---|
+//! | `error` | why a backup cannot be read or restored |
 //! | `found` | the clusters in a bucket, and up to when their groups are backed up |
 //! | `reader` | reads a backup |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
 //! | `verify` | checks that a backup is complete and undamaged |
 
+mod error;
 mod found;
 mod reader;
 mod replay;
@@ -26,45 +28,29 @@ use storage::disk::Disk;
 use crate::config::Config;
 use crate::objects::{HEARTBEATS_MISSED, Options, Owner, Store};
 use crate::{
-    cluster::{BootstrapError, ClusterMembership, IdentityError, MembershipSettings, Mismatch},
+    cluster::{ClusterMembership, IdentityError, MembershipSettings, Mismatch},
     config::GROUPS_DEFAULT,
     identity::{RestoredCluster, UniqueId},
 };
 
+pub use error::RestoreError;
 pub use found::{Found, GroupFound, timestamp};
 pub(crate) use reader::BackupReader;
-pub(crate) use replay::{FilledGroups, RestoringBootstrap, last_object_term, reconcile_and_report, replay_in_term};
+pub(crate) use replay::{FilledGroups, RestoringBootstrap, last_object_term, reconcile_and_report, replay_as_leader};
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// The longest pause between two checks for a heartbeat.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Why nothing can be restored. The message says what to do.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    /// The store failed, or the backup is incomplete.
-    #[error("{0}")]
-    Store(String),
-    /// The data directory is unsuitable.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// The data directory belongs to a cluster.
-    #[error(transparent)]
-    Used(#[from] BootstrapError),
-    /// The cluster still runs.
-    #[error(
-        "cluster {cluster} still runs: it sent a heartbeat ({sign}). Two clusters must never work on the same objects: stop all its \
-         nodes first"
-    )]
-    StillRunning {
-        /// The cluster.
-        cluster: UniqueId,
-        /// The name of the heartbeat.
-        sign: String,
-    },
-    /// The configuration does not fit the cluster.
-    #[error("{0}")]
-    Config(String),
+// TRANSITIONAL
+#[allow(dead_code)]
+pub(crate) async fn replay_in_term(
+    groups: &crate::replication::Groups,
+    backup: &Arc<BackupReader>,
+    group: u32,
+    term: u64,
+) -> Result<crate::replication::Restoration, String> {
+    Ok(replay_as_leader(groups, backup, group, term).await?)
 }
 
 /// Receives progress reports.
@@ -94,10 +80,10 @@ pub async fn prepare(
     let store = Arc::new(Store::new(cold, Options::of(&config.cold)));
     let mut settings = MembershipSettings::of(config);
     if settings.bootstrap_node_id != settings.node_id {
-        return Err(RestoreError::Config(format!(
-            "node {} bootstraps the cluster, and so it restores it: run this there, or set `cluster.bootstrap_node_id = {}`",
-            settings.bootstrap_node_id, settings.node_id
-        )));
+        return Err(RestoreError::NotBootstrapNode {
+            bootstrap_node: settings.bootstrap_node_id,
+            this_node: settings.node_id,
+        });
     }
     let cluster = found::choose(&store, wanted).await?;
     store.set_cluster(cluster.0);
@@ -108,19 +94,17 @@ pub async fn prepare(
         configured => configured.unwrap_or(GROUPS_DEFAULT),
     };
     if owner.groups != groups {
-        return Err(RestoreError::Config(format!(
-            "cluster {cluster} has {} groups, by the configuration it would have {groups}: the number is fixed when a cluster is \
-             created, so set `cluster.groups = {}` on every node",
-            owner.groups, owner.groups
-        )));
+        return Err(RestoreError::GroupCount {
+            cluster,
+            stored: owner.groups,
+            configured: groups,
+        });
     }
     settings.groups = Some(groups);
     let membership = ClusterMembership::open(disk, settings.clone())
         .await
         .map_err(|error| match error {
-            IdentityError::Mismatch(Mismatch::OtherGroups { .. }) => RestoreError::Config(
-                "the data directory was begun for another cluster: restore into an empty one".into(),
-            ),
+            IdentityError::Mismatch(Mismatch::OtherGroups { .. }) => RestoreError::ForeignDirectory,
             error => error.into(),
         })?;
     membership.may_restore()?;
@@ -133,11 +117,8 @@ pub async fn prepare(
         at_ms: now_ms,
     };
     let generation = last + 1;
-    let claimed = store.claim_generation(cluster.0, generation, &ours).await;
-    if !claimed.map_err(RestoreError::Store)? {
-        return Err(RestoreError::Store(format!(
-            "another node has just begun to restore cluster {cluster}: only one may"
-        )));
+    if !store.claim_generation(cluster.0, generation, &ours).await? {
+        return Err(RestoreError::Contended { cluster });
     }
     membership.restore(RestoredCluster { cluster, generation }).await?;
     // Again, because the lost cluster may have written until its nodes ended.
@@ -154,7 +135,7 @@ pub(crate) async fn wait_for_silence(
     cluster: UniqueId,
     progress: &mut dyn Progress,
 ) -> Result<(), RestoreError> {
-    let heartbeats = || async { store.heartbeats(cluster.0).await.map_err(RestoreError::Store) };
+    let heartbeats = || store.heartbeats(cluster.0);
     let Some((known, heartbeat)) = heartbeats().await? else {
         return Ok(());
     };
@@ -162,13 +143,17 @@ pub(crate) async fn wait_for_silence(
     let began = rt::Instant::now();
     loop {
         let waited = began.elapsed();
-        progress.step("waiting for a heartbeat", waited.min(wait).as_secs(), wait.as_secs());
+        progress.step(
+            "checking for heartbeats of a running cluster",
+            waited.min(wait).as_secs(),
+            wait.as_secs(),
+        );
         // Any new one, not only the last: an earlier cluster may have left one behind that sorts after all others.
         let new = heartbeats()
             .await?
             .and_then(|(names, _)| names.into_iter().find(|name| !known.contains(name)));
-        if let Some(sign) = new {
-            return Err(RestoreError::StillRunning { cluster, sign });
+        if let Some(heartbeat) = new {
+            return Err(RestoreError::StillRunning { cluster, heartbeat });
         }
         if waited >= wait {
             return Ok(());

@@ -17,8 +17,7 @@ use rand::RngExt;
 
 use super::chain::{BackupFiles, Chain};
 use super::format::{FileBuilder, Section, SectionContent, StateName, file_prefix};
-use crate::objects::Put;
-use crate::objects::Store;
+use crate::objects::{Put, Store, StoreError};
 use crate::service::Service;
 use crate::tiering::upload_timeout;
 
@@ -39,6 +38,15 @@ const READ_BYTES: usize = 1 << 20;
 /// After so many rounds a state is written anew, however short its log: a restore fetches a piece for each round, and a
 /// shared file is kept for all its groups.
 const ROUNDS_PER_STATE: u32 = 256;
+
+/// Why a round of the backup was abandoned.
+#[derive(Debug, thiserror::Error)]
+enum BackupError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("backup file {key} was already written by another node")]
+    KeyTaken { key: String },
+}
 
 /// How far one group is backed up.
 #[derive(Debug)]
@@ -73,7 +81,7 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
             continue;
         };
         if let Err(because) = worker.round(cluster).await {
-            tracing::warn!(because, "groups could not be backed up for now");
+            tracing::warn!(because = because.to_string(), "backup failed; will retry");
         }
         // Also for groups that wrote nothing: garbage collection depends on it, and a new leader has no report yet.
         for (group, group_progress) in &worker.groups {
@@ -101,7 +109,7 @@ struct BackupWorker {
 }
 
 impl BackupWorker {
-    async fn round(&mut self, cluster: u128) -> Result<(), String> {
+    async fn round(&mut self, cluster: u128) -> Result<(), BackupError> {
         self.refresh_groups(cluster).await?;
         let led: Vec<u32> = self.groups.keys().copied().collect();
         let (mut file, mut without_log) = (FileBuilder::default(), Vec::new());
@@ -127,7 +135,7 @@ impl BackupWorker {
     }
 
     /// Finds out which groups this node leads, and how far the new ones are backed up.
-    async fn refresh_groups(&mut self, cluster: u128) -> Result<(), String> {
+    async fn refresh_groups(&mut self, cluster: u128) -> Result<(), BackupError> {
         let terms: BTreeMap<u32, u64> = (0..self.service.groups.count())
             .filter_map(|group| Some((group, self.service.groups.leading_term(group)?)))
             .collect();
@@ -171,7 +179,7 @@ impl BackupWorker {
     }
 
     /// Lists the backup, and the files that no group needs.
-    async fn list_files(&mut self, cluster: u128) -> Result<BackupFiles, String> {
+    async fn list_files(&mut self, cluster: u128) -> Result<BackupFiles, BackupError> {
         let backup_files = BackupFiles::among(cluster, self.store.names(&file_prefix(cluster), None).await?);
         let now = Instant::now();
         let obsolete = backup_files.obsolete().map(|key| {
@@ -212,7 +220,7 @@ impl BackupWorker {
     }
 
     /// Adds the entries of a group applied since the last round; `false` if its log no longer holds them.
-    async fn add_log(&mut self, cluster: u128, file: &mut FileBuilder, group: u32) -> Result<bool, String> {
+    async fn add_log(&mut self, cluster: u128, file: &mut FileBuilder, group: u32) -> Result<bool, BackupError> {
         let at_ms = self.service.groups.now_ms(group);
         let Some(group_progress) = self.groups.get_mut(&group) else {
             return Ok(true);
@@ -228,7 +236,7 @@ impl BackupWorker {
                 Ok(entries) => entries,
                 // Other groups can be backed up all the same.
                 Err(error) => {
-                    tracing::warn!(group, %error, "a group could not be backed up for now");
+                    tracing::warn!(group, %error, "failed to back up a group; will retry");
                     return Ok(true);
                 }
             };
@@ -259,7 +267,7 @@ impl BackupWorker {
     }
 
     /// Adds the current state of a group.
-    async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: u32) -> Result<(), String> {
+    async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: u32) -> Result<(), BackupError> {
         let object = self.service.config.cold.object;
         let piece_bytes = usize::try_from(object).unwrap_or(usize::MAX).min(READ_BYTES);
         let at_ms = self.service.groups.now_ms(group);
@@ -267,7 +275,7 @@ impl BackupWorker {
             Ok(Some(taken)) => taken,
             Ok(None) => return Ok(()),
             Err(error) => {
-                tracing::warn!(group, %error, "a group could not be backed up for now");
+                tracing::warn!(group, %error, "failed to back up a group; will retry");
                 return Ok(());
             }
         };
@@ -298,7 +306,7 @@ impl BackupWorker {
         }
         if let Err(error) = next {
             // A state without its last part is ignored. It is written again only when it is due.
-            tracing::warn!(group, %error, "the state of a group could not be backed up for now");
+            tracing::warn!(group, %error, "failed to back up the state of a group; will retry");
             if let Some(group_progress) = self.groups.get_mut(&group) {
                 (group_progress.log_bytes, group_progress.log_rounds) = (0, 1);
                 let rounds = (2 * group_progress.rest.0).clamp(1, REST_MAX);
@@ -306,7 +314,7 @@ impl BackupWorker {
             }
             return Ok(());
         }
-        tracing::debug!(group, index, "the state of a group is backed up");
+        tracing::debug!(group, index, "backed up the state of a group");
         Ok(())
     }
 
@@ -317,7 +325,7 @@ impl BackupWorker {
         file.bytes() >= most || (begins && !file.takes_another())
     }
 
-    async fn put(&mut self, cluster: u128, file: FileBuilder) -> Result<(), String> {
+    async fn put(&mut self, cluster: u128, file: FileBuilder) -> Result<(), BackupError> {
         let timeout = upload_timeout(file.bytes());
         let Some((key, packed, sections)) = file.packed(cluster, self.generation.unwrap_or(0), self.rng.random())
         else {
@@ -325,7 +333,7 @@ impl BackupWorker {
         };
         match self.store.put(&key, &packed, Instant::now() + timeout).await? {
             Put::Stored => {}
-            Put::Taken => return Err(format!("another node has written {key}")),
+            Put::Taken => return Err(BackupError::KeyTaken { key }),
         }
         for section in sections {
             if let Some(group_progress) = self.groups.get_mut(&section.group) {
@@ -342,7 +350,11 @@ impl BackupWorker {
         let due = self.obsolete.iter().filter(|(_, since)| since.elapsed() >= grace);
         for key in due.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             if let Err(because) = self.store.remove(&key).await {
-                tracing::debug!(key, because, "an obsolete backup file could not be deleted for now");
+                tracing::debug!(
+                    key,
+                    because = because.to_string(),
+                    "failed to delete an obsolete backup file; will retry"
+                );
                 // Other files come first the next time.
                 self.obsolete.insert(key, Instant::now());
                 return;

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use storage::error::ColdError;
 
 use super::envelope::Kind;
+use super::error::StoreError;
 use super::object::{Packed, key_of, object_of, prefix_of};
 use super::store::{ColdReadError, Store, count, retries};
 use crate::stream::ObjectId;
@@ -33,8 +34,8 @@ impl Store {
     /// random number in its directory.
     ///
     /// # Errors
-    /// When it is unknown whether it was stored; the message says why.
-    pub async fn put(&self, key: &str, packed: &Packed, until: Instant) -> Result<Put, String> {
+    /// When it is unknown whether it was stored.
+    pub async fn put(&self, key: &str, packed: &Packed, until: Instant) -> Result<Put, StoreError> {
         self.claim_ownership(until).await?;
         self.put_unowned(key, packed, until).await
     }
@@ -43,7 +44,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::put`].
-    pub(crate) async fn put_unowned(&self, key: &str, packed: &Packed, until: Instant) -> Result<Put, String> {
+    pub(crate) async fn put_unowned(&self, key: &str, packed: &Packed, until: Instant) -> Result<Put, StoreError> {
         let mut backoff = retries(until);
         let pieces = packed.pieces();
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
@@ -62,9 +63,9 @@ impl Store {
                     Ok(false) => return Ok(Put::Taken),
                     Err(because) => because,
                 },
-                Ok(Ok(Err(error))) => error.to_string(),
-                Ok(Err(error)) => error.to_string(),
-                Err(rt::Elapsed) => return Err("no answer in time".into()),
+                Ok(Ok(Err(error))) => StoreError::failed(error),
+                Ok(Err(error)) => StoreError::failed(error),
+                Err(rt::Elapsed) => return Err(StoreError::TimedOut),
             };
             count(&self.traffic.failures, 1);
             if !backoff.wait().await {
@@ -74,20 +75,20 @@ impl Store {
     }
 
     /// Whether the object with this name is the one that was to be put.
-    async fn is_ours(&self, key: &str, packed: &Packed, until: Instant) -> Result<bool, String> {
+    async fn is_ours(&self, key: &str, packed: &Packed, until: Instant) -> Result<bool, StoreError> {
         let (key, len) = (Arc::<str>::from(key), packed.head.len() as u64);
         match rt::timeout_at(until, self.call_get(&key, 0..len)).await {
             Ok(Ok(head)) => Ok(head == packed.head),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(rt::Elapsed) => Err("no answer in time".into()),
+            Ok(Err(error)) => Err(StoreError::failed(error)),
+            Err(rt::Elapsed) => Err(StoreError::TimedOut),
         }
     }
 
     /// All names that begin with this prefix and follow `after`.
     ///
     /// # Errors
-    /// When the store does not answer; the message says why.
-    pub async fn names(&self, prefix: &str, after: Option<&str>) -> Result<Vec<String>, String> {
+    /// If the object store is unreachable, or rejects the request.
+    pub async fn names(&self, prefix: &str, after: Option<&str>) -> Result<Vec<String>, StoreError> {
         let (mut found, mut after) = (Vec::new(), after.map(str::to_owned));
         loop {
             let page = self.page(prefix, after.as_deref(), PAGE).await?;
@@ -103,15 +104,15 @@ impl Store {
     /// Up to `limit` names that begin with this prefix and follow `after`.
     ///
     /// # Errors
-    /// When the store does not answer; the message says why.
-    pub async fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<String>, String> {
+    /// If the object store is unreachable, or rejects the request.
+    pub async fn page(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<String>, StoreError> {
         let mut backoff = retries(Instant::now() + self.options.patience);
         loop {
             count(&self.traffic.lists, 1);
             let because = match rt::timeout_at(backoff.deadline, self.backend.list(prefix, after, limit)).await {
                 Ok(Ok(page)) => return Ok(page),
-                Ok(Err(error)) => self.failed(error),
-                Err(rt::Elapsed) => return Err(self.failed("no answer in time")),
+                Ok(Err(error)) => self.count_failure(StoreError::failed(error)),
+                Err(rt::Elapsed) => return Err(self.count_failure(StoreError::TimedOut)),
             };
             if !backoff.wait().await {
                 return Err(because);
@@ -122,8 +123,8 @@ impl Store {
     /// All objects of a group.
     ///
     /// # Errors
-    /// When the store does not answer; the message says why.
-    pub async fn objects_of(&self, group: u32) -> Result<Vec<ObjectId>, String> {
+    /// If the object store is unreachable, or rejects the request.
+    pub async fn objects_of(&self, group: u32) -> Result<Vec<ObjectId>, StoreError> {
         let Some(cluster) = self.cluster() else {
             return Ok(Vec::new());
         };
@@ -134,8 +135,8 @@ impl Store {
     /// Deletes an object.
     ///
     /// # Errors
-    /// When it is unknown whether it is deleted; the message says why.
-    pub async fn delete(&self, group: u32, object: ObjectId) -> Result<(), String> {
+    /// When it is unknown whether it is deleted.
+    pub async fn delete(&self, group: u32, object: ObjectId) -> Result<(), StoreError> {
         let Some(cluster) = self.cluster() else {
             return Ok(());
         };
@@ -145,13 +146,13 @@ impl Store {
     /// Deletes the file with this name.
     ///
     /// # Errors
-    /// When it is unknown whether it is deleted; the message says why.
-    pub async fn remove(&self, key: &str) -> Result<(), String> {
+    /// When it is unknown whether it is deleted.
+    pub async fn remove(&self, key: &str) -> Result<(), StoreError> {
         count(&self.traffic.deletes, 1);
         match rt::timeout(self.options.patience, self.backend.delete(key)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(self.failed(error)),
-            Err(rt::Elapsed) => Err(self.failed("no answer in time")),
+            Ok(Err(error)) => Err(self.count_failure(StoreError::failed(error))),
+            Err(rt::Elapsed) => Err(self.count_failure(StoreError::TimedOut)),
         }
     }
 
@@ -161,8 +162,8 @@ impl Store {
         self.decoded(&Arc::from(key), 0..WHOLE_BYTES_MAX, head).await
     }
 
-    fn failed(&self, because: impl std::fmt::Display) -> String {
+    fn count_failure(&self, error: StoreError) -> StoreError {
         count(&self.traffic.failures, 1);
-        because.to_string()
+        error
     }
 }

@@ -49,6 +49,11 @@ struct CachedSlot {
 }
 
 impl DiskCache {
+    /// The number of block writes in flight.
+    pub(super) fn writes_in_flight(&self) -> usize {
+        WRITING - self.writing.available_permits()
+    }
+
     /// A cache of so many bytes of blocks of this length; none if not even one fits.
     pub(super) fn new(disk: Arc<dyn Disk>, bytes: u64, block_bytes: u64) -> Option<Self> {
         let slots = bytes / block_bytes.max(1);
@@ -76,7 +81,7 @@ impl DiskCache {
             match rt::offload(async move { anew(&*disk).await }).await {
                 Ok(Ok(file)) => Some(file),
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, folder = FOLDER, "the disk cache cannot be used");
+                    tracing::warn!(%error, folder = FOLDER, "disk cache is unavailable");
                     None
                 }
                 Err(_) => None,

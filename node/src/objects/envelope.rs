@@ -33,10 +33,13 @@ pub(crate) struct Kind {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadObject {
     /// It begins differently.
-    #[error("it is no {0} of Holdfast")]
+    #[error("not a Holdfast {0}")]
     NoObject(&'static str),
     /// It was written by a newer Holdfast.
-    #[error("it has format version {found}, this program reads {known}: use the version that wrote it, or a newer one")]
+    #[error(
+        "format version {found} is not supported (this binary reads version {known}); use the Holdfast version that \
+         wrote it, or a newer one"
+    )]
     Version {
         /// The version of the file.
         found: u8,
@@ -44,7 +47,7 @@ pub enum BadObject {
         known: u8,
     },
     /// It is shorter than it says, or its bytes do not match their checksum.
-    #[error("it is damaged: {0}")]
+    #[error("corrupt: {0}")]
     Damaged(String),
 }
 
@@ -76,7 +79,7 @@ impl Kind {
         }
         let (len, crc32c) = (bytes.get_u32(), bytes.get_u32());
         if len > HEAD_BYTES_MAX {
-            return Err(BadObject::Damaged(format!("a head of {len} bytes")));
+            return Err(BadObject::Damaged(format!("invalid header length {len}")));
         }
         Ok((len.into(), crc32c))
     }
@@ -89,7 +92,7 @@ impl Kind {
         let (len, crc32c) = self.header(whole)?;
         let mut rest = whole.slice(HEADER_BYTES as usize..);
         if (rest.len() as u64) < len {
-            return Err(BadObject::Damaged("it is cut off".into()));
+            return Err(BadObject::Damaged("truncated".into()));
         }
         let head = rest.split_to(len as usize);
         Ok((decode_head(&head, crc32c)?, rest))
@@ -102,7 +105,7 @@ impl Kind {
 /// When it is damaged.
 pub(crate) fn decode_head<T: DeserializeOwned>(bytes: &[u8], crc32c: u32) -> Result<T, BadObject> {
     if crc32c::crc32c(bytes) != crc32c {
-        return Err(BadObject::Damaged("its head does not match its checksum".into()));
+        return Err(BadObject::Damaged("header checksum mismatch".into()));
     }
     postcard::from_bytes(bytes).map_err(|error| BadObject::Damaged(error.to_string()))
 }

@@ -7,6 +7,7 @@
 //! | `store`, `blocks` | verified reads; each block fetched once for all readers, and the next ones ahead |
 //! | `refetch` | when bytes that fail verification are fetched again |
 //! | `calls` | put, list and delete, with retries |
+//! | `error` | the errors of those calls |
 //! | `blocking` | an adapter for stores whose calls block |
 //! | `cache`, `disk_cache` | blocks in memory and on the node's own disk |
 //! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
@@ -23,6 +24,7 @@ mod cache;
 mod calls;
 mod disk_cache;
 mod envelope;
+mod error;
 mod garbage_report;
 mod names;
 mod object;
@@ -34,6 +36,7 @@ pub use blocking::Blocking;
 pub use calls::Put;
 pub use envelope::BadObject;
 pub(crate) use envelope::Kind;
+pub use error::StoreError;
 pub(crate) use garbage_report::first_listed;
 pub use garbage_report::{GarbageReport, ToDelete, ToRewrite};
 pub(crate) use names::{Name, Names};

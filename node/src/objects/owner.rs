@@ -22,6 +22,7 @@ use tokio::sync::OnceCell;
 
 use super::calls::Put;
 use super::envelope::Kind;
+use super::error::StoreError;
 use super::object::Packed;
 use super::store::{ColdReadError, Store};
 use crate::identity::UniqueId;
@@ -123,7 +124,7 @@ impl Store {
     ///
     /// # Errors
     /// When that is unknown.
-    pub(crate) async fn claim_ownership(&self, until: Instant) -> Result<(), String> {
+    pub(crate) async fn claim_ownership(&self, until: Instant) -> Result<(), StoreError> {
         let (
             Some(OwnershipClaim {
                 generation,
@@ -145,12 +146,12 @@ impl Store {
         });
         match rt::timeout_at(until, claiming).await {
             Ok(claimed) => claimed.copied(),
-            Err(rt::Elapsed) => Err("ownership of the objects could not be claimed in time".into()),
+            Err(rt::Elapsed) => Err(StoreError::ClaimTimedOut),
         }
     }
 
     /// The last owner of a cluster's objects, with its generation; none if there never was one.
-    pub(crate) async fn owner(&self, cluster: u128) -> Result<Option<(u64, Owner)>, String> {
+    pub(crate) async fn owner(&self, cluster: u128) -> Result<Option<(u64, Owner)>, StoreError> {
         let prefix = owner_prefix(cluster);
         let names = self.names(&prefix, None).await?;
         let Some((generation, name)) = names
@@ -161,23 +162,32 @@ impl Store {
             return Ok(None);
         };
         let owner = self.small_file(OWNER, name).await;
-        Ok(Some((generation, owner.map_err(|error| error.to_string())?)))
+        Ok(Some((generation, owner?)))
     }
 
     /// The generation of this node's cluster: how many times it was restored.
     ///
     /// # Errors
     /// When that is unknown, or the objects belong to another cluster by now.
-    pub(crate) async fn generation(&self, cluster: u128, is_ours: impl Fn(UniqueId) -> bool) -> Result<u64, String> {
+    pub(crate) async fn generation(
+        &self,
+        cluster: u128,
+        is_ours: impl Fn(UniqueId) -> bool,
+    ) -> Result<u64, StoreError> {
         match self.owner(cluster).await? {
             None => Ok(0),
             Some((generation, owner)) if !is_taken_over(generation, &owner, is_ours) => Ok(generation),
-            Some((generation, _)) => Err(format!("restoration {generation} of the cluster is another's")),
+            Some((generation, _)) => Err(StoreError::TakenOver { generation }),
         }
     }
 
     /// Claims a generation; `false` if another node has.
-    pub(crate) async fn claim_generation(&self, cluster: u128, generation: u64, owner: &Owner) -> Result<bool, String> {
+    pub(crate) async fn claim_generation(
+        &self,
+        cluster: u128,
+        generation: u64,
+        owner: &Owner,
+    ) -> Result<bool, StoreError> {
         let key = format!("{}{generation:016x}", owner_prefix(cluster));
         let put = self
             .put_unowned(&key, &packed(OWNER, owner), Instant::now() + CLAIM_TIMEOUT)
@@ -186,7 +196,7 @@ impl Store {
     }
 
     /// The names of the heartbeats that are there, and the last one.
-    pub(crate) async fn heartbeats(&self, cluster: u128) -> Result<Option<(Vec<String>, Heartbeat)>, String> {
+    pub(crate) async fn heartbeats(&self, cluster: u128) -> Result<Option<(Vec<String>, Heartbeat)>, StoreError> {
         let names = self.names(&heartbeat_prefix(cluster), None).await?;
         let Some(name) = names.last() else {
             return Ok(None);
@@ -195,7 +205,7 @@ impl Store {
             Ok(heartbeat) => heartbeat,
             // The next one has just replaced it.
             Err(ColdReadError::Missing { .. }) => Heartbeat { every_ms: 0, at_ms: 0 },
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         };
         Ok(Some((names, says)))
     }
@@ -220,19 +230,25 @@ pub(crate) async fn wait_for_new_owner(
         match store.owner(cluster).await {
             Ok(Some((generation, owner))) if is_taken_over(generation, &owner, &is_ours) => {
                 return format!(
-                    "cluster {} was given up for lost and restored from the cold store (restoration {generation}): this node \
-                     belongs to what it was before. Stop all its nodes, and keep their data directories until you know that \
-                     nothing in them is missed",
+                    "cluster {} was restored elsewhere from its backup (generation {generation}), and this node \
+                     belongs to the old cluster. Stop all nodes of the old cluster, and keep their data directories \
+                     until you have checked the restored data",
                     UniqueId(cluster)
                 );
             }
             Ok(Some(_)) => {}
             Ok(None) => {
                 if let Err(because) = store.check_new_bucket(cluster).await {
-                    tracing::error!(because, "the cold store is not that of this cluster");
+                    tracing::error!(
+                        because = because.to_string(),
+                        "cannot confirm that the object store belongs to this cluster"
+                    );
                 }
             }
-            Err(because) => tracing::debug!(because, "the owner of this cluster's objects is unknown for now"),
+            Err(because) => tracing::debug!(
+                because = because.to_string(),
+                "failed to read the owner of the cluster's objects; will retry"
+            ),
         }
     }
 }
@@ -306,7 +322,8 @@ mod tests {
             store.set_cluster(7);
             store.expect_objects();
             let claimed = store.put("a", &packed(HEARTBEAT, &owner(0)), soon).await.unwrap_err();
-            assert!(claimed.contains("correct `s3.bucket`"), "{claimed}");
+            assert_eq!(claimed, StoreError::WrongBucket { cluster: UniqueId(7) });
+            assert!(claimed.to_string().contains("correct `s3.bucket`"), "{claimed}");
             assert_eq!(store.names("", None).await, Ok(vec![]));
             let object = format!("{:032x}/group-0000/any", 7);
             assert_eq!(

@@ -23,6 +23,7 @@ use super::blocks::InFlight;
 use super::cache::{BlockId, Cache};
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
+use super::error::StoreError;
 use super::garbage_report::GarbageReport;
 use super::object::{Directory, OBJECT, key_of};
 use super::owner::OwnershipClaim;
@@ -70,7 +71,7 @@ impl Options {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ColdReadError {
     /// The store did not answer in time.
-    #[error("the cold store did not give object {key}: {because}")]
+    #[error("cannot read object {key} from the object store: {because}")]
     Unreachable {
         /// The object.
         key: Arc<str>,
@@ -78,13 +79,13 @@ pub enum ColdReadError {
         because: String,
     },
     /// There is no such object: it was deleted by another program.
-    #[error("object {key} is missing in the cold store: put it back from a copy of the bucket")]
+    #[error("object {key} is missing from the object store; restore it from a copy of the S3 bucket")]
     Missing {
         /// The object.
         key: Arc<str>,
     },
     /// It is too short, or its bytes do not match their checksum. Never served.
-    #[error("object {key} is damaged in the cold store at byte {offset}: put it back from a copy of the bucket")]
+    #[error("object {key} is corrupt at byte {offset}; restore it from a copy of the S3 bucket")]
     Damaged {
         /// The object.
         key: Arc<str>,
@@ -100,7 +101,7 @@ pub enum ColdReadError {
         bad: BadObject,
     },
     /// The node does not know its cluster yet, and so not the names of its objects.
-    #[error("this node does not know its cluster yet")]
+    #[error("this node has not joined a cluster yet")]
     NoCluster,
 }
 
@@ -231,12 +232,14 @@ impl Store {
         self
     }
 
-    /// Blocks that are being fetched, and permits of reads.
-    pub(crate) fn reservations(&self) -> [(&'static str, u64); 2] {
+    /// Block fetches, reads and disk cache writes in flight.
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 3] {
         let permits = READS_MAX - self.read_permits.available_permits();
+        let disk_writes = self.on_disk.as_ref().map_or(0, |cache| cache.writes_in_flight());
         [
-            ("blocks that are being fetched", self.state().in_flight.len() as u64),
-            ("reads of the object store", permits as u64),
+            ("block fetches in flight", self.state().in_flight.len() as u64),
+            ("object store reads", permits as u64),
+            ("disk cache writes", disk_writes as u64),
         ]
     }
 
@@ -253,8 +256,8 @@ impl Store {
     /// Checks that a cluster without an owner in this bucket may claim it.
     ///
     /// # Errors
-    /// If its streams refer to objects, and there are none, or that is unknown; the message says what to do.
-    pub(crate) async fn check_new_bucket(&self, cluster: u128) -> Result<(), String> {
+    /// If its streams refer to objects, and there are none, or that is unknown.
+    pub(crate) async fn check_new_bucket(&self, cluster: u128) -> Result<(), StoreError> {
         if !self.expects_objects.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -263,11 +266,9 @@ impl Store {
             return Ok(());
         }
         count(&self.traffic.failures, 1);
-        Err(format!(
-            "streams of cluster {} refer to objects, and the bucket that is configured has none of this cluster: correct \
-             `s3.bucket`, `s3.prefix` or `s3.endpoint`. Until then nothing is moved there",
-            UniqueId(cluster)
-        ))
+        Err(StoreError::WrongBucket {
+            cluster: UniqueId(cluster),
+        })
     }
 
     /// Of which cluster the objects are, once that is known.
@@ -337,13 +338,13 @@ impl Store {
                 return Ok(bytes);
             }
             count(&self.traffic.damaged, 1);
-            tracing::warn!(%key, offset = location.offset, len, attempt, "bytes from the object store do not match their checksum");
+            tracing::warn!(%key, offset = location.offset, len, attempt, "checksum mismatch in data from the object store");
             self.forget(&key, &range);
             if !refetch.should_retry(&[&bytes]) {
                 break;
             }
         }
-        tracing::error!(%key, offset = location.offset, len, "an object is damaged");
+        tracing::error!(%key, offset = location.offset, len, "object is corrupt");
         Err(ColdReadError::Damaged {
             key,
             offset: location.offset,
@@ -417,11 +418,11 @@ impl Store {
                 }
                 Ok(Err(ColdError::NotFound)) => {
                     count(&self.traffic.missing, 1);
-                    tracing::error!(%key, "an object is missing");
+                    tracing::error!(%key, "object is missing");
                     return Err(ColdReadError::Missing { key: key.clone() });
                 }
                 Ok(Err(error)) => error.to_string(),
-                Err(rt::Elapsed) => "no answer in time".to_owned(),
+                Err(rt::Elapsed) => "request timed out".to_owned(),
             };
             count(&self.traffic.failures, 1);
             if !backoff.wait().await {
@@ -430,7 +431,7 @@ impl Store {
                     because,
                 });
             }
-            tracing::debug!(%key, because, "a read of the object store is repeated");
+            tracing::debug!(%key, because, "retrying object store read");
         }
     }
 

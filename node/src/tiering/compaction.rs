@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use net::rt::Instant;
 
+use super::error::TieringError;
 use super::packing::{ObjectBuilder, StreamChunk, next_run};
 use super::worker::{GroupRound, TURN};
 use crate::objects::key_of;
@@ -28,7 +29,7 @@ fn is_mostly_garbage(row: &ObjectRow) -> bool {
 
 impl GroupRound<'_> {
     /// Rewrites objects that are mostly garbage, those with the fewest live bytes first.
-    pub(super) async fn compact(&self) -> Result<(), String> {
+    pub(super) async fn compact(&self) -> Result<(), TieringError> {
         let Some(cluster) = self.store.cluster() else {
             return Ok(());
         };
@@ -56,8 +57,8 @@ impl GroupRound<'_> {
                 tracing::warn!(
                     group = self.group,
                     ?object,
-                    because,
-                    "an object could not be compacted for now"
+                    because = because.to_string(),
+                    "failed to compact an object; will retry"
                 );
                 unreachable += 1;
                 if unreachable == UNREACHABLE_MAX {
@@ -81,15 +82,15 @@ impl GroupRound<'_> {
         cluster: u128,
         (object, row): (ObjectId, ObjectRow),
         builder: &mut ObjectBuilder,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let key = Arc::from(key_of(cluster, self.group, object));
         let directory = match self.store.directory(&key).await {
             Ok(directory) => directory,
             Err(error) if error.is_for_good() => {
-                tracing::warn!(group = self.group, %error, "an object cannot be compacted");
+                tracing::warn!(group = self.group, %error, "cannot compact a missing or corrupt object");
                 return Ok(());
             }
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error.into()),
         };
         // A row may stand for several runs of the directory, never for a part of one.
         let mut seen = BTreeSet::new();
@@ -118,11 +119,10 @@ impl GroupRound<'_> {
         (incarnation, mut from, to): (u64, u64, u64),
         seen: &mut BTreeSet<(u64, Offset)>,
         builder: &mut ObjectBuilder,
-    ) -> Result<u64, String> {
+    ) -> Result<u64, TieringError> {
         let mut living = 0;
         loop {
-            let page = view.chunks_in_object(object, incarnation, from, to);
-            let mut chunks: Vec<StreamChunk> = page.map_err(|error| error.to_string())?;
+            let mut chunks: Vec<StreamChunk> = view.chunks_in_object(object, incarnation, from, to)?;
             let Some((end, _)) = chunks.last() else {
                 return Ok(living);
             };
@@ -136,7 +136,9 @@ impl GroupRound<'_> {
                     match view.run_bytes(incarnation, run_chunks).await {
                         Ok(bytes) => builder.add(incarnation, run_chunks, bytes),
                         // It was deleted meanwhile, or can't be read: it stays where it is.
-                        Err(error) => tracing::debug!(group = self.group, ?object, %error, "a run could not be moved"),
+                        Err(error) => {
+                            tracing::debug!(group = self.group, ?object, %error, "skipping data that cannot be read for compaction")
+                        }
                     }
                 }
             }

@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use net::rt::Instant;
 use storage::disk::Space;
 
+use super::error::TieringError;
 use super::local_space::GarbageTiming;
 use crate::objects::Store;
 use crate::objects::key_of;
@@ -25,9 +26,6 @@ use crate::stream::ObjectId;
 
 /// Objects that are deleted at the same time.
 const AT_ONCE: usize = 8;
-
-/// How long one group may delete before others have their turn: a large stream leaves a hundred thousand objects.
-const TURN: Duration = Duration::from_secs(10);
 
 /// How long the barrier may take.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -65,13 +63,21 @@ impl GarbageCollector {
         spaces.min_by_key(|space| space.free)
     }
 
-    /// Finds garbage, if it is time to, and deletes what has been garbage for long enough.
-    pub(super) async fn collect(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, term: u64) {
+    /// Finds garbage, if it is time to, and deletes what has been garbage for long enough. Deletion stops after `turn` and resumes at
+    /// the next call, because a large stream leaves a hundred thousand objects, and tiering waits meanwhile.
+    pub(super) async fn collect(
+        &mut self,
+        service: &Arc<Service>,
+        store: &Arc<Store>,
+        group: u32,
+        term: u64,
+        turn: Duration,
+    ) {
         if self.due.is_empty() && self.is_due(service) {
             self.find(service, store, group, term).await;
         }
         if !self.due.is_empty() {
-            self.delete(service, store, group).await;
+            self.delete(service, store, group, turn).await;
         }
     }
 
@@ -82,7 +88,13 @@ impl GarbageCollector {
         let grace = self.timing(service).grace;
         match self.list(service, store, group, term).await {
             Ok(()) => self.listed_at = Some(Instant::now()),
-            Err(because) => return tracing::debug!(group, because, "garbage could not be listed for now"),
+            Err(because) => {
+                return tracing::debug!(
+                    group,
+                    because = because.to_string(),
+                    "failed to list unreferenced objects; will retry"
+                );
+            }
         }
         let is_written = |index: u64| written.is_none_or(|next| next > index);
         if let Some(cluster) = store.cluster() {
@@ -103,7 +115,7 @@ impl GarbageCollector {
     }
 
     /// Deletes objects, as long as the turn lasts.
-    async fn delete(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32) {
+    async fn delete(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, turn: Duration) {
         // A cluster that was given up for lost may find its bucket again, and the restored one may need what is garbage
         // here.
         if let Some(cluster) = store.cluster()
@@ -111,19 +123,28 @@ impl GarbageCollector {
                 .generation(cluster, |data| service.membership.is_member_directory(data))
                 .await
         {
-            return tracing::warn!(group, because, "garbage could not be deleted for now");
+            return tracing::warn!(
+                group,
+                because = because.to_string(),
+                "garbage collection postponed: cannot confirm ownership of the objects"
+            );
         }
         let began = Instant::now();
-        while !self.due.is_empty() && began.elapsed() < TURN {
+        while !self.due.is_empty() && began.elapsed() < turn {
             let objects = self.due.drain(..self.due.len().min(AT_ONCE));
             let deleting = objects.map(|object| async move { (object, store.delete(group, object).await) });
             for (object, deleted) in join_all(deleting).await {
                 let Err(because) = deleted else {
-                    tracing::debug!(group, ?object, "a garbage object is deleted");
+                    tracing::debug!(group, ?object, "deleted an unreferenced object");
                     self.garbage.remove(&object);
                     continue;
                 };
-                tracing::warn!(group, ?object, because, "a garbage object could not be deleted for now");
+                tracing::warn!(
+                    group,
+                    ?object,
+                    because = because.to_string(),
+                    "failed to delete an unreferenced object; will retry"
+                );
                 // Other objects come first the next time.
                 if let Some((since, _)) = self.garbage.get_mut(&object) {
                     *since = Instant::now();
@@ -133,7 +154,13 @@ impl GarbageCollector {
         }
     }
 
-    async fn list(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, term: u64) -> Result<(), String> {
+    async fn list(
+        &mut self,
+        service: &Arc<Service>,
+        store: &Arc<Store>,
+        group: u32,
+        term: u64,
+    ) -> Result<(), TieringError> {
         self.least_space = self.space(service);
         let began = Instant::now();
         let stored = store.objects_of(group).await?;
@@ -145,7 +172,7 @@ impl GarbageCollector {
         let index = service.groups.read_index(group, deadline).await?;
         service.groups.wait_applied(group, index).await?;
         if service.groups.leading_term(group) != Some(term) {
-            return Err("this node leads no longer".into());
+            return Err(TieringError::LeadershipLost);
         }
         let in_use = service.groups.view(group).objects();
         let applied = service.groups.applied(group).map_or(0, |applied| applied.index);

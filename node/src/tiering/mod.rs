@@ -7,8 +7,10 @@
 //! | `compaction` | compaction of objects that are mostly garbage |
 //! | `garbage_collector` | garbage collection of objects that nothing refers to |
 //! | `local_space` | free space for a store that shares the disk of the journal |
+//! | `error` | why a round was abandoned |
 
 mod compaction;
+mod error;
 mod garbage_collector;
 mod local_space;
 mod packing;

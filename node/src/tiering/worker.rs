@@ -12,6 +12,7 @@ use net::rng::RngStream;
 use net::rt::{self, Instant};
 use rand::RngExt;
 
+use super::error::TieringError;
 use super::garbage_collector::GarbageCollector;
 use super::local_space::has_space_to_tier;
 use super::packing::{ObjectBuilder, next_run};
@@ -78,9 +79,9 @@ pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng
                 round.resolve_doubtful().await
             };
             if let Err(because) = moved.await {
-                tracing::warn!(group, because, "old bytes could not be moved for now");
+                tracing::warn!(group, because = because.to_string(), "tiering failed; will retry");
             }
-            collector.collect(&service, &store, group, term).await;
+            collector.collect(&service, &store, group, term, TURN).await;
         }
     }
 }
@@ -91,12 +92,12 @@ pub(super) struct GroupRound<'a> {
     pub(super) store: &'a Arc<Store>,
     pub(super) group: u32,
     /// The term in which this node leads the group.
-    term: u64,
+    pub(super) term: u64,
 }
 
 impl GroupRound<'_> {
     /// Moves what exceeds a limit, as long as this node leads. Returns whether there is more.
-    async fn run(&self) -> Result<bool, String> {
+    pub(super) async fn run(&self) -> Result<bool, TieringError> {
         self.catch_up().await?;
         let began = Instant::now();
         let view = self.service.groups.view(self.group);
@@ -112,8 +113,7 @@ impl GroupRound<'_> {
         };
         loop {
             let now_ms = self.service.groups.now_ms(self.group);
-            let due = view.streams_to_tier(now_ms, bounds, STREAMS);
-            let due = due.map_err(|error| error.to_string())?;
+            let due = view.streams_to_tier(now_ms, bounds, STREAMS)?;
             if due.is_empty() || !has_space_to_tier(self.service).await {
                 return Ok(false);
             }
@@ -134,44 +134,46 @@ impl GroupRound<'_> {
 
     /// Waits until all earlier commands about objects have been applied here, from this leader or another. Bytes looked
     /// up sooner may be in an object already, and would be packed a second time in other runs.
-    async fn catch_up(&self) -> Result<(), String> {
+    async fn catch_up(&self) -> Result<(), TieringError> {
         self.resolve_doubtful().await?;
         let leaders = &self.service.leaders;
-        let caught_up = leaders.barrier(self.group, Instant::now() + DEADLINE).await;
-        caught_up.map(drop).map_err(|error| error.to_string())
+        leaders.barrier(self.group, Instant::now() + DEADLINE).await?;
+        Ok(())
     }
 
     /// Uploads an object, and commits where its runs are.
-    pub(super) async fn upload(&self, builder: ObjectBuilder) -> Result<(), String> {
+    pub(super) async fn upload(&self, builder: ObjectBuilder) -> Result<(), TieringError> {
         if builder.is_empty() {
             return Ok(());
         }
         let Some(cluster) = self.store.cluster() else {
-            return Err("this node does not know its cluster yet".into());
+            return Err(TieringError::NoCluster);
         };
         if let Some(conflict) = self
             .service
             .membership
             .object_store_conflict(self.service.groups.has_objects())
         {
-            return Err(conflict);
+            return Err(TieringError::StoreConflict {
+                conflict: conflict.to_string(),
+            });
         }
         let bytes = builder.bytes();
         let until = Instant::now() + upload_timeout(bytes);
         let (name, run_lists) = loop {
             let name = self.service.names.open(self.group, self.term);
-            let name = name.ok_or("leadership moved before an object was written")?;
+            let name = name.ok_or(TieringError::LeadershipLost)?;
             let (packed, run_lists) = builder.packed(cluster, self.group, name.object, name.nonce);
             let key = key_of(cluster, self.group, name.object);
             match self.store.put(&key, &packed, until).await {
                 Ok(Put::Stored) => break (name, run_lists),
                 Ok(Put::Taken) => {
-                    tracing::warn!(key, "another object has this name");
+                    tracing::warn!(key, "object key already exists; retrying with the next key");
                     name.close();
                 }
                 Err(because) => {
                     name.close();
-                    return Err(because);
+                    return Err(because.into());
                 }
             }
         };
@@ -185,7 +187,7 @@ impl GroupRound<'_> {
                 Ok(true) => {}
                 Ok(false) => {
                     name.close();
-                    return Err("leadership moved while an object was written".into());
+                    return Err(TieringError::LeadershipLost);
                 }
                 // The name is doubtful from now on.
                 Err(because) => return Err(because),
@@ -197,7 +199,7 @@ impl GroupRound<'_> {
 
     /// Commits runs of an object; the answer resolves all names that were doubtful before. Returns whether the command
     /// counted.
-    async fn commit(&self, moved: Tiered) -> Result<bool, String> {
+    async fn commit(&self, moved: Tiered) -> Result<bool, TieringError> {
         let doubtful = self.service.names.doubtful(self.group, self.term);
         let command = Command {
             now_ms: 0,
@@ -212,17 +214,17 @@ impl GroupRound<'_> {
                 self.service.names.resolve(self.group, &doubtful);
                 Ok(is_valid)
             }
-            Ok(other) => Err(format!("a command about an object was answered with {other:?}")),
-            Err(ProposeError::Unknown(because)) => Err(because),
+            Ok(other) => Err(TieringError::UnexpectedOutcome(Box::new(other))),
+            Err(error @ ProposeError::Unknown(_)) => Err(TieringError::CommitUnknown(error)),
             Err(error) => {
-                tracing::debug!(group = self.group, %error, "an object was not committed");
+                tracing::debug!(group = self.group, %error, "failed to commit an uploaded object");
                 Ok(false)
             }
         }
     }
 
     /// Resolves doubtful names with an empty command behind them.
-    async fn resolve_doubtful(&self) -> Result<(), String> {
+    async fn resolve_doubtful(&self) -> Result<(), TieringError> {
         let Some(object) = self.service.names.doubtful(self.group, self.term).first().copied() else {
             return Ok(());
         };
@@ -234,12 +236,12 @@ impl GroupRound<'_> {
         if self.commit(nothing).await? {
             return Ok(());
         }
-        Err("leadership moved before an object was committed".into())
+        Err(TieringError::LeadershipLost)
     }
 }
 
 /// Fills an object with the bytes that these streams have in the journal, as far as there is room.
-async fn build(view: &GroupView, due: Vec<u64>, object_bytes: u64) -> Result<ObjectBuilder, String> {
+async fn build(view: &GroupView, due: Vec<u64>, object_bytes: u64) -> Result<ObjectBuilder, TieringError> {
     let mut builder = ObjectBuilder::default();
     for incarnation in due {
         let room = object_bytes.saturating_sub(builder.bytes());
@@ -248,12 +250,9 @@ async fn build(view: &GroupView, due: Vec<u64>, object_bytes: u64) -> Result<Obj
         }
         // Thousands of rows: too long for a thread that serves requests.
         let looking = view.clone();
-        let looking = rt::blocking(move || looking.hot_chunks(incarnation, room)).await;
-        let chunks = looking.map_err(|error| error.to_string())?;
-        let chunks = chunks.map_err(|error| error.to_string())?;
+        let chunks = rt::blocking(move || looking.hot_chunks(incarnation, room)).await??;
         if chunks.is_empty() {
-            view.refresh_hot_stream(incarnation)
-                .map_err(|error| error.to_string())?;
+            view.refresh_hot_stream(incarnation)?;
         }
         let mut rest = &chunks[..];
         while let Some((run, left)) = next_run(rest) {
@@ -262,7 +261,7 @@ async fn build(view: &GroupView, due: Vec<u64>, object_bytes: u64) -> Result<Obj
                 Ok(bytes) => builder.add(incarnation, run, bytes),
                 // A stream that was deleted meanwhile, or is damaged here, stays; others go on.
                 Err(error) => {
-                    tracing::debug!(incarnation, %error, "a stream could not be moved");
+                    tracing::debug!(incarnation, %error, "skipping a stream whose data cannot be read for tiering");
                     break;
                 }
             }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::reader::BackupReader;
 use super::{Progress, RestoreError};
 use crate::identity::UniqueId;
-use crate::objects::{Owner, Store};
+use crate::objects::{Owner, Store, StoreError};
 
 /// The backup of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -39,7 +39,7 @@ pub struct GroupFound {
 impl fmt::Display for Found {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = if self.cluster_name.is_empty() {
-            "a node on its own"
+            "single node"
         } else {
             &self.cluster_name
         };
@@ -56,8 +56,8 @@ impl fmt::Display for Found {
         let oldest = self.groups.iter().map(|group| group.at_ms).min().unwrap_or_default();
         write!(
             f,
-            "Each stream is restored to the byte as of the time of its group; where nothing was written since, nothing is lost. The \
-             oldest time is {}.",
+            "Each stream is restored as of the time of its group's backup; later writes are lost. The oldest backup \
+             is from {}.",
             timestamp(oldest)
         )
     }
@@ -72,27 +72,18 @@ pub fn timestamp(ms: u64) -> String {
 
 /// The wanted cluster, or the only one there.
 pub(super) async fn choose(store: &Store, wanted: Option<UniqueId>) -> Result<UniqueId, RestoreError> {
-    let clusters = clusters(store).await.map_err(RestoreError::Store)?;
-    let named = |clusters: &[UniqueId]| clusters.iter().map(UniqueId::to_string).collect::<Vec<_>>().join(", ");
-    match (wanted, clusters.as_slice()) {
-        (_, []) => Err(RestoreError::Store(
-            "there is no cluster in this bucket: correct the bucket, the prefix or the endpoint".into(),
-        )),
+    let found = clusters(store).await?;
+    match (wanted, found.as_slice()) {
+        (_, []) => Err(RestoreError::NoCluster),
         (Some(wanted), all) if all.contains(&wanted) => Ok(wanted),
-        (Some(wanted), all) => Err(RestoreError::Store(format!(
-            "cluster {wanted} is not in this bucket; it has: {}",
-            named(all)
-        ))),
+        (Some(wanted), _) => Err(RestoreError::ClusterNotFound { wanted, found }),
         (None, [only]) => Ok(*only),
-        (None, all) => Err(RestoreError::Store(format!(
-            "there are several clusters in this bucket: choose one with `--cluster`, of {}",
-            named(all)
-        ))),
+        (None, _) => Err(RestoreError::AmbiguousCluster { found }),
     }
 }
 
 /// The clusters with objects in a store.
-async fn clusters(store: &Store) -> Result<Vec<UniqueId>, String> {
+async fn clusters(store: &Store) -> Result<Vec<UniqueId>, StoreError> {
     let (mut found, mut after) = (Vec::new(), None::<String>);
     while let Some(name) = store.page("", after.as_deref(), 1).await?.pop() {
         let cluster = name
@@ -110,13 +101,7 @@ async fn clusters(store: &Store) -> Result<Vec<UniqueId>, String> {
 
 /// The last owner of a cluster's objects.
 pub(super) async fn owner(store: &Store, cluster: UniqueId) -> Result<(u64, Owner), RestoreError> {
-    let owner = store.owner(cluster.0).await.map_err(RestoreError::Store)?;
-    owner.ok_or_else(|| {
-        RestoreError::Store(format!(
-            "cluster {cluster} has objects there, but no backup (`cold.record_every` is 0s, or it was lost before the first one): it \
-             cannot be restored"
-        ))
-    })
+    store.owner(cluster.0).await?.ok_or(RestoreError::NoBackup { cluster })
 }
 
 /// How far each group is backed up.
@@ -126,17 +111,12 @@ pub(super) async fn found(
     owner: &Owner,
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
-    let backup = BackupReader::of(store, cluster.0).await.map_err(RestoreError::Store)?;
+    let backup = BackupReader::open(store, cluster.0).await?;
     let mut groups = Vec::new();
     for group in 0..owner.groups {
         progress.step("reading the backup of each group", group.into(), owner.groups.into());
-        let Some(end) = backup.end(group).await.map_err(RestoreError::Store)? else {
-            return Err(RestoreError::Store(format!(
-                "group {group} of cluster {cluster} has no complete backup (`cold.record_every` is 0s, or it was lost before the first one): \
-                 it cannot be restored"
-            )));
-        };
-        groups.push(end);
+        let end = backup.group_end(group).await?;
+        groups.push(end.ok_or(RestoreError::IncompleteBackup { group })?);
     }
     Ok(Found {
         cluster,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use net::rt::Mutex;
 
-use super::GroupFound;
+use super::{GroupFound, RestoreError};
 use crate::{
     backup::{BackupFiles, Chain, Head, Piece, Section, file_prefix},
     objects::Store,
@@ -26,13 +26,25 @@ pub(crate) struct BackupReader {
 
 impl BackupReader {
     /// Lists the backup.
-    pub(crate) async fn of(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, String> {
+    pub(crate) async fn open(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, RestoreError> {
         let names = store.names(&file_prefix(cluster), None).await?;
         Ok(Arc::new(Self {
             store: store.clone(),
             backup_files: BackupFiles::among(cluster, names),
             heads: Mutex::default(),
         }))
+    }
+
+    // TRANSITIONAL
+    #[allow(dead_code)]
+    pub(crate) async fn of(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, String> {
+        Ok(Self::open(store, cluster).await?)
+    }
+
+    // TRANSITIONAL
+    #[allow(dead_code)]
+    pub(crate) async fn end(&self, group: u32) -> Result<Option<GroupFound>, String> {
+        Ok(self.group_end(group).await?)
     }
 
     /// What can be restored of a group.
@@ -46,7 +58,7 @@ impl BackupReader {
     }
 
     /// How far a group is backed up, if it is.
-    pub(crate) async fn end(&self, group: u32) -> Result<Option<GroupFound>, String> {
+    pub(crate) async fn group_end(&self, group: u32) -> Result<Option<GroupFound>, RestoreError> {
         let chain = self.chain(group);
         let (Some(index), Some(last)) = (chain.end(), self.last(group, &chain).await?) else {
             return Ok(None);
@@ -60,7 +72,7 @@ impl BackupReader {
     }
 
     /// The last section of a chain; none if it is empty.
-    pub(super) async fn last(&self, group: u32, chain: &Chain) -> Result<Option<Section>, String> {
+    pub(super) async fn last(&self, group: u32, chain: &Chain) -> Result<Option<Section>, RestoreError> {
         let Some(piece) = chain.last() else { return Ok(None) };
         let head = self.head(&piece.key).await?;
         let (_, section) = found(&head, group, piece)?;
@@ -68,7 +80,7 @@ impl BackupReader {
     }
 
     /// The time before which everything acknowledged is in a chain, from its last section that says one.
-    pub(super) async fn as_of_ms(&self, group: u32, chain: &Chain) -> Result<u64, String> {
+    pub(super) async fn as_of_ms(&self, group: u32, chain: &Chain) -> Result<u64, RestoreError> {
         for piece in chain.log.iter().rev().chain(chain.state.last()) {
             let head = self.head(&piece.key).await?;
             let (_, section) = found(&head, group, piece)?;
@@ -84,7 +96,7 @@ impl BackupReader {
         self: &Arc<Self>,
         group: u32,
         pieces: Vec<Piece>,
-    ) -> BoxStream<'static, Result<Vec<Bytes>, String>> {
+    ) -> BoxStream<'static, Result<Vec<Bytes>, RestoreError>> {
         let backup = self.clone();
         let fetch = move |piece: Piece| {
             let backup = backup.clone();
@@ -92,25 +104,25 @@ impl BackupReader {
                 let head = backup.head(&piece.key).await?;
                 let (range, _) = found(&head, group, &piece)?;
                 let frames = backup.store.backup_frames(&piece.key.into(), range).await;
-                frames.map_err(|error| error.to_string())
+                Ok(frames?)
             }
         };
         stream::iter(pieces).map(fetch).buffered(AHEAD).boxed()
     }
 
-    async fn head(&self, key: &str) -> Result<Arc<Head>, String> {
+    async fn head(&self, key: &str) -> Result<Arc<Head>, RestoreError> {
         let heads = || self.heads.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(head) = heads().get(key) {
             return Ok(head.clone());
         }
         let head = self.store.backup_head(&key.into()).await;
-        let head = Arc::new(head.map_err(|error| error.to_string())?);
+        let head = Arc::new(head?);
         heads().insert(key.to_owned(), head.clone());
         Ok(head)
     }
 }
 
-fn found<'a>(head: &'a Head, group: u32, piece: &Piece) -> Result<(std::ops::Range<u64>, &'a Section), String> {
+fn found<'a>(head: &'a Head, group: u32, piece: &Piece) -> Result<(std::ops::Range<u64>, &'a Section), RestoreError> {
     head.find(group, piece.holds)
-        .ok_or_else(|| format!("{} lacks a section that its name lists", piece.key))
+        .ok_or_else(|| RestoreError::MissingSection { key: piece.key.clone() })
 }

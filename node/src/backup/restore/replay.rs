@@ -12,8 +12,9 @@ use futures_util::stream::StreamExt;
 use net::rt;
 use tokio::sync::Mutex;
 
+use super::RestoreError;
 use super::reader::BackupReader;
-use crate::cluster::{ClusterMembership, GroupBootstrap};
+use crate::cluster::{ClusterMembership, GroupBootstrap, GroupError};
 use crate::objects::Store;
 use crate::replication::{Groups, Restoration};
 use crate::stream::{LostRange, reconcile};
@@ -34,7 +35,7 @@ pub(crate) struct RestoringBootstrap {
 }
 
 impl GroupBootstrap for RestoringBootstrap {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, String>> {
+    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, GroupError>> {
         match self.membership.restored() {
             // It has a log long before it is complete.
             Some(_) => Box::pin(std::future::ready(Ok(self.groups.has_members(group)))),
@@ -42,38 +43,33 @@ impl GroupBootstrap for RestoringBootstrap {
         }
     }
 
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), String>> {
+    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), GroupError>> {
         let Some(restored) = self.membership.restored() else {
             return self.groups.initialise(group, members);
         };
         Box::pin(async move {
-            let Some(store) = &self.store else {
-                return Err(
-                    "this node is to restore a cluster, and has no object store: set `cold.backend` to what it was"
-                        .into(),
-                );
-            };
+            let store = self.store.as_ref().ok_or(RestoreError::NoObjectStore)?;
             store.set_cluster(restored.cluster.0);
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
                 *filled = Some(replay_all(&self.groups, store, restored.cluster.0).await?);
             }
             match filled.as_mut().and_then(|filled| filled.remove(&group)) {
-                Some(restoration) => restoration.members(members).await,
-                None => Err("the group has members already".into()),
+                Some(restoration) => Ok(restoration.members(members).await.map_err(RestoreError::replay)?),
+                None => Err(RestoreError::AlreadyInitialized { group }.into()),
             }
         })
     }
 }
 
 /// Fills all groups that have no members yet, and makes them consistent.
-async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Result<FilledGroups, String> {
+async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Result<FilledGroups, RestoreError> {
     let (mut restored, count) = (FilledGroups::new(), groups.count());
-    let backup = BackupReader::of(store, cluster).await?;
+    let backup = BackupReader::open(store, cluster).await?;
     for group in (0..count).filter(|group| !groups.has_members(*group)) {
         let restoration = replay(groups, store, &backup, group).await?;
         let last = restoration.restored();
-        tracing::info!(group, of = count, ?last, "a group is restored");
+        tracing::info!(group, of = count, ?last, "restored a group");
         restored.insert(group, restoration);
     }
     // Where a group has members, this was done before it got them.
@@ -84,27 +80,33 @@ async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Resul
 }
 
 /// Makes the groups consistent, and logs the bytes that are lost by it.
-pub(crate) async fn reconcile_and_report(groups: &Groups, restored: &mut FilledGroups) -> Result<(), String> {
+pub(crate) async fn reconcile_and_report(groups: &Groups, restored: &mut FilledGroups) -> Result<(), RestoreError> {
     for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
-        tracing::warn!(%fork, %source, %from, %to, "a fork lost bytes of its source, and begins behind them");
+        tracing::warn!(%fork, %source, %from, %to, "a fork lost data inherited from its source, and now starts after the missing range");
     }
     Ok(())
 }
 
 /// Makes groups consistent that were backed up at different times, and returns the bytes that are lost by it.
-pub(super) async fn reconcile_groups(groups: &Groups, restored: &mut FilledGroups) -> Result<Vec<LostRange>, String> {
+pub(super) async fn reconcile_groups(
+    groups: &Groups,
+    restored: &mut FilledGroups,
+) -> Result<Vec<LostRange>, RestoreError> {
     let mut lost = Vec::new();
     for _ in 0..ROUNDS_MAX {
         let reading = groups.clone();
         let cross_group_state = rt::blocking(move || reading.cross_group_state()).await;
         let cross_group_state = cross_group_state.map_err(io::Error::other).flatten();
-        let cross_group_state = cross_group_state.map_err(|error| format!("the groups cannot be read: {error}"))?;
+        let cross_group_state = cross_group_state.map_err(RestoreError::Index)?;
         let reconciliation = reconcile(&cross_group_state);
         if reconciliation.is_done(&cross_group_state) {
             return Ok(lost);
         }
         for (group, restoration) in restored.iter_mut() {
-            restoration.reach(reconciliation.reach[*group as usize]).await?;
+            restoration
+                .reach(reconciliation.reach[*group as usize])
+                .await
+                .map_err(RestoreError::replay)?;
         }
         for (group, command) in &reconciliation.commands {
             if let Some(restoration) = restored.get_mut(group) {
@@ -112,12 +114,12 @@ pub(super) async fn reconcile_groups(groups: &Groups, restored: &mut FilledGroup
             }
         }
         for restoration in restored.values_mut() {
-            restoration.wait_applied_all().await?;
+            restoration.wait_applied_all().await.map_err(RestoreError::replay)?;
         }
         lost.extend(reconciliation.lost);
     }
     // No wrong bytes are served: at worst something is kept for a fork that doesn't exist.
-    tracing::error!("groups could not be made consistent after a restore");
+    tracing::error!("failed to reconcile references between groups after the restore");
     Ok(lost)
 }
 
@@ -127,48 +129,48 @@ pub(super) async fn replay(
     store: &Arc<Store>,
     backup: &Arc<BackupReader>,
     group: u32,
-) -> Result<Restoration, String> {
+) -> Result<Restoration, RestoreError> {
     if let Some(mut begun) = groups.resume_restoration(group) {
         // The end of the log may not have reached the index before the node stopped. It is applied once a later entry
         // is committed.
-        begun.finish_log().await?;
+        begun.finish_log().await.map_err(RestoreError::replay)?;
         return Ok(begun);
     }
     let Some(last) = backup.last(group, &backup.chain(group)).await? else {
-        return Err(format!("group {group} has no complete backup"));
+        return Err(RestoreError::IncompleteBackup { group });
     };
     let term = last_object_term(store, group).await?.max(last.term) + 1;
-    replay_in_term(groups, backup, group, term).await
+    replay_as_leader(groups, backup, group, term).await
 }
 
 /// The highest term that left an object. A restored group continues above it, so that no name of an object is used twice.
-pub(crate) async fn last_object_term(store: &Store, group: u32) -> Result<u64, String> {
+pub(crate) async fn last_object_term(store: &Store, group: u32) -> Result<u64, RestoreError> {
     let objects = store.objects_of(group).await?;
     Ok(objects.iter().map(|object| object.term).max().unwrap_or(0))
 }
 
 /// Replays the backup of a group over whatever this node has of it, as the leader of this term.
-pub(crate) async fn replay_in_term(
+pub(crate) async fn replay_as_leader(
     groups: &Groups,
     backup: &Arc<BackupReader>,
     group: u32,
     term: u64,
-) -> Result<Restoration, String> {
+) -> Result<Restoration, RestoreError> {
     let chain = backup.chain(group);
     let mut restoration = groups.restoration(group, term);
     let mut pieces = backup.frames(group, chain.state);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
-            restoration.add_piece(frame).await?;
+            restoration.add_piece(frame).await.map_err(RestoreError::replay)?;
         }
     }
-    restoration.install_state().await?;
+    restoration.install_state().await.map_err(RestoreError::replay)?;
     let mut pieces = backup.frames(group, chain.log);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
-            restoration.add_entry(&frame).await?;
+            restoration.add_entry(&frame).await.map_err(RestoreError::replay)?;
         }
     }
-    restoration.finish_log().await?;
+    restoration.finish_log().await.map_err(RestoreError::replay)?;
     Ok(restoration)
 }

@@ -162,7 +162,7 @@ async fn each_group(
 ) -> Result<(), RestoreError> {
     let (cluster, count) = (verified.found.cluster.0, groups.count());
     let mut filled = FilledGroups::new();
-    let backup = BackupReader::of(store, cluster).await.map_err(RestoreError::Store)?;
+    let backup = BackupReader::open(store, cluster).await?;
     for group in 0..count {
         progress.step("groups checked", group.into(), count.into());
         match replay(groups, store, &backup, group).await {
@@ -172,10 +172,7 @@ async fn each_group(
                 continue;
             }
         }
-        let inventory = groups
-            .inventory(group)
-            .await
-            .map_err(|error| RestoreError::Store(error.to_string()))?;
+        let inventory = groups.inventory(group).await.map_err(RestoreError::Index)?;
         let as_of_ms = verified
             .found
             .groups
@@ -202,9 +199,7 @@ async fn each_group(
         // The consistency of the others says nothing about a restore.
         return Ok(());
     }
-    let lost = reconcile_groups(groups, &mut filled)
-        .await
-        .map_err(RestoreError::Store)?;
+    let lost = reconcile_groups(groups, &mut filled).await?;
     verified.forks = lost.into_iter().map(ForkFound::from).collect();
     Ok(())
 }
@@ -259,7 +254,7 @@ async fn started(config: &Config, groups: u32, scratch: Scratch, store: Arc<Stor
     };
     Groups::start(settings, dependencies)
         .await
-        .map_err(|error| RestoreError::Store(format!("the scratch directory cannot be used: {error}")))
+        .map_err(|error| RestoreError::Scratch(Box::new(error)))
 }
 
 /// A transport without other nodes.

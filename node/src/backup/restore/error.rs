@@ -1,0 +1,154 @@
+//! Errors of reading, verifying and restoring a backup.
+
+use std::io;
+
+use crate::cluster::{BootstrapError, IdentityError};
+use crate::identity::UniqueId;
+use crate::objects::{ColdReadError, StoreError};
+use crate::replication::StartError;
+
+/// Why a backup cannot be read or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// A request to the object store failed.
+    #[error(transparent)]
+    ObjectStore(#[from] StoreError),
+    /// A backup file is unreachable, missing or corrupt.
+    #[error(transparent)]
+    Read(#[from] ColdReadError),
+    /// The S3 bucket has no objects of any cluster.
+    #[error("no cluster found in the S3 bucket; check `s3.bucket`, `s3.prefix` and `s3.endpoint`")]
+    NoCluster,
+    /// The S3 bucket has only other clusters.
+    #[error("cluster {wanted} not found in the S3 bucket, which contains: {}", list(.found))]
+    ClusterNotFound {
+        /// The requested cluster.
+        wanted: UniqueId,
+        /// The clusters in the S3 bucket.
+        found: Vec<UniqueId>,
+    },
+    /// No cluster was selected, and there are several.
+    #[error("the S3 bucket contains several clusters; select one with `--cluster`: {}", list(.found))]
+    AmbiguousCluster {
+        /// The clusters in the S3 bucket.
+        found: Vec<UniqueId>,
+    },
+    /// The cluster has objects, but no ownership record.
+    #[error(
+        "cannot restore cluster {cluster}: it has objects but no backup (`cold.record_every` was 0s, or the cluster was \
+         lost before its first backup)"
+    )]
+    NoBackup {
+        /// The cluster.
+        cluster: UniqueId,
+    },
+    /// A group has no complete state in the backup.
+    #[error(
+        "cannot restore the cluster: group {group} has no complete backup (`cold.record_every` was 0s, or the cluster \
+         was lost before its first backup)"
+    )]
+    IncompleteBackup {
+        /// The group.
+        group: u32,
+    },
+    /// A backup file does not match its name.
+    #[error("backup file {key} lacks a section that its name lists")]
+    MissingSection {
+        /// The file.
+        key: String,
+    },
+    /// The cluster is still running.
+    #[error(
+        "cluster {cluster} is still running: it sent a heartbeat ({heartbeat}). Stop all its nodes first; two clusters \
+         must never use the same objects"
+    )]
+    StillRunning {
+        /// The cluster.
+        cluster: UniqueId,
+        /// The key of the heartbeat.
+        heartbeat: String,
+    },
+    /// Another node claimed the next generation first.
+    #[error("another node has started to restore or recover cluster {cluster}; only one node may do so")]
+    Contended {
+        /// The cluster.
+        cluster: UniqueId,
+    },
+    /// This node is not the bootstrap node.
+    #[error(
+        "a restore must run on the bootstrap node; run it on node {bootstrap_node}, or set \
+         `cluster.bootstrap_node_id = {this_node}`"
+    )]
+    NotBootstrapNode {
+        /// The configured bootstrap node.
+        bootstrap_node: u64,
+        /// This node.
+        this_node: u64,
+    },
+    /// The configured number of groups differs from the cluster's.
+    #[error(
+        "cluster {cluster} has {stored} groups, but the configuration specifies {configured}. The number is fixed when a \
+         cluster is created; set `cluster.groups = {stored}` on every node"
+    )]
+    GroupCount {
+        /// The cluster.
+        cluster: UniqueId,
+        /// The number in the backup.
+        stored: u32,
+        /// The number in the configuration.
+        configured: u32,
+    },
+    /// The node that restores a cluster was started without an object store.
+    #[error("a restore is pending, but no object store is configured; set `cold.backend` to its previous value")]
+    NoObjectStore,
+    /// The data directory was initialized with another number of groups.
+    #[error("the data directory was initialized for another cluster; restore into an empty directory")]
+    ForeignDirectory,
+    /// The data directory is unsuitable.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The data directory belongs to a cluster.
+    #[error(transparent)]
+    Used(#[from] BootstrapError),
+    /// The scratch directory of a verification cannot be opened.
+    #[error("cannot use the scratch directory: {0}")]
+    Scratch(#[source] Box<StartError>),
+    /// A group rejected its backup, or failed.
+    #[error("{0}")]
+    Replay(Box<dyn std::error::Error + Send + Sync>),
+    /// The index of the restored groups cannot be read.
+    #[error("cannot read the restored groups: {0}")]
+    Index(#[source] io::Error),
+    /// A group was bootstrapped twice.
+    #[error("group {group} already has members")]
+    AlreadyInitialized {
+        /// The group.
+        group: u32,
+    },
+    /// TRANSITIONAL
+    #[error("{0}")]
+    Config(String),
+}
+
+fn list(clusters: &[UniqueId]) -> String {
+    clusters.iter().map(UniqueId::to_string).collect::<Vec<_>>().join(", ")
+}
+
+impl RestoreError {
+    pub(super) fn replay(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self::Replay(error.into())
+    }
+
+    // TRANSITIONAL
+    #[allow(non_snake_case, dead_code)]
+    pub(crate) fn Store(error: impl std::fmt::Display) -> Self {
+        Self::Config(error.to_string())
+    }
+}
+
+// TRANSITIONAL
+impl From<RestoreError> for String {
+    fn from(error: RestoreError) -> Self {
+        error.to_string()
+    }
+}
