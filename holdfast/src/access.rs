@@ -28,7 +28,8 @@ pub(crate) fn load(config: &config::Access, sources: &mut Vec<Source>) -> Result
         jwt_secret: secret.transpose()?,
         ..config.clone()
     };
-    let access = Arc::new(Access::from_config(&resolved).map_err(Failure::refused)?);
+    let invalid_secret = |error| Failure::refused(format!("access.jwt_secret: {error}"));
+    let access = Arc::new(Access::from_config(&resolved).map_err(invalid_secret)?);
     if let Some(path) = &config.rules {
         let access = access.clone();
         sources.push(Source::open(
@@ -50,11 +51,10 @@ pub(crate) fn load(config: &config::Access, sources: &mut Vec<Source>) -> Result
         }
         Some(path) => {
             let access = access.clone();
-            let what = "keys for JSON Web Tokens";
             sources.push(Source::open(
-                what,
+                "JWT keys",
                 vec![("access.jwt_keys", path.into())],
-                move |files| access.set_keys(text(&files[0])?),
+                move |files| Ok(access.set_keys(text(&files[0])?)?),
             )?);
         }
         None => {}

@@ -26,7 +26,7 @@ use crate::{
 /// Arguments of `holdfast config check`.
 #[derive(Args)]
 pub(crate) struct CheckArgs {
-    /// The configuration file. Without one, the variables and flags are checked.
+    /// Configuration file. If omitted, only environment variables and flags are checked.
     #[arg(conflicts_with = "config")]
     file: Option<PathBuf>,
     #[command(flatten)]

@@ -28,7 +28,7 @@ pub(crate) fn raise_limit(config: &mut Config) {
         tracing::warn!(
             open_files,
             clients = clients_max,
-            "http.max_connections is lowered to fit the limit of open files: raise that (ulimit -n, LimitNOFILE)"
+            "lowered http.max_connections to fit the open file limit: raise the limit (ulimit -n, LimitNOFILE)"
         );
         config.http.max_connections = clients_max;
     }

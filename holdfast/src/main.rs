@@ -46,7 +46,7 @@ use tracing::Level;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Durable streams over plain HTTP.
+/// A replicated server for durable streams over HTTP.
 #[derive(Parser)]
 #[command(name = "holdfast", version)]
 struct Cli {
@@ -56,43 +56,44 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a node. Needs no arguments: one node, ./data, 127.0.0.1:4437.
+    /// Run a node. By default, it runs standalone, listens on 127.0.0.1:4437 and stores data in ./data.
     Serve(ConfigArgs),
-    /// Create, append to, read and follow streams of any server.
+    /// Create, append to, read and follow streams on any Durable Streams server.
     Stream(StreamArgs),
     /// List, create and delete buckets.
     Bucket(BucketArgs),
-    /// Show the nodes of a cluster; add, replace, drain, restart and remove them.
+    /// Show the status of a cluster, and replace, drain, restart or remove nodes.
     Cluster(ClusterArgs),
-    /// Ask a node whether it can serve clients. The exit code is 0 if so.
+    /// Check whether a node is ready to serve clients. Exits with 0 if it is.
     Health(HealthArgs),
-    /// Measure a server: rates, and percentiles of latency.
+    /// Benchmark the throughput and latency of a server.
     Bench(BenchArgs),
-    /// Make tokens for access to a server.
+    /// Create, list and revoke access tokens.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Check configurations.
+    /// Validate a configuration.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Inspect journals.
+    /// Inspect the journal of a node.
     #[command(subcommand)]
     Journal(JournalCommand),
-    /// Prepare an empty data directory for the node that restores a lost cluster from its bucket.
+    /// Prepare an empty data directory to restore a lost cluster from its S3 backup.
     Restore(backup::RestoreArgs),
-    /// After the permanent loss of a quorum, turn the data directory of a stopped survivor into a cluster of one node. May lose
-    /// acknowledged writes: use --dry-run first.
+    /// Force a stopped node to form a single-node cluster after a permanent loss of quorum. May lose acknowledged writes: use
+    /// --dry-run first.
     Recover(recover::RecoverArgs),
-    /// Check the backup of a cluster in its bucket.
+    /// Verify the S3 backup of a cluster.
     #[command(subcommand)]
     Backup(BackupCommand),
-    /// Print the completions of a shell.
+    /// Print a shell completion script.
     Completions {
-        /// The shell.
+        /// Shell to generate the script for.
         shell: Shell,
     },
-    /// Write the man pages.
+    /// Generate man pages.
     Man {
-        /// An existing folder.
+        /// Output directory, which must exist.
+        #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
     /// Print the version.
@@ -101,20 +102,20 @@ enum Command {
 
 #[derive(Subcommand)]
 enum ConfigCommand {
-    /// Check a configuration and the files that it names as `serve` would, and print the effective settings.
+    /// Validate a configuration and the files that it references, and print the effective settings.
     Check(check::CheckArgs),
 }
 
 #[derive(Subcommand)]
 enum JournalCommand {
-    /// Print the journal of a data directory, also while a node uses it. Changes nothing.
+    /// Print the journal of a data directory. Read-only, and safe while the node is running.
     Inspect {
-        /// The data directory, or its folder `journal`.
+        /// Data directory, or its `journal` subdirectory.
         dir: PathBuf,
         /// Print JSON.
         #[arg(long)]
         json: bool,
-        /// Print every record of this segment, too.
+        /// Also print every record of this segment.
         #[arg(long, value_name = "N")]
         segment: Option<u64>,
     },
@@ -122,8 +123,8 @@ enum JournalCommand {
 
 #[derive(Subcommand)]
 enum BackupCommand {
-    /// Restore everything into a scratch folder, read every byte that streams refer to, and delete the folder. Changes nothing in
-    /// the bucket; the cluster may be running.
+    /// Restore the backup into a temporary directory, and read all stream data. Does not write to the S3 bucket, and is safe while
+    /// the cluster is running.
     Verify(backup::VerifyArgs),
 }
 
@@ -245,5 +246,5 @@ fn run_client_command<F: Future<Output = u8>>(command: impl FnOnce(Variables, Io
 
 /// Explains why the runtime could not start.
 fn no_runtime(failure: fn(String) -> Failure) -> impl Fn(io::Error) -> Failure {
-    move |error| failure(format!("the runtime cannot start its threads: {error}"))
+    move |error| failure(format!("cannot start the async runtime: {error}"))
 }

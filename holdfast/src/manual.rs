@@ -16,6 +16,6 @@ pub(crate) fn completions(shell: Shell) -> String {
 
 /// Writes a man page for each command into a folder.
 pub(crate) fn write_man_pages(folder: &Path) -> Result<(), Failure> {
-    let failed = |error: io::Error| Failure::failed(format!("{}: {error}", folder.display()));
+    let failed = |error: io::Error| Failure::failed(format!("cannot write man pages to {}: {error}", folder.display()));
     clap_mangen::generate_to(Cli::command(), folder).map_err(failed)
 }

@@ -81,7 +81,7 @@ impl Reloader {
         } else {
             tracing::info!(
                 event = "sighup",
-                "SIGHUP: checking the configuration and the files that it names"
+                "SIGHUP: reloading the configuration and the files that it references"
             );
         }
         self.unapplied = None;
@@ -100,7 +100,7 @@ impl Reloader {
             let settings = plan.restart_required.join(", ");
             let mut message = format!("changed settings are not in effect until the node is restarted: {settings}");
             if next.access.has_rules() && !self.started_with.access.has_rules() {
-                message += "; until then it enforces no access rules";
+                message += "; access control remains disabled until then";
             }
             tracing::warn!(event = "restart_required", settings, "{message}");
             self.unapplied = Some(message);
@@ -123,7 +123,7 @@ impl Reloader {
     }
 
     fn reject(&mut self, error: &str) {
-        let message = "the configuration is invalid, so no setting was changed, and the node would not start with it";
+        let message = "the configuration is invalid: no setting was changed, and a restart would fail";
         tracing::error!(event = "reload_failed", error, "{message}");
         self.unapplied = Some(format!("{message}: {error}"));
     }
@@ -131,14 +131,14 @@ impl Reloader {
     fn reload_files(&mut self) {
         for (source, last_error) in &mut self.sources {
             let what = source.what;
-            let reloaded = source.reload();
+            let reloaded = source.reload().map_err(|error| error.to_string());
             match &reloaded {
-                Ok(true) => tracing::info!(event = "reloaded", "{what} were read again, and are in force"),
+                Ok(true) => tracing::info!(event = "reloaded", "reloaded the {what}"),
                 // Each error once, not at every poll.
                 Err(error) if last_error.as_ref() != Some(error) => tracing::error!(
                     event = "reload_failed",
                     error,
-                    "{what} can't be used: the former ones stay in force"
+                    "cannot reload the {what}; the previous ones remain in use"
                 ),
                 Ok(false) | Err(_) => {}
             }

@@ -1,14 +1,46 @@
 //! Files that settings name, and that are reloaded when they change: certificates, access rules and keys.
 
 use std::{
-    fs,
+    error::Error,
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use crate::Failure;
 
+/// Why a file that a setting or a flag names cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FileError {
+    #[error("expected a file path, but found PEM text: write the text to a file, and specify its path")]
+    InlinePem,
+    #[error("{} cannot be read: {error}", .path.display())]
+    Read { path: PathBuf, error: io::Error },
+    #[error("the file is not UTF-8: save it as UTF-8")]
+    NotUtf8,
+}
+
+/// Why the files of a [`Source`] are not applied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReloadError {
+    #[error("{setting}: {error}")]
+    Unreadable { setting: &'static str, error: FileError },
+    #[error("{error} ({})", list(.files))]
+    Invalid {
+        files: Vec<(&'static str, PathBuf)>,
+        error: ContentError,
+    },
+}
+
+fn list(files: &[(&str, PathBuf)]) -> String {
+    let settings = files.iter().map(|(key, path)| format!("{key} = {}", path.display()));
+    settings.collect::<Vec<_>>().join(", ")
+}
+
+/// The error of the module that parses the files.
+type ContentError = Box<dyn Error + Send + Sync>;
+
 /// Validates the contents of files, and applies them if they are valid.
-type Apply = Box<dyn Fn(&[Vec<u8>]) -> Result<(), String> + Send>;
+type Apply = Box<dyn Fn(&[Vec<u8>]) -> Result<(), ContentError> + Send>;
 
 /// Files that are applied together.
 pub(crate) struct Source {
@@ -29,7 +61,7 @@ impl Source {
     pub(crate) fn open(
         what: &'static str,
         files: Vec<(&'static str, PathBuf)>,
-        apply: impl Fn(&[Vec<u8>]) -> Result<(), String> + Send + 'static,
+        apply: impl Fn(&[Vec<u8>]) -> Result<(), ContentError> + Send + 'static,
     ) -> Result<Self, Failure> {
         let mut source = Self {
             what,
@@ -46,18 +78,17 @@ impl Source {
     ///
     /// # Errors
     /// If they are unreadable or invalid. The previous contents stay in use.
-    pub(crate) fn reload(&mut self) -> Result<bool, String> {
-        let read = |(key, path): &(&str, PathBuf)| read_file(path).map_err(|error| format!("{key}: {error}"));
+    pub(crate) fn reload(&mut self) -> Result<bool, ReloadError> {
+        let read = |&(setting, ref path): &(&'static str, PathBuf)| {
+            read_file(path).map_err(|error| ReloadError::Unreadable { setting, error })
+        };
         let contents: Vec<Vec<u8>> = self.files.iter().map(read).collect::<Result<_, _>>()?;
         if contents == self.applied {
             return Ok(false);
         }
-        (self.apply)(&contents).map_err(|error| {
-            let names = self
-                .files
-                .iter()
-                .map(|(key, path)| format!("{key} = {}", path.display()));
-            format!("{error} ({})", names.collect::<Vec<_>>().join(", "))
+        (self.apply)(&contents).map_err(|error| ReloadError::Invalid {
+            files: self.files.clone(),
+            error,
         })?;
         self.applied = contents;
         Ok(true)
@@ -66,21 +97,22 @@ impl Source {
 
 /// Reads a file that a setting or a flag names.
 #[expect(clippy::disallowed_methods, reason = "files that the configuration names")]
-pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, FileError> {
     // A frequent mistake with variables, and the error below would print the key.
     if path.to_string_lossy().contains("-----BEGIN") {
-        return Err(
-            "expected the path of a file, but found PEM text: write the text to a file, and name that".to_owned(),
-        );
+        return Err(FileError::InlinePem);
     }
-    fs::read(path).map_err(|error| format!("{} cannot be read: {error}", path.display()))
+    fs::read(path).map_err(|error| FileError::Read {
+        path: path.to_owned(),
+        error,
+    })
 }
 
 /// Text of a file, without a byte order mark.
 ///
 /// # Errors
 /// If it is not UTF-8.
-pub(crate) fn text(content: &[u8]) -> Result<&str, String> {
-    let text = str::from_utf8(content).map_err(|_| "the file is not UTF-8: save it as UTF-8".to_owned())?;
+pub(crate) fn text(content: &[u8]) -> Result<&str, FileError> {
+    let text = str::from_utf8(content).map_err(|_| FileError::NotUtf8)?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }

@@ -116,7 +116,7 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
             None => return Ok(Ended::StartAgain),
         },
         Either::Right(()) => {
-            Notice::new(Level::INFO, "shutdown_started", "stopped before the node had started").print();
+            Notice::new(Level::INFO, "shutdown_started", "stopped during startup").print();
             return Ok(Ended::Stopped);
         }
     };
@@ -143,7 +143,7 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
         Either::Right(()) => {}
     }
     let within = humantime::format_duration(drain);
-    let message = format!("shutting down within {within}; a second signal ends the process at once");
+    let message = format!("shutting down within {within}; send a second signal to exit immediately");
     Notice::new(Level::INFO, "shutdown_started", message).print();
     match rt::race(node.shutdown(drain), stop.recv()).await {
         Either::Left(()) => {
@@ -151,7 +151,7 @@ async fn run(next_start: NextStart) -> Result<Ended, Failure> {
                 // It waits for its own thread, which needs this runtime.
                 let _ = rt::blocking(move || exporter.finish()).await;
             }
-            Notice::new(Level::INFO, "shutdown_finished", "shut down").print();
+            Notice::new(Level::INFO, "shutdown_finished", "shutdown complete").print();
             Ok(Ended::Stopped)
         }
         Either::Right(()) => Err(Failure::failed(
@@ -272,14 +272,14 @@ fn open_rocks(config: &Config, folder: &Path) -> io::Result<RocksIndex> {
 fn index_failure(folder: &Path, error: &io::Error) -> Failure {
     let advice = match error.kind() {
         io::ErrorKind::InvalidData => {
-            ". Do not remove the folder `index`, for the journal alone does not hold all of it: put back the one that \
-             was there when the journal was last written. Without it leave the node stopped and keep its data \
-             directory: its peers, if it has any, hold every acknowledged record while a majority of them runs"
+            ". Do not delete the directory `index`: it cannot be rebuilt from the journal. Restore the copy that matches the \
+             journal. If there is none, keep the node stopped and keep its data directory; in a cluster, a running majority of \
+             its peers has every acknowledged write"
         }
         _ => "",
     };
     Failure::refused(format!(
-        "the index in {} does not open: {error}{advice}",
+        "cannot open the index in {}: {error}{advice}",
         folder.display()
     ))
 }
@@ -293,7 +293,7 @@ fn announce(config: &Config, node: &Node) {
         address.to_string()
     };
     let cluster = config.cluster.as_ref().map(|cluster| &cluster.name);
-    let membership = cluster.map_or("on its own".to_owned(), |name| format!("cluster {name}"));
+    let membership = cluster.map_or("standalone".to_owned(), |name| format!("cluster {name}"));
     let (version, node_id, data_dir) = (
         env!("CARGO_PKG_VERSION"),
         config.server.node_id,
@@ -318,7 +318,7 @@ fn announce(config: &Config, node: &Node) {
     };
     notice.print_as(format!(
         "holdfast {version} · node {node_id} · {membership}
-  listening on {address}, storing in {data_dir}
+  listening on {address}, data directory {data_dir}
   console: {url}/
   try it:
     curl -X PUT  {url}/v1/stream/hello -H 'Content-Type: text/plain'{token}

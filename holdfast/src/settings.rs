@@ -17,16 +17,16 @@ use crate::{Failure, cli::Variables, log};
 /// The configuration of a node, as flags.
 #[derive(Args, Clone)]
 pub(crate) struct ConfigArgs {
-    /// A TOML file with the configuration.
+    /// Configuration file (TOML).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Number of this node in its cluster (server.node_id).
+    /// Node number, unique in the cluster (server.node_id).
     #[arg(long, value_name = "N")]
     node_id: Option<String>,
     /// Address and port to listen on (server.listen).
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<String>,
-    /// Address at which other nodes reach this one (server.advertise).
+    /// Address advertised to peers (server.advertise).
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
     /// Data directory (server.data_dir).
@@ -200,7 +200,9 @@ fn url_of_listener(listen: &str) -> Option<String> {
 fn utf8(variable: &OsStr, text: OsString) -> Result<String, Failure> {
     text.into_string().map_err(|_| {
         let name = variable.display();
-        Failure::refused(format!("{name}: is not UTF-8: correct the variable, or unset it"))
+        Failure::refused(format!(
+            "the environment variable {name} is not UTF-8: correct or unset it"
+        ))
     })
 }
 
@@ -216,7 +218,7 @@ pub(crate) fn resolved_verbatim(key: &str, text: &str) -> Result<String, Failure
     };
     variable_verbatim(name).ok_or_else(|| {
         Failure::refused(format!(
-            "{key} names the environment variable {name}, which is not set: set it in the environment of the node"
+            "{key} refers to the environment variable {name}, which is not set: set it in the node's environment"
         ))
     })
 }

@@ -43,7 +43,7 @@ pub(crate) fn url(endpoint: &str) -> Result<http::Uri, Failure> {
     let base = base.trim().trim_end_matches('/');
     let path = if base.ends_with(PATH) { "" } else { PATH };
     http_client::parse_url(&format!("{base}{path}{query}"))
-        .ok_or_else(|| Failure::refused("traces.endpoint is not a valid URL: write it like http://localhost:4318"))
+        .ok_or_else(|| Failure::refused("traces.endpoint is not a valid URL: use a URL such as http://localhost:4318"))
 }
 
 /// Sends the traces of a node, if `traces.endpoint` is set.

@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response, Uri, header};
+use http::{Request, Response, StatusCode, Uri, header};
 use net::rt;
-use node::access::Access;
+use node::access::{Access, KeySetError};
 use serde::Deserialize;
 
-use crate::http_client::{self, Client, headers, redirect};
+use crate::http_client::{self, Client, RequestError, headers, redirect};
 
 /// Bounds on the refresh interval that `Cache-Control` asks for. The upper one is also the default.
 const REFRESH_MIN: Duration = Duration::from_secs(5);
@@ -27,6 +27,25 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+
+/// Why a fetch yields no keys.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("invalid request: {0}")]
+    InvalidRequest(#[from] http::Error),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("the issuer responded with {0}")]
+    Status(StatusCode),
+    #[error("the response is not UTF-8")]
+    NotUtf8,
+    #[error("the response is a web page: use the issuer's jwks_uri, or its /.well-known/openid-configuration")]
+    WebPage,
+    #[error("the discovery document has an invalid jwks_uri")]
+    InvalidJwksUri,
+    #[error(transparent)]
+    KeySet(#[from] KeySetError),
+}
 
 /// When the next fetch begins: at `latest`, or from `earliest` on if a token names an unknown key.
 #[derive(Debug, PartialEq, Eq)]
@@ -95,10 +114,11 @@ pub(super) async fn keep_current(client: Client, url: Uri, access: Arc<Access>) 
                 Schedule::after_success(headers::freshness(response.headers()), futile)
             }
             Err(error) => {
+                let error = error.to_string();
                 if logged_error.as_ref() != Some(&error) {
                     let effect = match current.is_empty() {
                         true => "the node is not ready until it is loaded",
-                        false => "the previous keys stay in force",
+                        false => "the previous keys remain in use",
                     };
                     tracing::warn!(
                         event = "keys_unavailable",
@@ -127,38 +147,34 @@ struct Discovery {
 }
 
 /// Fetches `url`, or the key set that it points to if it is a discovery document.
-async fn fetch(client: &Client, url: &Uri, bypass_caches: bool) -> Result<Response<Bytes>, String> {
+async fn fetch(client: &Client, url: &Uri, bypass_caches: bool) -> Result<Response<Bytes>, FetchError> {
     let response = get(client, url, bypass_caches).await?;
     let discovery = key_set(&response).ok().and_then(|text| serde_json::from_str(text).ok());
     let Some(Discovery { jwks_uri }) = discovery else {
         return Ok(response);
     };
-    let url = redirect::resolve(url, &jwks_uri).ok_or("the discovery document has an invalid jwks_uri")?;
+    let url = redirect::resolve(url, &jwks_uri).ok_or(FetchError::InvalidJwksUri)?;
     get(client, &url, bypass_caches).await
 }
 
-async fn get(client: &Client, url: &Uri, bypass_caches: bool) -> Result<Response<Bytes>, String> {
+async fn get(client: &Client, url: &Uri, bypass_caches: bool) -> Result<Response<Bytes>, FetchError> {
     let accept = "application/json, application/jwk-set+json, */*;q=0.1";
     let mut request = Request::get(url).header(header::ACCEPT, accept);
     if bypass_caches {
         request = request.header(header::CACHE_CONTROL, "no-cache");
     }
-    client
-        .send(request.body(Bytes::new()).map_err(|error| error.to_string())?)
-        .await
+    Ok(client.send(request.body(Bytes::new())?).await?)
 }
 
 /// The text of a successful response, whatever its content type.
-fn key_set(response: &Response<Bytes>) -> Result<&str, String> {
+fn key_set(response: &Response<Bytes>) -> Result<&str, FetchError> {
     if !response.status().is_success() {
-        return Err(format!("the issuer responded with {}", response.status()));
+        return Err(FetchError::Status(response.status()));
     }
-    let text = str::from_utf8(response.body()).map_err(|_| "the response is not UTF-8")?;
+    let text = str::from_utf8(response.body()).map_err(|_| FetchError::NotUtf8)?;
     let text = text.trim_start_matches('\u{feff}').trim();
     if text.starts_with('<') {
-        return Err(
-            "the response is a web page: use the issuer's jwks_uri, or its /.well-known/openid-configuration".into(),
-        );
+        return Err(FetchError::WebPage);
     }
     Ok(text)
 }

@@ -5,8 +5,8 @@ use http::Request;
 
 use super::{
     IoStreams, RetentionArgs, ServerArgs, Variables,
+    client::Server,
     failure::Failure,
-    finish,
     manage::{self, Listing},
     target,
 };
@@ -27,7 +27,7 @@ enum BucketCommand {
     List(Listing),
     /// Create a bucket. Its retention policy is the default for its streams, and cannot be changed later.
     Create {
-        /// The bucket name: 4 to 64 characters from a-z, 0-9, _ and -.
+        /// Bucket name: 4 to 64 characters from a-z, 0-9, _ and -.
         bucket: String,
         #[command(flatten)]
         retention: RetentionArgs,
@@ -35,31 +35,32 @@ enum BucketCommand {
     /// Delete an empty bucket.
     #[command(visible_alias = "rm")]
     Delete {
-        /// The bucket name.
+        /// Bucket name.
         bucket: String,
     },
 }
 
 impl BucketArgs {
     /// Runs the command and returns the exit code.
-    pub(crate) async fn run(self, variables: Variables, mut io: IoStreams) -> u8 {
-        let json = self.server.json;
-        let result = self.execute(variables, &mut io).await;
-        finish(result, json, &mut io)
+    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        self.server
+            .run(variables, io, async |server, io| self.command.execute(server, io).await)
+            .await
     }
+}
 
-    async fn execute(self, variables: Variables, io: &mut IoStreams) -> Result<(), Failure> {
-        let server = self.server.server(variables)?;
-        let result = match self.command {
-            BucketCommand::List(listing) => {
+impl BucketCommand {
+    async fn execute(self, server: Server, io: &mut IoStreams) -> Result<(), Failure> {
+        let result = match self {
+            Self::List(listing) => {
                 let target = target::stream(&server.url, "/cluster/buckets")?;
                 manage::list(&server, &target, "buckets", &listing, io).await
             }
-            BucketCommand::Create { bucket, retention } => {
+            Self::Create { bucket, retention } => {
                 let target = target::bucket(&server.url, &bucket, "")?;
                 manage::change(&server, || retention.add_to(Request::put(&target)), "created", io).await
             }
-            BucketCommand::Delete { bucket } => {
+            Self::Delete { bucket } => {
                 let target = target::bucket(&server.url, &bucket, "")?;
                 manage::change(&server, || Request::delete(&target), "deleted", io).await
             }

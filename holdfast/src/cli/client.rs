@@ -185,7 +185,7 @@ impl Server {
             Ok(result) => result.map_err(|error| failed_exchange(&error, &url, is_safe)),
             Err(rt::Elapsed) => Err(Failure::timeout(
                 is_safe,
-                format!("no response from {} in time", origin(&url)),
+                format!("timed out waiting for a response from {}", origin(&url)),
             )),
         };
         match result {
@@ -225,7 +225,7 @@ pub(super) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, Fai
             Err(rt::Elapsed) => return Err(Failure::timeout(true, "the response stalled")),
             Ok(None) => return Ok(None),
             Ok(Some(Err(error))) => {
-                let message = format!("the response was cut off: {}", root_cause(&error));
+                let message = format!("the response was truncated: {}", root_cause(&error));
                 return Err(Failure::no_response(true, message));
             }
             Ok(Some(Ok(frame))) => {

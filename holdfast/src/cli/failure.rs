@@ -242,7 +242,7 @@ impl Failure {
     /// Marks a connection failure before the first response.
     pub(super) fn never_reached(mut self) -> Self {
         self.cause = Cause::NeverReached;
-        self.with_hint("check that the server is running, and --url or HOLDFAST_URL")
+        self.with_hint("check that the server is running and that --url or HOLDFAST_URL is correct")
     }
 
     pub(super) fn is_not_found(&self) -> bool {

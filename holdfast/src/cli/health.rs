@@ -3,7 +3,7 @@
 use clap::Args;
 use http::Request;
 
-use super::{IoStreams, ServerArgs, Variables, failure::Failure, finish, target};
+use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, target};
 
 /// Arguments of `holdfast health`.
 #[derive(Args, Debug)]
@@ -14,31 +14,29 @@ pub(crate) struct HealthArgs {
 
 impl HealthArgs {
     /// Runs the command and returns the exit code: 0 if the node can serve clients.
-    pub(crate) async fn run(self, variables: Variables, mut io: IoStreams) -> u8 {
-        let json = self.server.json;
-        let result = self.ask(variables, &mut io).await;
-        finish(result, json, &mut io)
-    }
-
-    async fn ask(&self, variables: Variables, io: &mut IoStreams) -> Result<(), Failure> {
-        // The question tells nothing, so a container can ask its own node whatever name the certificate has.
-        let mut server = self.server.server(Variables {
+    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        let variables = Variables {
             token: None,
             ..variables
-        })?;
-        server.trust_all();
-        let probe = async |url: &str| {
-            let request = Request::get(target::stream(url, "/readyz/serving")?);
-            server.call(request, "").await
         };
-        let answer = match (probe(&server.url).await, server.url.strip_prefix("http://")) {
-            // A node with TLS responds to plain HTTP with 400. So one HEALTHCHECK fits every configuration.
-            (Err(failure), Some(rest)) if failure.status() == Some(400) => probe(&format!("https://{rest}")).await?,
-            (answer, _) => answer?,
-        };
-        if server.json {
-            return io.print(String::from_utf8_lossy(answer.body()).trim_end());
-        }
-        io.print("ready")
+        self.server.run(variables, io, check).await
     }
+}
+
+async fn check(mut server: Server, io: &mut IoStreams) -> Result<(), Failure> {
+    // The request has no token, so a container can probe its own node whatever name the certificate has.
+    server.trust_all();
+    let probe = async |url: &str| {
+        let request = Request::get(target::stream(url, "/readyz/serving")?);
+        server.call(request, "").await
+    };
+    let response = match (probe(&server.url).await, server.url.strip_prefix("http://")) {
+        // A node with TLS responds to plain HTTP with 400. So one HEALTHCHECK fits every configuration.
+        (Err(failure), Some(rest)) if failure.status() == Some(400) => probe(&format!("https://{rest}")).await?,
+        (response, _) => response?,
+    };
+    if server.json {
+        return io.print(String::from_utf8_lossy(response.body()).trim_end());
+    }
+    io.print("ready")
 }

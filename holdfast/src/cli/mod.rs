@@ -76,7 +76,7 @@ pub(crate) struct StreamArgs {
 /// Arguments of every command that sends requests.
 #[derive(Args, Debug, Default)]
 struct ServerArgs {
-    /// The server. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN.
+    /// Server URL. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN.
     #[arg(long, global = true, value_name = "URL")]
     url: Option<String>,
     /// PEM file of CA certificates to trust instead of the system's.
@@ -97,9 +97,23 @@ impl ServerArgs {
     fn server(&self, variables: Variables) -> Result<Server, Failure> {
         Server::new(self, variables)
     }
+
+    /// Runs a command against the server, reports its failure, and returns the exit code.
+    async fn run(
+        &self,
+        variables: Variables,
+        mut io: IoStreams,
+        command: impl AsyncFnOnce(Server, &mut IoStreams) -> Result<(), Failure>,
+    ) -> u8 {
+        let result = match self.server(variables) {
+            Ok(server) => command(server, &mut io).await,
+            Err(failure) => Err(failure),
+        };
+        finish(result, self.json, &mut io)
+    }
 }
 
-const STREAM_HELP: &str = "The stream: a name below /v1/stream/ such as chat/1, an absolute path, or a URL";
+const STREAM_HELP: &str = "Stream name below /v1/stream/ (such as chat/1), an absolute path, or a URL";
 
 #[derive(Subcommand, Debug)]
 enum StreamCommand {
@@ -111,7 +125,7 @@ enum StreamCommand {
     Read {
         #[command(flatten)]
         source: SourceArgs,
-        /// Where to start: -1 for the beginning, or an offset that the server returned.
+        /// Start offset: -1 for the beginning, or an offset that the server returned.
         #[arg(long, default_value = "-1", allow_hyphen_values = true)]
         offset: String,
     },
@@ -119,10 +133,10 @@ enum StreamCommand {
     Tail {
         #[command(flatten)]
         source: SourceArgs,
-        /// Where to start: now, -1 for the beginning, or an offset that the server returned.
+        /// Start offset: now, -1 for the beginning, or an offset that the server returned.
         #[arg(long, default_value = "now", allow_hyphen_values = true)]
         offset: String,
-        /// long-poll preserves every byte; sse needs fewer requests, but normalizes the line breaks of text to LF.
+        /// Live read mode. long-poll preserves every byte; sse needs fewer requests, but normalizes the line breaks of text to LF.
         #[arg(long, value_enum, default_value_t = Live::LongPoll)]
         live: Live,
     },
@@ -140,7 +154,7 @@ enum StreamCommand {
     /// List the streams of a bucket.
     #[command(visible_alias = "list")]
     Ls {
-        /// The bucket, optionally with a prefix: chat, or chat/room-1/.
+        /// Bucket name, optionally followed by a prefix, such as chat or chat/room-1/.
         #[arg(default_value = "_default")]
         bucket: String,
         #[command(flatten)]
@@ -154,7 +168,7 @@ enum StreamCommand {
 struct CreateArgs {
     #[arg(help = STREAM_HELP)]
     stream: String,
-    /// The content type: text, json, bytes, or a media type such as text/csv.
+    /// Content type: text, json, bytes, or a media type such as text/csv.
     #[arg(long, short = 't', value_name = "TYPE", default_value = "bytes")]
     content_type: String,
     /// Delete the stream when it has not been read or written for this long: seconds, or 15m, 1h, 7d.
@@ -165,7 +179,7 @@ struct CreateArgs {
     expires_at: Option<String>,
     #[command(flatten)]
     retention: RetentionArgs,
-    /// Create the stream closed.
+    /// Create the stream in the closed state.
     #[arg(long)]
     closed: bool,
 }
@@ -236,10 +250,10 @@ struct AppendArgs {
     /// Append each line as soon as it is read, without its line break (see --keep-newlines). On a JSON stream, each line is a JSON value.
     #[arg(long)]
     lines: bool,
-    /// With --lines: keep line breaks and empty lines, as a log needs.
+    /// With --lines: preserve line breaks and empty lines.
     #[arg(long, requires = "lines")]
     keep_newlines: bool,
-    /// Producer id. With one, an interrupted run can be repeated with the same input without duplicates. Default: random.
+    /// Producer id. Set it to retry an interrupted run with the same input without creating duplicates. Default: random.
     #[arg(long, value_name = "ID")]
     producer: Option<String>,
     /// Producer epoch. Increase it for each run with new input.
@@ -248,7 +262,7 @@ struct AppendArgs {
     /// Maximum number of concurrent appends. Default: 16 with --lines, otherwise 1.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
     in_flight: Option<u16>,
-    /// The content type: text, json, bytes, or a media type. Default: that of the stream.
+    /// Content type: text, json, bytes, or a media type. Default: the stream's content type.
     #[arg(long, short = 't', value_name = "TYPE")]
     content_type: Option<String>,
 }
@@ -300,26 +314,25 @@ fn finish(result: Result<(), Failure>, json: bool, io: &mut IoStreams) -> u8 {
 
 impl StreamArgs {
     /// Runs the command and returns the exit code.
-    pub(crate) async fn run(self, variables: Variables, mut io: IoStreams) -> u8 {
-        let json = self.server.json;
-        let result = self.execute(variables, &mut io).await;
-        finish(result, json, &mut io)
+    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        self.server
+            .run(variables, io, async |server, io| self.command.execute(server, io).await)
+            .await
     }
+}
 
-    async fn execute(self, variables: Variables, io: &mut IoStreams) -> Result<(), Failure> {
-        let server = self.server.server(variables)?;
+impl StreamCommand {
+    async fn execute(self, server: Server, io: &mut IoStreams) -> Result<(), Failure> {
         let target = |stream: &str| target::stream(&server.url, stream);
-        match self.command {
-            StreamCommand::Create(args) => {
+        match self {
+            Self::Create(args) => {
                 let target = target(&args.stream)?;
                 manage::change(&server, || args.request(&target), "created", io).await
             }
-            StreamCommand::Append(args) => append::append(&server, args, io).await,
-            StreamCommand::Read { source, offset } => read::read(&server, &source.url(&server)?, offset, io).await,
-            StreamCommand::Tail { source, offset, live } => {
-                tail::tail(&server, &source.url(&server)?, offset, live, io).await
-            }
-            StreamCommand::Close { stream } => {
+            Self::Append(args) => append::append(&server, args, io).await,
+            Self::Read { source, offset } => read::read(&server, &source.url(&server)?, offset, io).await,
+            Self::Tail { source, offset, live } => tail::tail(&server, &source.url(&server)?, offset, live, io).await,
+            Self::Close { stream } => {
                 let target = target(&stream)?;
                 let request = || {
                     Request::post(&target)
@@ -328,12 +341,12 @@ impl StreamArgs {
                 };
                 manage::change(&server, request, "closed", io).await
             }
-            StreamCommand::Rm { stream } => {
+            Self::Rm { stream } => {
                 let target = target(&stream)?;
                 manage::change(&server, || Request::delete(&target), "deleted", io).await
             }
-            StreamCommand::Ls { bucket, listing } => manage::list_streams(&server, &bucket, listing, io).await,
-            StreamCommand::Info(source) => manage::info(&server, &source.url(&server)?, io).await,
+            Self::Ls { bucket, listing } => manage::list_streams(&server, &bucket, listing, io).await,
+            Self::Info(source) => manage::info(&server, &source.url(&server)?, io).await,
         }
     }
 }

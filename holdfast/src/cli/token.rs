@@ -15,7 +15,7 @@ use std::{
 
 use clap::{Args, Subcommand};
 use net::clock::{Clock, SystemClock};
-use node::access::{NewToken, Rules, SECRET_BYTES, Secret, SigningKey, token_of, without_token};
+use node::access::{NewToken, RevokeError, Rules, SECRET_BYTES, Secret, SigningKey, token_of, without_token};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tracing::Level;
 
@@ -26,7 +26,7 @@ use sign::SignArgs;
 /// Arguments of `holdfast token`.
 #[derive(Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Generate a token, print it, and add its permissions to a rule file. The file holds no secret.
+    /// Generate a token, print it, and add its permissions to a rule file. The file stores only the token's hash.
     Create(CreateArgs),
     /// List the tokens in a rule file.
     List(ListArgs),
@@ -38,7 +38,7 @@ pub(crate) enum TokenCommand {
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// The rule file (`access.rules`).
+    /// Rule file (access.rules).
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     /// Print one JSON object per token.
@@ -48,9 +48,9 @@ pub(crate) struct ListArgs {
 
 #[derive(Args)]
 pub(crate) struct RevokeArgs {
-    /// The name of the token.
+    /// Token name.
     name: String,
-    /// The rule file (`access.rules`).
+    /// Rule file (access.rules).
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
 }
@@ -71,7 +71,7 @@ fn create(args: &CreateArgs) -> Result<String, Failure> {
     let (on, warnings) = args.scopes().map_err(Failure::refused)?;
     let mut secret = [0; SECRET_BYTES];
     let filled = SystemRandom::new().fill(&mut secret);
-    filled.map_err(|_| Failure::failed("the system has no random numbers"))?;
+    filled.map_err(|_| Failure::failed("cannot generate a token: the system's random number generator failed"))?;
     let token = token_of(secret);
     let entry = NewToken {
         name: &args.name,
@@ -108,22 +108,21 @@ fn list(args: &ListArgs) -> Result<String, Failure> {
 fn revoke(args: &RevokeArgs) -> Result<String, Failure> {
     edit(&args.file, false, |before| without_token(before, &args.name))?;
     Ok(format!(
-        "revoked token {:?} in {}; every node needs the changed file",
+        "revoked token {:?} in {}; deploy the updated file to every node",
         args.name,
         args.file.display()
     ))
 }
 
 fn sign(args: &SignArgs) -> Result<String, Failure> {
-    let (path, key) = match (&args.secret_file, &args.key) {
-        (Some(path), _) => (
-            path,
-            Secret::new(&read(path)?).map(|secret| SigningKey::from_secret(&secret)),
-        ),
-        (None, Some(path)) => (path, SigningKey::from_pem(&read(path)?)),
+    let key = match (&args.secret_file, &args.key) {
+        (Some(path), _) => {
+            let secret = Secret::new(&read(path)?).map_err(|error| cannot(path, "used", error))?;
+            SigningKey::from_secret(&secret)
+        }
+        (None, Some(path)) => SigningKey::from_pem(&read(path)?).map_err(|error| cannot(path, "used", error))?,
         (None, None) => return Err(Failure::refused("pass --secret-file or --key")),
     };
-    let key = key.map_err(|error| cannot(path, "used", error))?;
     let claims = args.claims(SystemClock.now_ms() / 1000);
     warn(args.warnings());
     key.sign(args.key_id.as_deref(), &claims).map_err(Failure::failed)
@@ -154,7 +153,7 @@ fn read(path: &Path) -> Result<String, Failure> {
 ///
 /// The file is changed in place. Replacing it would lose its owner, and a container that mounts it would keep the old content.
 #[expect(clippy::disallowed_methods, reason = "a file that the command line names")]
-fn edit(path: &Path, create: bool, change: impl FnOnce(&str) -> Result<String, String>) -> Result<(), Failure> {
+fn edit(path: &Path, create: bool, change: impl FnOnce(&str) -> Result<String, RevokeError>) -> Result<(), Failure> {
     let opened = File::options()
         .read(true)
         .write(true)
@@ -169,8 +168,8 @@ fn edit(path: &Path, create: bool, change: impl FnOnce(&str) -> Result<String, S
     let mut before = String::new();
     file.read_to_string(&mut before)
         .map_err(|error| cannot(path, "read", error))?;
-    let after = change(&before).and_then(|after| Rules::parse(&after).map(|_| after));
-    let after = after.map_err(|error| cannot(path, "changed", error))?;
+    let after = change(&before).map_err(|error| cannot(path, "changed", error))?;
+    Rules::parse(&after).map_err(|error| cannot(path, "changed", error))?;
     overwrite(&file, before.as_bytes(), after.as_bytes()).map_err(|error| cannot(path, "written", error))
 }
 

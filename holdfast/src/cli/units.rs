@@ -3,8 +3,19 @@
 /// The largest number that the protocol's headers carry.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 
+/// Why the value of a flag is rejected.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum UnitError {
+    #[error("expected whole seconds, or a duration such as 90s, 15m, 1h or 7d")]
+    Duration,
+    #[error("expected a whole number of bytes, or a size such as 64KiB, 100MiB or 10GB")]
+    Size,
+    #[error("must be greater than 0; omit the flag for no limit")]
+    Zero,
+}
+
 /// Parses whole seconds: `90`, `90s`, `1h30m`, `7d`.
-pub(super) fn seconds(text: &str) -> Result<u64, String> {
+pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
     let with_unit = || {
         let duration = humantime::parse_duration(text).ok()?;
         (duration.subsec_nanos() == 0).then_some(duration.as_secs())
@@ -14,16 +25,16 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
         .ok()
         .or_else(with_unit)
         .filter(|seconds| *seconds <= NUMBER_MAX);
-    seconds.ok_or_else(|| "expected whole seconds, or a duration such as 90s, 15m, 1h or 7d".to_owned())
+    seconds.ok_or(UnitError::Duration)
 }
 
 /// Parses a retention age.
-pub(super) fn positive_seconds(text: &str) -> Result<u64, String> {
+pub(super) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
     positive(seconds(text)?)
 }
 
 /// Parses a retention size: `4096`, `64KiB`, `10GB`.
-pub(super) fn positive_bytes(text: &str) -> Result<u64, String> {
+pub(super) fn positive_bytes(text: &str) -> Result<u64, UnitError> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let factor: Option<u64> = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => Some(1),
@@ -39,12 +50,12 @@ pub(super) fn positive_bytes(text: &str) -> Result<u64, String> {
     };
     let bytes = factor.and_then(|factor| factor.checked_mul(number.parse().ok()?));
     let bytes = bytes.filter(|bytes| *bytes <= NUMBER_MAX);
-    positive(bytes.ok_or("expected a whole number of bytes, or a size such as 64KiB, 100MiB or 10GB")?)
+    positive(bytes.ok_or(UnitError::Size)?)
 }
 
-fn positive(number: u64) -> Result<u64, String> {
+fn positive(number: u64) -> Result<u64, UnitError> {
     match number {
-        0 => Err("must be greater than 0; omit the flag for no limit".to_owned()),
+        0 => Err(UnitError::Zero),
         _ => Ok(number),
     }
 }

@@ -5,6 +5,7 @@
 //! | `exchange`, `proxy` | one request on one connection; the choice of a proxy |
 //! | `redirect`, `headers`, `verifier` | redirects, `Retry-After` and certificate verification, shared with the commands |
 
+mod error;
 mod exchange;
 pub(crate) mod headers;
 #[cfg(test)]
@@ -24,6 +25,7 @@ use net::rt::{self, Mutex};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 
+pub(crate) use error::RequestError;
 pub(crate) use proxy::Proxies;
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -61,12 +63,12 @@ impl Client {
     ///
     /// # Errors
     /// If there is no complete response. The message contains no credentials.
-    pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+    pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, RequestError> {
         let sent = rt::timeout(TIMEOUT, self.follow_redirects(request)).await;
-        sent.map_err(|_| format!("no complete response within {} s", TIMEOUT.as_secs()))?
+        sent.map_err(|_| RequestError::Timeout(TIMEOUT))?
     }
 
-    async fn follow_redirects(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+    async fn follow_redirects(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, RequestError> {
         if let Some(credentials) = basic_credentials(request.uri()) {
             request
                 .headers_mut()
@@ -89,35 +91,31 @@ impl Client {
             }
             *request.uri_mut() = next;
         }
-        Err(format!("more than {} redirects", redirect::REDIRECTS_MAX))
+        Err(RequestError::TooManyRedirects)
     }
 
-    async fn send_once(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+    async fn send_once(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, RequestError> {
         let headers = request.headers_mut();
         headers.insert(header::USER_AGENT, USER_AGENT);
         headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
         let url = request.uri().clone();
         let proxy = self.proxies.of(&url);
-        let mut route = origin(&url);
-        if let Some(proxy) = &proxy {
-            route += &format!(" through the proxy {}", origin(proxy.uri()));
-        }
         let uses_tls = redirect::is_https(&url) || proxy.as_ref().is_some_and(|proxy| redirect::is_https(proxy.uri()));
         let tls = self.tls(uses_tls).await?;
         exchange::exchange(request, proxy.as_ref(), &tls)
             .await
             .map_err(|error| {
                 *self.tls.lock().unwrap_or_else(PoisonError::into_inner) = None;
-                let hint = match tls_error(&*error) {
-                    Some(rustls::Error::InvalidCertificate(_)) => "; to trust a private CA, set SSL_CERT_FILE",
-                    _ => "",
-                };
-                format!("{route}: {}{hint}", root_cause(&*error))
+                RequestError::Transport {
+                    server: origin(&url),
+                    proxy: proxy.as_ref().map(|proxy| origin(proxy.uri())),
+                    error,
+                }
             })
     }
 
-    async fn tls(&self, is_used: bool) -> Result<ClientConfig, String> {
+    async fn tls(&self, is_used: bool) -> Result<ClientConfig, RequestError> {
         if !is_used {
             return Ok(verifier::trusting(Some(Vec::new()))?.with_no_client_auth());
         }
@@ -126,8 +124,7 @@ impl Client {
             return Ok(config);
         }
         let loading = rt::blocking(|| verifier::trusting(Some(verifier::system_certificates()?)));
-        let builder = loading.await.map_err(|error| error.to_string())?;
-        let builder = builder.map_err(|error| format!("{error}: install CA certificates, or set SSL_CERT_FILE"))?;
+        let builder = loading.await.map_err(|error| RequestError::TrustTask(error.into()))??;
         let config = builder.with_no_client_auth();
         *self.tls.lock().unwrap_or_else(PoisonError::into_inner) = Some(config.clone());
         Ok(config)

@@ -22,7 +22,7 @@ fn client(proxy: Option<&str>, trusted: Option<&Identity>) -> Client {
     client
 }
 
-async fn get(client: &Client, url: &str) -> Result<Bytes, String> {
+async fn get(client: &Client, url: &str) -> Result<Bytes, RequestError> {
     let request = Request::get(url).header("x-api-key", "key").body(Bytes::new());
     Ok(client.send(request.unwrap()).await?.into_body())
 }
@@ -64,9 +64,9 @@ fn every_framing_and_coding_is_read_within_the_size_limit() {
             let server = MockServer::start(Some(&identity), vec![sent]).await;
             let body = get(&client(None, Some(&identity)), &format!("https://{}/", server.address)).await;
             match expected {
-                Ok(expected) => assert_eq!(body, Ok(expected.into()), "row {row}"),
+                Ok(expected) => assert_eq!(body.unwrap(), expected, "row {row}"),
                 Err(expected) => assert!(
-                    body.as_ref().is_err_and(|error| error.contains(expected)),
+                    body.as_ref().is_err_and(|error| error.to_string().contains(expected)),
                     "{row}: {body:?}"
                 ),
             }
@@ -104,7 +104,7 @@ fn a_redirect_keeps_tls_and_leaves_credentials_with_their_origin() {
             "{other_origin}"
         );
 
-        let untrusted = get(&client(None, None), &url).await.unwrap_err();
+        let untrusted = get(&client(None, None), &url).await.unwrap_err().to_string();
         assert!(
             untrusted.contains("SSL_CERT_FILE") && !untrusted.contains("ann"),
             "{untrusted}"

@@ -14,9 +14,24 @@ use rustls::{
     },
     crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
-    server::ParsedCertificate,
+    server::{ParsedCertificate, VerifierBuilderError},
 };
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// Why servers cannot be verified.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TrustError {
+    #[error("the system's trust store is unreadable ({0})")]
+    UnreadableStore(rustls_native_certs::Error),
+    #[error("the system's trust store is empty")]
+    EmptyStore,
+    #[error("no valid certificate found")]
+    NoValidCertificate,
+    #[error(transparent)]
+    Verifier(#[from] VerifierBuilderError),
+    #[error(transparent)]
+    Rustls(#[from] Error),
+}
 
 /// Begins a TLS configuration that trusts these certificates; with `None`, any server.
 ///
@@ -24,11 +39,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// If none of the certificates is usable.
 pub(crate) fn trusting(
     trusted: Option<Vec<CertificateDer<'static>>>,
-) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TrustError> {
     let provider = Arc::new(ring::default_provider());
     let verifier = ServerVerifier::new(trusted, &provider)?;
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?;
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
@@ -36,12 +50,12 @@ pub(crate) fn trusting(
 ///
 /// # Errors
 /// If it is empty.
-pub(crate) fn system_certificates() -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn system_certificates() -> Result<Vec<CertificateDer<'static>>, TrustError> {
     let found = rustls_native_certs::load_native_certs();
-    match found.errors.first() {
+    match found.errors.into_iter().next() {
         _ if !found.certs.is_empty() => Ok(found.certs),
-        Some(error) => Err(format!("the system's trust store is unreadable ({error})")),
-        None => Err("the system's trust store is empty".to_owned()),
+        Some(error) => Err(TrustError::UnreadableStore(error)),
+        None => Err(TrustError::EmptyStore),
     }
 }
 
@@ -60,15 +74,15 @@ struct Trusted {
 }
 
 impl ServerVerifier {
-    fn new(trusted: Option<Vec<CertificateDer<'static>>>, provider: &Arc<CryptoProvider>) -> Result<Self, String> {
+    fn new(trusted: Option<Vec<CertificateDer<'static>>>, provider: &Arc<CryptoProvider>) -> Result<Self, TrustError> {
         let trusted = trusted.map(|certificates| {
             let mut roots = RootCertStore::empty();
             let (added, _) = roots.add_parsable_certificates(certificates.iter().cloned());
             if added == 0 && !certificates.is_empty() {
-                return Err("no valid certificate found".to_owned());
+                return Err(TrustError::NoValidCertificate);
             }
             let webpki = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-            let webpki = (added > 0).then(|| webpki.build().map_err(|error| error.to_string()));
+            let webpki = (added > 0).then(|| webpki.build());
             Ok(Trusted {
                 certificates,
                 webpki: webpki.transpose()?,

@@ -18,7 +18,7 @@ use queue::LineQueue;
 use serde_json::{Value, json};
 use tracing::Level;
 use tracing_subscriber::{
-    filter::{EnvFilter, LevelFilter},
+    filter::{EnvFilter, LevelFilter, ParseError},
     fmt::{
         format::Writer,
         time::{FormatTime, SystemTime},
@@ -115,7 +115,7 @@ fn now() -> String {
 }
 
 fn dropped_notice(lines: u64) -> Vec<u8> {
-    let message = format!("{lines} lines of the log were dropped here: standard error was not read");
+    let message = format!("dropped {lines} log lines because standard error was blocked");
     let notice = Notice {
         fields: json!({"lines": lines, "since_start": dropped()}),
         ..Notice::new(Level::WARN, "log_lines_dropped", message)
@@ -177,35 +177,42 @@ fn current_directives(directive: &str) -> String {
     }
 }
 
+/// Why `log.filter` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FilterError {
+    #[error(
+        "log.filter: unknown level {0:?}: use error, warn, info, debug or trace, optionally per module, such as \"info,node::replication=debug\""
+    )]
+    UnknownLevel(String),
+    #[error("log.filter: {0}")]
+    Directive(#[from] ParseError),
+}
+
 /// Builds the filter of the log.
 ///
 /// # Errors
-/// What is wrong with `log.filter`.
-pub(crate) fn filter(log: &Log) -> Result<EnvFilter, String> {
+/// If `log.filter` is invalid.
+pub(crate) fn filter(log: &Log) -> Result<EnvFilter, FilterError> {
     let directives = &log.filter;
     // The filter takes a mistyped level for the name of a module, and drops every line.
     let is_level = |word: &str| word.is_empty() || word.parse::<LevelFilter>().is_ok();
     let mut each = directives.split(',').map(str::trim);
     if let Some(word) = each.find(|word| !word.contains(['=', '[']) && !is_level(word)) {
-        return Err(format!(
-            "log.filter: {word:?} is no level: write error, warn, info, debug or trace, or a level for a module, as in \
-             \"info,node::replication=debug\""
-        ));
+        return Err(FilterError::UnknownLevel(word.to_owned()));
     }
     let directives: Vec<String> = directives
         .split(',')
         .map(|one| current_directives(one.trim()))
         .collect();
     // openraft logs every step. Later directives override this one.
-    EnvFilter::try_new(format!("openraft=error,{}", directives.join(",")))
-        .map_err(|error| format!("log.filter: {error}"))
+    Ok(EnvFilter::try_new(format!("openraft=error,{}", directives.join(",")))?)
 }
 
 /// Starts the log on standard error.
 ///
 /// # Errors
-/// What is wrong with `log.filter`.
-pub(crate) fn start(log: &Log) -> Result<(), String> {
+/// If `log.filter` is invalid.
+pub(crate) fn start(log: &Log) -> Result<(), FilterError> {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter(log)?)
         // Its report of a failed write would go to standard error, and panic.

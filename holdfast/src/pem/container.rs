@@ -2,6 +2,8 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
+use super::error::Defect;
+
 /// The beginning of the object identifiers of PKCS #7 content types.
 const PKCS7: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07];
 
@@ -23,40 +25,38 @@ pub(super) struct Block {
 }
 
 impl Block {
-    pub(super) fn decode(&self) -> Result<Vec<u8>, String> {
-        let label = &self.label;
+    pub(super) fn decode(&self) -> Result<Vec<u8>, Defect> {
+        let label = self.label.clone();
         if !self.is_complete {
-            return Err(format!("is truncated: the line -----END {label}----- is missing"));
+            return Err(Defect::Truncated { label });
         }
-        let decoded = STANDARD.decode(&self.base64);
-        decoded.map_err(|_| format!("is corrupt: the block {label} is not valid Base64; copy the file again"))
+        STANDARD.decode(&self.base64).map_err(|_| Defect::Base64 { label })
     }
 }
 
-/// Detects the format of a file. An error continues a sentence that begins with the name of the file.
-pub(super) fn open(file: &[u8]) -> Result<Container<'_>, String> {
+/// Detects the format of a file.
+pub(super) fn open(file: &[u8]) -> Result<Container<'_>, Defect> {
     let text = text(file);
     let blocks = blocks(&text);
     if !blocks.is_empty() {
         return Ok(Container::Pem(blocks));
     }
     if text.trim().is_empty() {
-        return Err("is empty".to_owned());
+        return Err(Defect::Empty);
     }
     // Windows writes these with indefinite lengths, so only their beginning is examined.
     let beginning = &file[..file.len().min(32)];
     if file.starts_with(&[SEQUENCE]) && contains(beginning, PKCS7) {
         return Err(match contains(beginning, &[0x02, 0x01, 0x03, SEQUENCE]) {
-            true => "is a PKCS#12 archive: convert it to PEM with `openssl pkcs12 -in FILE -nodes -out FILE.pem`",
-            false => "is a PKCS#7 bundle: convert it to PEM with `openssl pkcs7 -inform DER -in FILE -print_certs`",
-        }
-        .to_owned());
+            true => Defect::Pkcs12,
+            false => Defect::Pkcs7,
+        });
     }
     match element(file) {
         Some((SEQUENCE, _, rest)) if rest.trim_ascii().is_empty() => {
             Ok(Container::Der(&file[..file.len() - rest.len()]))
         }
-        _ => Err("is neither PEM nor DER: no line begins with -----BEGIN".to_owned()),
+        _ => Err(Defect::UnknownFormat),
     }
 }
 

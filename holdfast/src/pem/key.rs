@@ -2,9 +2,10 @@
 
 use rustls::pki_types::PrivateKeyDer;
 
-use super::container::{self, Container, SEQUENCE, contains, element};
-
-const ENCRYPTED: &str = "is encrypted with a passphrase: decrypt it with `openssl pkey -in FILE -out PLAIN`";
+use super::{
+    container::{self, Container, SEQUENCE, contains, element},
+    error::Defect,
+};
 
 /// The beginnings of the object identifiers of password-based encryption in PKCS #5 and PKCS #12.
 const PASSWORD_BASED: [&[u8]; 2] = [
@@ -25,10 +26,8 @@ const UNSUPPORTED: [(&[u8], &str); 9] = [
     (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a", "is an RSA-PSS key"),
 ];
 
-const SUPPORTED: &str = "use RSA with 2048, 3072 or 4096 bits, ECDSA with the named curve P-256 or P-384, or Ed25519";
-
-/// The first private key in a file: PKCS #8, PKCS #1 or SEC 1. An error continues a sentence that begins with the name of the file.
-pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+/// The first private key in a file: PKCS #8, PKCS #1 or SEC 1.
+pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Defect> {
     let blocks = match container::open(file)? {
         Container::Pem(blocks) => blocks,
         Container::Der(der) => return from_der(der.to_vec()),
@@ -39,33 +38,33 @@ pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String>
         return from_der(block.decode()?);
     }
     Err(match keys().next() {
-        Some(block) if block.is_encrypted || block.label == "ENCRYPTED PRIVATE KEY" => ENCRYPTED.to_owned(),
-        Some(block) => format!("has an unsupported {}: {SUPPORTED}, in PKCS#8 format", block.label),
-        None => format!("has no private key, only {}", super::labels(&blocks)),
+        Some(block) if block.is_encrypted || block.label == "ENCRYPTED PRIVATE KEY" => Defect::Encrypted,
+        Some(block) => Defect::KeyLabel {
+            label: block.label.clone(),
+        },
+        None => Defect::NoKey {
+            labels: super::labels(&blocks),
+        },
     })
 }
 
 /// The format is detected from the content, because tools mislabel it.
-fn from_der(der: Vec<u8>) -> Result<PrivateKeyDer<'static>, String> {
+fn from_der(der: Vec<u8>) -> Result<PrivateKeyDer<'static>, Defect> {
     let beginning = &der[..der.len().min(32)];
     if PASSWORD_BASED.iter().any(|scheme| contains(beginning, scheme)) {
-        return Err(ENCRYPTED.to_owned());
+        return Err(Defect::Encrypted);
     }
-    PrivateKeyDer::try_from(der).map_err(|_| "has no private key in PKCS#8, PKCS#1 or SEC1 format".to_owned())
+    PrivateKeyDer::try_from(der).map_err(|_| Defect::KeyFormat)
 }
 
 /// Why the TLS library rejects this key.
-pub(super) fn unsupported(key: &PrivateKeyDer<'_>) -> String {
+pub(super) fn unsupported(key: &PrivateKeyDer<'_>) -> Defect {
     let der = key.secret_der();
     let known = UNSUPPORTED.iter().find(|(identifier, _)| contains(der, identifier));
     match (known, modulus_bits(der, 0)) {
-        (Some((_, description)), _) => format!("{description}, which is not supported: {SUPPORTED}"),
-        (None, Some(bits)) => {
-            format!("is an RSA key of {bits} bits, whose size or exponent is not supported: {SUPPORTED}")
-        }
-        (None, None) => {
-            format!("is corrupt, lacks its public key, or has an unsupported algorithm or curve: {SUPPORTED}")
-        }
+        (Some(&(_, description)), _) => Defect::KeyAlgorithm { description },
+        (None, Some(bits)) => Defect::RsaKey { bits },
+        (None, None) => Defect::UnusableKey,
     }
 }
 

@@ -5,9 +5,11 @@
 //! | `container` | PEM and DER |
 //! | `key` | private keys |
 //! | `chain` | issuers, and the order of a chain |
+//! | `error` | errors and their messages |
 
 mod chain;
 mod container;
+mod error;
 mod key;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -24,6 +26,8 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 use crate::reload::read_file;
 pub(crate) use chain::{is_issuer, is_self_issued};
 use container::{Block, Container};
+use error::Defect;
+pub(crate) use error::PemError;
 pub(crate) use key::private_key;
 
 /// A certificate chain with the leaf first, and the private key of the leaf.
@@ -37,12 +41,12 @@ pub(crate) struct Named<'a> {
 }
 
 /// Reads the certificates in a file.
-pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    certificates(&read_file(path)?).map_err(|error| format!("{} {error}", path.display()))
+pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    certificates(&read_file(path)?).map_err(|defect| defect.in_file(&path.to_string_lossy()))
 }
 
 /// Reads a certificate chain and its key: see [`key_pair`].
-pub(crate) fn read_key_pair(certificate: &Path, key: &Path) -> Result<KeyPair, String> {
+pub(crate) fn read_key_pair(certificate: &Path, key: &Path) -> Result<KeyPair, PemError> {
     key_pair(
         Named {
             name: &certificate.to_string_lossy(),
@@ -55,8 +59,8 @@ pub(crate) fn read_key_pair(certificate: &Path, key: &Path) -> Result<KeyPair, S
     )
 }
 
-/// The certificates in a file, at least one. An error continues a sentence that begins with the name of the file.
-pub(crate) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+/// The certificates in a file, at least one.
+pub(crate) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, Defect> {
     let blocks = match container::open(file)? {
         Container::Pem(blocks) => blocks,
         Container::Der(der) => return Ok(vec![certificate(der)?]),
@@ -75,11 +79,14 @@ pub(crate) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
         label if label.ends_with("REQUEST") => "use the certificate that the authority issued for this request",
         _ => "use the file with BEGIN CERTIFICATE",
     };
-    Err(format!("has no certificate, only {}: {remedy}", labels(&blocks)))
+    Err(Defect::NoCertificate {
+        labels: labels(&blocks),
+        remedy,
+    })
 }
 
-fn certificate(der: &[u8]) -> Result<CertificateDer<'static>, String> {
-    X509Certificate::from_der(der).map_err(|_| "has data that is not an X.509 certificate".to_owned())?;
+fn certificate(der: &[u8]) -> Result<CertificateDer<'static>, Defect> {
+    X509Certificate::from_der(der).map_err(|_| Defect::NotX509)?;
     Ok(der.to_vec().into())
 }
 
@@ -93,30 +100,25 @@ pub(crate) fn parse<'a>(certificates: &'a [CertificateDer<'_>]) -> Vec<X509Certi
 ///
 /// # Errors
 /// If TLS cannot use them, or they do not match. The validity period is not checked.
-pub(crate) fn key_pair(certificate: Named<'_>, key: Named<'_>) -> Result<KeyPair, String> {
+pub(crate) fn key_pair(certificate: Named<'_>, key: Named<'_>) -> Result<KeyPair, PemError> {
     let (name, key_name) = (certificate.name, key.name);
-    let found = certificates(certificate.content).map_err(|error| format!("{name} {error}"))?;
-    let key = private_key(key.content).map_err(|error| format!("{key_name} {error}"))?;
+    let found = certificates(certificate.content).map_err(|defect| defect.in_file(name))?;
+    let key = private_key(key.content).map_err(|defect| defect.in_file(key_name))?;
     let signer = ring::default_provider().key_provider.load_private_key(key.clone_key());
-    let signer = signer.map_err(|_| format!("{key_name} {}", key::unsupported(&key)))?;
+    let signer = signer.map_err(|_| key::unsupported(&key).in_file(key_name))?;
     let public_key = signer.public_key();
     let parsed = parse(&found);
     let has_key = |at: &usize| public_key.as_deref() == Some(parsed[*at].public_key().raw);
-    let leaf = (0..parsed.len()).find(has_key).ok_or_else(|| {
-        let subject = parsed[0].subject().to_string();
-        format!("{key_name} is not the key of {name} ({subject:?}): use the key that the certificate was issued for")
+    let leaf = (0..parsed.len()).find(has_key).ok_or_else(|| PemError::KeyMismatch {
+        key: key_name.to_owned(),
+        certificate: name.to_owned(),
+        subject: parsed[0].subject().to_string(),
     })?;
     if parsed[leaf].version() != X509Version::V3 {
-        return Err(format!(
-            "{name} is an X.509 v{} certificate, and TLS here requires v3: issue it with a subjectAltName extension \
-             (`openssl x509 -req` needs -extfile or -copy_extensions for that)",
-            parsed[leaf].version().0 + 1
-        ));
+        return Err(Defect::Version(parsed[leaf].version().0 + 1).in_file(name));
     }
     if ParsedCertificate::try_from(&found[leaf]).is_err() {
-        return Err(format!(
-            "{name} has an unsupported critical extension or a malformed field: issue it with standard extensions only"
-        ));
+        return Err(Defect::Extension.in_file(name));
     }
     let chain = chain::order(&parsed, leaf).into_iter().map(|at| found[at].clone());
     Ok((chain.collect(), key))

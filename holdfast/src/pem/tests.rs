@@ -41,7 +41,7 @@ impl Issued {
     }
 }
 
-fn load(certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Result<KeyPair, String> {
+fn load(certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Result<KeyPair, PemError> {
     let named = |name, content| Named { name, content };
     key_pair(named("CERT", certificate.as_ref()), named("KEY", key.as_ref()))
 }
@@ -143,7 +143,7 @@ fn errors_name_the_cause() {
         (b"secret".to_vec(), "neither PEM nor DER"),
     ];
     for (key, expected) in keys {
-        let error = load(&leaf.pem, key).unwrap_err();
+        let error = load(&leaf.pem, key).unwrap_err().to_string();
         assert!(error.contains(expected), "{expected}: {error}");
     }
 
@@ -163,7 +163,7 @@ fn errors_name_the_cause() {
         (format!("{}{}", leaf.pem, &other.pem[..100]), "truncated"),
         (leaf.pem.replacen("MI", "!!", 1), "Base64"),
     ] {
-        let error = load(certificate, &leaf.key).unwrap_err();
+        let error = load(certificate, &leaf.key).unwrap_err().to_string();
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }

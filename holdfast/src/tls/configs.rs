@@ -8,7 +8,7 @@ use rustls::{
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::{NODE_PROTOCOL, PeerConfigs, validation::Validated};
+use super::{NODE_PROTOCOL, PeerConfigs, error::TlsError, validation::Validated};
 
 /// What clients can speak over TLS.
 const CLIENT_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -18,7 +18,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// The configuration for clients. With `admits_uncertified`, the handshake succeeds without a client certificate.
-pub(super) fn for_clients(own: &Validated, admits_uncertified: bool) -> Result<Arc<ServerConfig>, String> {
+pub(super) fn for_clients(own: &Validated, admits_uncertified: bool) -> Result<Arc<ServerConfig>, TlsError> {
     let verifier = match &own.client_roots {
         Some(roots) => verifier(roots, admits_uncertified)?,
         None => WebPkiClientVerifier::no_client_auth(),
@@ -27,40 +27,38 @@ pub(super) fn for_clients(own: &Validated, admits_uncertified: bool) -> Result<A
 }
 
 /// The configurations for peers whose certificates lead to `roots`.
-pub(super) fn for_peers(own: &Validated, roots: &Arc<RootCertStore>) -> Result<PeerConfigs, String> {
+pub(super) fn for_peers(own: &Validated, roots: &Arc<RootCertStore>) -> Result<PeerConfigs, TlsError> {
     let protocols = vec![NODE_PROTOCOL.to_vec()];
     let server = server(own, verifier(roots, false)?, protocols.clone())?;
-    let client = ClientConfig::builder_with_provider(provider())
+    let mut client = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .and_then(|builder| {
             let builder = builder.with_root_certificates(roots.clone());
             builder.with_client_auth_cert(own.chain.clone(), own.key.clone_key())
-        });
-    let mut client = client.map_err(|error| error.to_string())?;
+        })?;
     client.alpn_protocols = protocols;
     Ok((server, Arc::new(client)))
 }
 
-fn verifier(roots: &Arc<RootCertStore>, is_optional: bool) -> Result<Arc<dyn ClientCertVerifier>, String> {
+fn verifier(roots: &Arc<RootCertStore>, is_optional: bool) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let mut builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider());
     if is_optional {
         builder = builder.allow_unauthenticated();
     }
-    builder.build().map_err(|error| error.to_string())
+    Ok(builder.build()?)
 }
 
 fn server(
     own: &Validated,
     verifier: Arc<dyn ClientCertVerifier>,
     protocols: Vec<Vec<u8>>,
-) -> Result<Arc<ServerConfig>, String> {
-    let config = ServerConfig::builder_with_provider(provider())
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .and_then(|builder| {
             let builder = builder.with_client_cert_verifier(verifier);
             builder.with_single_cert(own.chain.clone(), own.key.clone_key())
-        });
-    let mut config = config.map_err(|error| error.to_string())?;
+        })?;
     config.alpn_protocols = protocols;
     Ok(Arc::new(config))
 }

@@ -3,6 +3,7 @@
 //! One port takes both. A node that connects names [`NODE_PROTOCOL`] in its first message (ALPN), and is then asked for its proof.
 
 mod configs;
+mod error;
 mod shared_secret;
 mod validation;
 
@@ -24,6 +25,7 @@ use rustls::{CertificateError, ClientConfig, ServerConfig, pki_types::ServerName
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::{Failure, reload::Source, settings::resolved_verbatim};
+use error::TlsError;
 use validation::{Files, Validated};
 
 /// The protocol of connections between nodes, by its name in the TLS handshake.
@@ -87,12 +89,12 @@ pub(crate) fn open(config: &Config, sources: &mut Vec<Source>) -> Result<Option<
         let cluster_ca = optional("cluster.ca", &cluster.ca);
         let tls = opened.clone();
         sources.push(Source::open("certificates", files, move |files| {
-            tls.install(Files {
+            Ok(tls.install(Files {
                 certificate: &files[0],
                 key: &files[1],
                 client_ca: client_ca.map(|at| &files[at][..]),
                 cluster_ca: cluster_ca.map(|at| &files[at][..]),
-            })
+            })?)
         })?);
     }
     Ok(Some(opened))
@@ -104,7 +106,7 @@ impl Tls {
     }
 
     /// Uses these certificates for new connections, if they are valid.
-    fn install(&self, files: Files<'_>) -> Result<(), String> {
+    fn install(&self, files: Files<'_>) -> Result<(), TlsError> {
         let own = validation::validate(files, self.advertised.as_deref(), SystemClock.now_ms())?;
         let current = self.active();
         if let Some((current, _)) = &current.clients {
@@ -185,7 +187,7 @@ impl Encryption for Tls {
                 }
                 _ => {
                     return Err(io::Error::other(
-                        "the client uses TLS, and this node has no tls.certificate",
+                        "the client started a TLS handshake, but tls.certificate is not set",
                     ));
                 }
             };
@@ -220,19 +222,19 @@ fn host(address: &str) -> &str {
 fn explain_peer(error: &io::Error) -> io::Error {
     let message = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
-            "the other node has another cluster.secret".to_owned()
+            "the peer has a different cluster.secret".to_owned()
         }
         Some(rustls::Error::InvalidMessage(_)) => {
-            "the other node does not encrypt its connections: give it the same cluster.secret or cluster.ca".to_owned()
+            "the peer does not use TLS: configure it with the same cluster.secret or cluster.ca".to_owned()
         }
         Some(rustls::Error::InvalidCertificate(error)) => {
             format!(
-                "the certificate of the other node: {}",
+                "invalid peer certificate: {}",
                 validation::describe(error, "cluster.ca")
             )
         }
         Some(rustls::Error::AlertReceived(alert)) => {
-            format!("the other node rejects the certificate or cluster.secret of this one (alert {alert:?})")
+            format!("the peer rejected this node's certificate or cluster.secret (alert {alert:?})")
         }
         _ => error.to_string(),
     };
@@ -244,7 +246,7 @@ fn explain_client(error: &io::Error) -> io::Error {
     let message = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(error)) => {
             format!(
-                "the client certificate: {}",
+                "invalid client certificate: {}",
                 validation::describe(error, "tls.client_ca")
             )
         }
@@ -252,7 +254,7 @@ fn explain_client(error: &io::Error) -> io::Error {
             "the client presented no certificate (tls.client_ca)".to_owned()
         }
         Some(rustls::Error::AlertReceived(alert)) => {
-            format!("the client aborted, as when it does not trust tls.certificate (alert {alert:?})")
+            format!("the client aborted the handshake; it may not trust tls.certificate (alert {alert:?})")
         }
         _ => error.to_string(),
     };

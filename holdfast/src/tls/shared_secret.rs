@@ -21,7 +21,7 @@ use rustls::{
     version::TLS13,
 };
 
-use super::{NODE_PROTOCOL, PeerConfigs, configs::provider};
+use super::{NODE_PROTOCOL, PeerConfigs, configs::provider, error::TlsError};
 
 /// What is hashed before the secret. It must never change, or nodes of different versions would not connect.
 const PURPOSE: &[u8] = b"holdfast cluster.secret 1\n";
@@ -36,11 +36,9 @@ const PKCS8_ED25519: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65,
 ///
 /// Secrets that differ only in a trailing newline accept each other. The newline is not simply removed, because earlier versions hash it:
 /// a cluster with such a secret would split during an upgrade.
-pub(super) fn configs(secret: &str) -> Result<PeerConfigs, String> {
+pub(super) fn configs(secret: &str) -> Result<PeerConfigs, TlsError> {
     if secret.len() < SECRET_BYTES_MIN {
-        return Err(format!(
-            "it has fewer than {SECRET_BYTES_MIN} characters: make one with `openssl rand -hex 32`"
-        ));
+        return Err(TlsError::SecretTooShort { min: SECRET_BYTES_MIN });
     }
     let (key, public) = derive(secret)?;
     let mut keys = vec![public.clone()];
@@ -54,13 +52,11 @@ pub(super) fn configs(secret: &str) -> Result<PeerConfigs, String> {
     });
     let own = Arc::new(CertifiedKey::new(vec![public], key));
     let mut server = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|error| error.to_string())?
+        .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier.clone())
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(own.clone())));
     let mut client = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|error| error.to_string())?
+        .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(own)));
@@ -70,15 +66,14 @@ pub(super) fn configs(secret: &str) -> Result<PeerConfigs, String> {
 }
 
 /// The private and the public key that follow from a secret.
-fn derive(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), String> {
+fn derive(secret: &str) -> Result<(Arc<dyn SigningKey>, CertificateDer<'static>), TlsError> {
     let mut digest = Context::new(&SHA256);
     digest.update(PURPOSE);
     digest.update(secret.as_bytes());
     let key = [&PKCS8_ED25519[..], digest.finish().as_ref()].concat();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key));
-    let key = provider().key_provider.load_private_key(key);
-    let key = key.map_err(|error| error.to_string())?;
-    let public = key.public_key().ok_or("the key of cluster.secret has no public half")?;
+    let key = provider().key_provider.load_private_key(key)?;
+    let public = key.public_key().ok_or(TlsError::NoPublicKey)?;
     let public = CertificateDer::from(public.to_vec());
     Ok((key, public))
 }
@@ -131,7 +126,7 @@ impl ServerCertVerifier for SameKey {
         _key: &CertificateDer<'_>,
         _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("only TLS 1.3 has raw public keys".to_owned()))
+        Err(Error::General("raw public keys require TLS 1.3".to_owned()))
     }
 
     fn verify_tls13_signature(

@@ -10,7 +10,10 @@ use rustls::{
 };
 use x509_parser::prelude::{ASN1Time, ParsedExtension, X509Certificate};
 
-use super::configs::provider;
+use super::{
+    configs::provider,
+    error::{TlsError, ValidityError},
+};
 use crate::pem::{self, Named};
 
 /// The contents of the files that the settings name.
@@ -41,13 +44,13 @@ pub(super) struct Validated {
 ///
 /// # Errors
 /// The first defect that would make clients or peers reject the certificate.
-pub(super) fn validate(files: Files<'_>, advertised: Option<&str>, now_ms: u64) -> Result<Validated, String> {
+pub(super) fn validate(files: Files<'_>, advertised: Option<&str>, now_ms: u64) -> Result<Validated, TlsError> {
     let named = |name, content| Named { name, content };
     let (chain, key) = pem::key_pair(named("tls.certificate", files.certificate), named("tls.key", files.key))?;
     let parsed = pem::parse(&chain);
     let leaf = &parsed[0];
-    if let Some(defect) = outside_validity(leaf, now_ms) {
-        return Err(format!("tls.certificate {defect}"));
+    if let Some(error) = outside_validity(leaf, now_ms) {
+        return Err(TlsError::Validity(error));
     }
     check_usage(leaf, files.cluster_ca.is_some())?;
     let mut warnings = check_chain(&parsed, now_ms)?;
@@ -77,7 +80,7 @@ pub(super) fn validate(files: Files<'_>, advertised: Option<&str>, now_ms: u64) 
 
 /// Rejects a replacement that has lost its intermediate certificate, as when `cert.pem` is installed instead of `fullchain.pem`. The
 /// roots of clients are unknown, so only the chain in use shows that they need one.
-pub(super) fn check_replacement(current: &[CertificateDer<'_>], next: &[CertificateDer<'_>]) -> Result<(), String> {
+pub(super) fn check_replacement(current: &[CertificateDer<'_>], next: &[CertificateDer<'_>]) -> Result<(), TlsError> {
     let (current, next) = (pem::parse(current), pem::parse(next));
     let Some(top) = intermediates(&current).last() else {
         return Ok(());
@@ -86,11 +89,9 @@ pub(super) fn check_replacement(current: &[CertificateDer<'_>], next: &[Certific
     if is_issued_by_root || !lacks_issuer(&next) {
         return Ok(());
     }
-    Err(format!(
-        "tls.certificate lacks the intermediate certificate of its issuer {:?}, and the chain in use has one: append the issuer's \
-         certificate to the file",
-        next[0].issuer().to_string()
-    ))
+    Err(TlsError::IntermediateLost {
+        issuer: next[0].issuer().to_string(),
+    })
 }
 
 fn unix_ms(time: ASN1Time) -> u64 {
@@ -98,18 +99,15 @@ fn unix_ms(time: ASN1Time) -> u64 {
 }
 
 /// Why a certificate is not valid at this time.
-fn outside_validity(certificate: &X509Certificate<'_>, now_ms: u64) -> Option<String> {
+fn outside_validity(certificate: &X509Certificate<'_>, now_ms: u64) -> Option<ValidityError> {
     let validity = certificate.validity();
     if unix_ms(validity.not_after) <= now_ms {
-        return Some(format!("expired on {}: renew it", validity.not_after));
+        return Some(ValidityError::Expired(validity.not_after));
     }
-    (now_ms < unix_ms(validity.not_before)).then(|| {
-        let from = validity.not_before;
-        format!("is not yet valid, only from {from}: wait, or correct the clock of this machine")
-    })
+    (now_ms < unix_ms(validity.not_before)).then_some(ValidityError::NotYetValid(validity.not_before))
 }
 
-fn check_usage(leaf: &X509Certificate<'_>, authenticates_peers: bool) -> Result<(), String> {
+fn check_usage(leaf: &X509Certificate<'_>, authenticates_peers: bool) -> Result<(), TlsError> {
     // Without the extension, every use is permitted.
     let Ok(Some(usage)) = leaf.extended_key_usage() else {
         return Ok(());
@@ -117,13 +115,10 @@ fn check_usage(leaf: &X509Certificate<'_>, authenticates_peers: bool) -> Result<
     let usage = usage.value;
     if authenticates_peers && !(usage.client_auth && usage.server_auth) {
         let missing = if usage.client_auth { "serverAuth" } else { "clientAuth" };
-        return Err(format!(
-            "tls.certificate lacks the extended key usage {missing}, which peers require with cluster.ca: issue it for serverAuth \
-             and clientAuth, or use cluster.secret"
-        ));
+        return Err(TlsError::PeerUsage { missing });
     }
     if !usage.server_auth && !usage.any {
-        return Err("tls.certificate lacks the extended key usage serverAuth: issue a server certificate".into());
+        return Err(TlsError::ServerUsage);
     }
     Ok(())
 }
@@ -140,19 +135,19 @@ fn lacks_issuer(chain: &[X509Certificate<'_>]) -> bool {
 }
 
 /// Returns the warnings about an ordered chain.
-fn check_chain(chain: &[X509Certificate<'_>], now_ms: u64) -> Result<Vec<String>, String> {
+fn check_chain(chain: &[X509Certificate<'_>], now_ms: u64) -> Result<Vec<String>, TlsError> {
     let mut warnings = Vec::new();
     for (depth, intermediate) in intermediates(chain).enumerate() {
-        let Some(defect) = outside_validity(intermediate, now_ms) else {
+        let Some(error) = outside_validity(intermediate, now_ms) else {
             continue;
         };
         let subject = intermediate.subject().to_string();
-        let message = format!("the intermediate certificate {subject:?} in tls.certificate {defect}");
+        let error = TlsError::IntermediateValidity { subject, error };
         // Further up it may be a cross-signed root, which clients that trust that root ignore.
         if depth == 0 {
-            return Err(message);
+            return Err(error);
         }
-        warnings.push(message);
+        warnings.push(error.to_string());
     }
     // A leaf that a private root has signed needs no chain. Public authorities link to their intermediate.
     let links_to_issuer = chain[0]
@@ -167,22 +162,25 @@ fn check_chain(chain: &[X509Certificate<'_>], now_ms: u64) -> Result<Vec<String>
     Ok(warnings)
 }
 
-fn roots(name: &str, file: &[u8], now_ms: u64, warnings: &mut Vec<String>) -> Result<Arc<RootCertStore>, String> {
-    let certificates = pem::certificates(file).map_err(|error| format!("{name} {error}"))?;
+fn roots(
+    name: &'static str,
+    file: &[u8],
+    now_ms: u64,
+    warnings: &mut Vec<String>,
+) -> Result<Arc<RootCertStore>, TlsError> {
+    let certificates = pem::certificates(file).map_err(|defect| defect.in_file(name))?;
     let parsed = pem::parse(&certificates);
     // Trust anchors work whatever their dates are.
     if parsed.iter().all(|root| outside_validity(root, now_ms).is_some()) {
         warnings.push(format!(
-            "no certificate in {name} is within its validity period: renew the authority"
+            "no certificate in {name} is within its validity period: renew the CA certificate"
         ));
     }
     let mut roots = RootCertStore::empty();
     for (der, root) in certificates.iter().zip(&parsed) {
-        let unusable = |_| {
-            format!(
-                "{name} has a malformed certificate, {:?}: remove it",
-                root.subject().to_string()
-            )
+        let unusable = |_| TlsError::MalformedRoot {
+            setting: name,
+            subject: root.subject().to_string(),
         };
         roots.add(der.clone()).map_err(unusable)?;
     }
@@ -195,21 +193,18 @@ fn check_as_peer(
     roots: &Arc<RootCertStore>,
     advertised: Option<&str>,
     now_ms: u64,
-) -> Result<(), String> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
-    let verifier = verifier.map_err(|error| format!("cluster.ca: {error}"))?;
+) -> Result<(), TlsError> {
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now_ms));
     if let Err(error) = verifier.verify_client_cert(&chain[0], &chain[1..], now) {
         let leaf = &pem::parse(chain)[0];
-        let defect = match &error {
+        let reason = match &error {
             _ if leaf.is_ca() => "it is a CA certificate (CA:TRUE); issue a leaf certificate for this node".to_owned(),
             rustls::Error::InvalidCertificate(error) => describe(error, "cluster.ca"),
             other => other.to_string(),
         };
         let issuer = leaf.issuer().to_string();
-        return Err(format!(
-            "peers would reject tls.certificate, issued by {issuer:?}: {defect}"
-        ));
+        return Err(TlsError::UntrustedByPeers { issuer, reason });
     }
     let Some(host) = advertised else { return Ok(()) };
     let name = ServerName::try_from(host).ok();
@@ -220,9 +215,7 @@ fn check_as_peer(
     {
         return Ok(());
     }
-    Err(format!(
-        "peers would reject tls.certificate: it is not valid for {host}, the host in server.advertise; add that to its subjectAltName"
-    ))
+    Err(TlsError::HostMismatch { host: host.to_owned() })
 }
 
 /// Why a certificate fails the verification against the roots in the setting `ca`.
@@ -265,7 +258,7 @@ mod tests {
     /// In 2025.
     const NOW_MS: u64 = 1_750_000_000_000;
 
-    fn check(chain: &[&Issued], cluster_ca: Option<&Issued>, host: &str) -> Result<Validated, String> {
+    fn check(chain: &[&Issued], cluster_ca: Option<&Issued>, host: &str) -> Result<Validated, TlsError> {
         let certificate: String = chain.iter().map(|it| it.pem.as_str()).collect();
         let files = Files {
             certificate: certificate.as_bytes(),
@@ -326,18 +319,31 @@ mod tests {
             (&[&root], ca, Err("CA:TRUE")),
         ];
         for (row, (chain, ca, expected)) in table.into_iter().enumerate() {
-            match (check(chain, ca, "localhost").map(|it| it.warnings.concat()), expected) {
+            let checked = check(chain, ca, "localhost").map_err(|error| error.to_string());
+            match (checked.map(|it| it.warnings.concat()), expected) {
                 (Ok(found), Ok("")) => assert_eq!(found, "", "row {row}"),
                 (Ok(found), Ok(part)) | (Err(found), Err(part)) => assert!(found.contains(part), "row {row}: {found}"),
                 (found, _) => panic!("row {row}: {found:?}"),
             }
         }
-        assert!(
-            check(&[&leaf], ca, "node1")
-                .unwrap_err()
-                .contains("not valid for node1")
-        );
+        let error = check(&[&leaf], ca, "node1").unwrap_err().to_string();
+        assert!(error.contains("not valid for node1"), "{error}");
         assert!(check(&[&leaf], None, "node1").is_ok());
+    }
+
+    #[test]
+    fn a_ca_certificate_from_a_client_is_explained() {
+        let root = Issued::authority("root", None);
+        let roots = roots("tls.client_ca", root.pem.as_bytes(), NOW_MS, &mut Vec::new()).unwrap();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
+            .build()
+            .unwrap();
+        let presented = pem::certificates(root.pem.as_bytes()).unwrap();
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(NOW_MS));
+        let Err(rustls::Error::InvalidCertificate(error)) = verifier.verify_client_cert(&presented[0], &[], now) else {
+            panic!("the certificate is not rejected as invalid");
+        };
+        assert!(describe(&error, "tls.client_ca").contains("CA:TRUE"), "{error}");
     }
 
     #[test]

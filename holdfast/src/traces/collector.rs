@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use net::rt::{self, Instant};
 use opentelemetry_http::{HttpClient, HttpError};
 use tokio::{runtime::Handle, sync::Mutex};
 
-use crate::http_client::{Client, headers::retry_after};
+use crate::http_client::{Client, RequestError, headers::retry_after};
 
 /// How often a batch is sent before it is dropped.
 const ATTEMPTS_MAX: u32 = 5;
@@ -18,6 +18,15 @@ const FIRST_DELAY: Duration = Duration::from_millis(250);
 
 /// The longest `Retry-After` that is honoured.
 const DELAY_MAX: Duration = Duration::from_secs(600);
+
+/// Why a batch was not delivered.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error("the collector responded with {0}")]
+    Status(StatusCode),
+    #[error(transparent)]
+    Request(RequestError),
+}
 
 /// The transport of the exporter. While it waits, the exporter's bounded queue fills and then drops new spans.
 pub(super) struct Collector {
@@ -64,7 +73,7 @@ impl HttpClient for Collector {
 }
 
 impl Sender {
-    async fn deliver(&mut self, request: Request<Bytes>) -> Result<Response<Bytes>, String> {
+    async fn deliver(&mut self, request: Request<Bytes>) -> Result<Response<Bytes>, ExportError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -75,15 +84,15 @@ impl Sender {
                     return Ok(response);
                 }
                 Ok(response) => (
-                    format!("the collector responded with {}", response.status()),
+                    ExportError::Status(response.status()),
                     retry_delay(Some(&response), attempt),
                 ),
-                Err(error) => (error, retry_delay(None, attempt)),
+                Err(error) => (ExportError::Request(error), retry_delay(None, attempt)),
             };
             if !std::mem::replace(&mut self.is_failing, true) {
                 tracing::warn!(
                     event = "traces_lost",
-                    error,
+                    error = error.to_string(),
                     "cannot export traces to traces.endpoint; spans may be dropped"
                 );
             }

@@ -8,6 +8,7 @@ use super::{
     claims::Claims,
     grant::{Grant, Right},
     rules::scope_texts,
+    rules_error::EntryError,
     template::Template,
 };
 
@@ -34,25 +35,24 @@ pub(super) struct ClaimRule {
 }
 
 impl ClaimRule {
-    pub(super) fn parse(table: &Table) -> Result<Self, String> {
+    pub(super) fn parse(table: &Table) -> Result<Self, EntryError> {
         let mut conditions = Vec::new();
         match &table.when {
             Some(Value::String(word)) if word.eq_ignore_ascii_case(AUTHENTICATED) => {}
             Some(Value::Table(claims)) => add_conditions("", claims, &mut conditions)?,
-            _ => {
-                return Err(format!(
-                    "write when = \"{AUTHENTICATED}\" for every valid token, or name claims, as in when = {{ role = \"admin\" }}"
-                ));
-            }
+            _ => return Err(EntryError::Condition),
         }
-        let templates = |texts: Vec<&str>| texts.into_iter().map(Template::parse).collect::<Result<Vec<_>, _>>();
+        let template = |text: &str| {
+            Template::parse(text).map_err(|error| EntryError::Template {
+                text: text.to_owned(),
+                error,
+            })
+        };
+        let templates = |texts: Vec<&str>| texts.into_iter().map(template).collect::<Result<Vec<_>, _>>();
         let on = scope_texts(&table.on)?.map(templates).transpose()?;
         let rights: Vec<Right> = table.rights.iter().map(|name| name.parse()).collect::<Result<_, _>>()?;
         if let Some(right) = rights.iter().find(|right| on.is_some() && !right.is_on_streams()) {
-            return Err(format!(
-                "{} applies to the whole cluster: grant it in a separate rule with on = \"all\"",
-                right.name()
-            ));
+            return Err(EntryError::ScopedClusterRight(*right));
         }
         Ok(Self { conditions, on, rights })
     }
@@ -72,18 +72,20 @@ impl ClaimRule {
                 Ok(scope) => grant
                     .rights
                     .extend(self.rights.iter().map(|right| (*right, Some(scope.clone())))),
-                Err(hint) => grant.hint = grant.hint.take().or(Some(hint)),
+                Err(unusable) => grant.hint = grant.hint.take().or_else(|| Some(unusable.to_string())),
             }
         }
     }
 }
 
 /// Flattens nested tables, which TOML makes of unquoted dotted keys.
-fn add_conditions(parent: &str, claims: &toml::Table, conditions: &mut Vec<(String, Vec<Json>)>) -> Result<(), String> {
+fn add_conditions(
+    parent: &str,
+    claims: &toml::Table,
+    conditions: &mut Vec<(String, Vec<Json>)>,
+) -> Result<(), EntryError> {
     if claims.is_empty() {
-        return Err(format!(
-            "when names no claim: for every valid token, write when = \"{AUTHENTICATED}\""
-        ));
+        return Err(EntryError::EmptyCondition);
     }
     for (name, value) in claims {
         let path = format!("{parent}{name}");
@@ -96,9 +98,9 @@ fn add_conditions(parent: &str, claims: &toml::Table, conditions: &mut Vec<(Stri
             one => std::slice::from_ref(one),
         };
         let values: Option<Vec<Json>> = values.iter().map(scalar).collect();
-        let values = values.filter(|values| !values.is_empty()).ok_or_else(|| {
-            format!("when: {path} must be a string, a boolean, an integer, or a non-empty list of these")
-        })?;
+        let Some(values) = values.filter(|values| !values.is_empty()) else {
+            return Err(EntryError::ClaimValue(path));
+        };
         conditions.push((path, values));
     }
     Ok(())

@@ -82,7 +82,7 @@ pub fn hint(word: &str, prefix: &str) -> Option<String> {
     let (rights, on) = unprefixed.split_once(':').unwrap_or((unprefixed, ""));
     if rights.contains(',') && rights.split(',').all(|right| Right::named(right).is_some()) {
         return Some(format!(
-            "the scope {word:?} is ignored: write one right per scope, separated by spaces"
+            "the scope {word:?} is ignored: write one permission per scope, separated by spaces"
         ));
     }
     Right::named(rights).filter(|right| right.is_on_streams())?;

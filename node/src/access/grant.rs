@@ -49,18 +49,6 @@ impl Right {
         Self::ALL[self as usize].1
     }
 
-    /// What it permits, in a sentence.
-    fn verb(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Append => "append",
-            Self::Create => "create streams",
-            Self::Delete => "delete",
-            Self::Operate => "operate the cluster",
-            Self::Metrics => "read metrics",
-        }
-    }
-
     /// Whether it concerns streams, and can be limited to some.
     pub(super) fn is_on_streams(self) -> bool {
         !matches!(self, Self::Operate | Self::Metrics)
@@ -73,14 +61,18 @@ impl Right {
 
 /// Parses a right in the rule file or on the command line, in any case.
 impl FromStr for Right {
-    type Err = String;
+    type Err = UnknownRight;
 
-    fn from_str(name: &str) -> Result<Self, String> {
-        Self::named(&name.trim().to_ascii_lowercase()).ok_or_else(|| {
-            let names = Self::ALL.map(|(_, name)| name).join(", ");
-            format!("{name:?} is not a right: choose from {names}")
-        })
+    fn from_str(name: &str) -> Result<Self, UnknownRight> {
+        Self::named(&name.trim().to_ascii_lowercase()).ok_or_else(|| UnknownRight { name: name.to_owned() })
     }
+}
+
+/// A name that is not that of a permission.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unknown permission {name:?}: choose from {}", Right::ALL.map(|(_, known)| known).join(", "))]
+pub struct UnknownRight {
+    name: String,
 }
 
 /// The permissions of a credential.
@@ -103,17 +95,12 @@ pub struct Grant {
 pub struct MissingPermission {
     /// The narrowest permission that suffices, as a scope claim spells it: `append:=chat/a`.
     pub permission: String,
-    right: Right,
     hint: Option<String>,
 }
 
 impl fmt::Display for MissingPermission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (verb, permission) = (self.right.verb(), &self.permission);
-        write!(
-            f,
-            "the token lacks the right to {verb} here. Missing permission: {permission}"
-        )?;
+        write!(f, "access denied. Missing permission: {}", self.permission)?;
         self.hint.iter().try_for_each(|hint| write!(f, " ({hint})"))
     }
 }
@@ -139,11 +126,7 @@ impl Grant {
             _ => format!("{}:{target}", right.name()),
         };
         let hint = self.hint.clone();
-        Err(MissingPermission {
-            permission,
-            right,
-            hint,
-        })
+        Err(MissingPermission { permission, hint })
     }
 
     /// The expiry time in RFC 3339 format.

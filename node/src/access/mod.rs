@@ -3,7 +3,7 @@
 //! | file | holds |
 //! |---|---|
 //! | `grant`, `scope` | permissions; the streams that they apply to |
-//! | `rules`, `policy`, `claim_rule`, `template`, `revoke` | the rule file, its parts, and edits to it |
+//! | `rules`, `policy`, `claim_rule`, `template`, `rules_error`, `revoke` | the rule file, its parts and errors, and edits to it |
 //! | `token`, `jwt`, `claims` | static tokens; JSON Web Tokens and their keys; their payload |
 //! | `key_refresh` | waiting for a rotated key |
 //! | `limits`, `quota` | rate limits over all nodes; storage quotas |
@@ -20,6 +20,7 @@ mod policy;
 mod quota;
 mod revoke;
 mod rules;
+mod rules_error;
 mod scope;
 mod template;
 #[cfg(test)]
@@ -36,16 +37,17 @@ use net::rt::{self, Mutex};
 use tokio::sync::Notify;
 
 pub use claims::{hint as scope_hint, permission};
-pub use grant::{Grant, MissingPermission, Right};
-pub use jwt::{JwtError, JwtOptions, Secret, SigningKey};
+pub use grant::{Grant, MissingPermission, Right, UnknownRight};
+pub use jwt::{JwtError, JwtOptions, KeyError, KeySetError, Secret, SecretError, SigningError, SigningKey};
 use jwt::{KeySet, Verified};
 use key_refresh::KeyRefresh;
 pub use limits::{Account, Accounts, LimitReached, Limits, Usage};
 pub use policy::Policy;
 pub(crate) use quota::Quota;
-pub use revoke::without_token;
+pub use revoke::{RevokeError, without_token};
 pub use rules::{NewToken, Rules};
-pub use scope::{Misspelling, Scope, Target};
+pub use rules_error::{EntryError, RulesError, TemplateError};
+pub use scope::{Misspelling, Scope, ScopeError, Target};
 pub use token::{Digest, SECRET_BYTES, token_of};
 
 use crate::{config, stream::StreamName};
@@ -60,13 +62,13 @@ const KEY_WAIT: Duration = Duration::from_secs(8);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     /// It has no token.
-    #[error("this needs a token: send it as Authorization: Bearer TOKEN")]
+    #[error("authentication required: send a token in the header Authorization: Bearer TOKEN")]
     NoToken,
     /// The rule file does not have this token.
-    #[error("this token is not known here")]
+    #[error("unknown token: it is not in the access rules of this node")]
     UnknownToken,
     /// The token has expired.
-    #[error("the token has expired: get a new one")]
+    #[error("the token has expired: request a new one")]
     Expired,
     /// The JSON Web Token is invalid.
     #[error(transparent)]
@@ -164,7 +166,7 @@ impl Access {
     ///
     /// # Errors
     /// If `access.jwt_secret` is unusable.
-    pub fn from_config(config: &config::Access) -> Result<Self, String> {
+    pub fn from_config(config: &config::Access) -> Result<Self, SecretError> {
         if !config.has_rules() {
             return Ok(Self::default());
         }
@@ -189,7 +191,7 @@ impl Access {
     ///
     /// # Errors
     /// If it has no usable key. The previous keys stay in effect.
-    pub fn set_keys(&self, text: &str) -> Result<(), String> {
+    pub fn set_keys(&self, text: &str) -> Result<(), KeySetError> {
         let keys = Some(Arc::new(KeySet::parse(text)?));
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.keys != keys {
@@ -204,9 +206,12 @@ impl Access {
     ///
     /// # Errors
     /// If the fetch fails or has no usable key. The previous keys stay in effect.
-    pub async fn refresh_keys(&self, fetch: impl Future<Output = Result<String, String>>) -> Result<(), String> {
+    pub async fn refresh_keys<E: From<KeySetError>>(
+        &self,
+        fetch: impl Future<Output = Result<String, E>>,
+    ) -> Result<(), E> {
         let number = self.key_refresh.start();
-        let result = fetch.await.and_then(|text| self.set_keys(&text));
+        let result = fetch.await.and_then(|text| Ok(self.set_keys(&text)?));
         self.key_refresh.finish(number, result.is_ok());
         self.changed.notify_waiters();
         result

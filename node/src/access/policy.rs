@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::grant::Right;
+use super::{grant::Right, rules_error::EntryError};
 use crate::stream::StreamName;
 
 /// The table as it is written.
@@ -34,15 +34,15 @@ impl Default for Policy {
 }
 
 impl Policy {
-    pub(super) fn parse(table: &Table) -> Result<Self, String> {
-        let for_forks = [Right::Read, Right::Append, Right::Create, Right::Delete];
-        let for_trims = [Right::Append, Right::Delete];
+    pub(super) fn parse(table: &Table) -> Result<Self, EntryError> {
+        let for_forks = &[Right::Read, Right::Append, Right::Create, Right::Delete];
+        let for_trims = &[Right::Append, Right::Delete];
         let cross_bucket = table.cross_bucket_fork_requires.as_deref();
         let trim = table.snapshot_trim_requires.as_deref();
         Ok(Self {
-            fork: choose("fork_requires", table.fork_requires.as_deref(), &for_forks)?,
-            cross_bucket_fork: choose("cross_bucket_fork_requires", cross_bucket, &for_forks)?,
-            snapshot_trim: choose("snapshot_trim_requires", trim, &for_trims)?,
+            fork: choose("fork_requires", table.fork_requires.as_deref(), for_forks)?,
+            cross_bucket_fork: choose("cross_bucket_fork_requires", cross_bucket, for_forks)?,
+            snapshot_trim: choose("snapshot_trim_requires", trim, for_trims)?,
         })
     }
 
@@ -58,23 +58,24 @@ impl Policy {
 }
 
 /// The right that a key names. The first choice is the default.
-fn choose(key: &str, name: Option<&str>, choices: &[Right]) -> Result<Right, String> {
+fn choose(key: &'static str, name: Option<&str>, choices: &'static [Right]) -> Result<Right, EntryError> {
     let Some(name) = name else { return Ok(choices[0]) };
     name.parse()
         .ok()
         .filter(|right| choices.contains(right))
-        .ok_or_else(|| {
-            let names: Vec<&str> = choices.iter().map(|right| right.name()).collect();
-            format!("{key} = {name:?} is invalid: choose from {}", names.join(", "))
+        .ok_or_else(|| EntryError::Policy {
+            key,
+            value: name.to_owned(),
+            choices,
         })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::Rules;
+    use crate::access::{Rules, RulesError};
 
-    fn policy(keys: &str) -> Result<Policy, String> {
+    fn policy(keys: &str) -> Result<Policy, RulesError> {
         Rules::parse(&format!("[policy]\n{keys}")).map(|rules| rules.policy)
     }
 
@@ -112,7 +113,7 @@ mod tests {
             ("forks = 'delete'", "unknown field `forks`"),
         ];
         for (keys, expected) in table {
-            let error = policy(keys).expect_err(keys);
+            let error = policy(keys).expect_err(keys).to_string();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -11,20 +11,33 @@ struct Entries {
     token: Vec<BTreeMap<String, Spanned<Value>>>,
 }
 
+/// Why a token cannot be removed from a rule file.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RevokeError {
+    /// The file is not TOML.
+    #[error("{}", .0.to_string().trim_end())]
+    Syntax(#[from] toml::de::Error),
+    /// The file has no token of this name.
+    #[error("the file has no token {0:?}; `holdfast token list` shows the names")]
+    NotFound(String),
+    /// The token of this name is written as an inline table.
+    #[error("token {0:?} is not a [[token]] section: remove it with an editor")]
+    InlineTable(String),
+}
+
 /// The rule file without the `[[token]]` entry of this name.
 ///
 /// # Errors
 /// If the file is not TOML, has no such token, or writes it as an inline table.
-pub fn without_token(file: &str, name: &str) -> Result<String, String> {
+pub fn without_token(file: &str, name: &str) -> Result<String, RevokeError> {
     let text = file.strip_prefix('\u{feff}').unwrap_or(file);
     let mark = &file[..file.len() - text.len()];
-    let invalid = |error: toml::de::Error| error.to_string().trim_end().to_owned();
-    let entries: Entries = toml::from_str(text).map_err(invalid)?;
+    let entries: Entries = toml::from_str(text)?;
     let index = entries.token.iter().position(|entry| {
         let found = entry.get("name").and_then(|name| name.get_ref().as_str());
         found == Some(name)
     });
-    let index = index.ok_or_else(|| format!("it has no token {name:?}; `holdfast token list` shows the names"))?;
+    let index = index.ok_or_else(|| RevokeError::NotFound(name.to_owned()))?;
 
     let spans = || entries.token[index].values().map(Spanned::span);
     let first = spans().map(|span| span.start).min().unwrap_or_default();
@@ -42,7 +55,7 @@ pub fn without_token(file: &str, name: &str) -> Result<String, String> {
     let end = text[last..].find('\n').map_or(text.len(), |at| last + at + 1);
     let edited = format!("{}{}", &text[..start], &text[end..]);
 
-    let mut expected: Table = text.parse().map_err(invalid)?;
+    let mut expected: Table = text.parse()?;
     if let Some(Value::Array(tokens)) = expected.get_mut("token") {
         tokens.remove(index);
         if tokens.is_empty() {
@@ -50,9 +63,7 @@ pub fn without_token(file: &str, name: &str) -> Result<String, String> {
         }
     }
     if edited.parse::<Table>().ok() != Some(expected) {
-        return Err(format!(
-            "token {name:?} is not a [[token]] section: remove it with an editor"
-        ));
+        return Err(RevokeError::InlineTable(name.to_owned()));
     }
     Ok(format!("{mark}{edited}"))
 }
@@ -88,7 +99,7 @@ mod tests {
             ("[[token]\nname = 'a'", "line 1"),
         ];
         for (file, expected) in table {
-            let error = without_token(file, "a").expect_err(file);
+            let error = without_token(file, "a").expect_err(file).to_string();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -24,7 +24,8 @@ use super::{
     grant::{Grant, Right},
     limits::{Account, Limits},
     policy::{self, Policy},
-    scope::{Misspelling, Scope},
+    rules_error::{EntryError, RulesError},
+    scope::{Misspelling, Scope, ScopeError},
     token::Digest,
 };
 use crate::{config::parse_size, stream::StreamName, timestamp};
@@ -75,7 +76,7 @@ macro_rules! table_with_limits {
         }
 
         impl $name {
-            fn limits(&self) -> Result<Limits, String> {
+            fn limits(&self) -> Result<Limits, EntryError> {
                 let limits = Limits {
                     requests: self.requests_per_second,
                     bytes: size(self.bytes_per_second.as_deref(), "bytes_per_second")?,
@@ -84,7 +85,7 @@ macro_rules! table_with_limits {
                     stored: size(self.stored.as_deref(), "stored")?,
                 };
                 if [limits.requests, limits.bytes].contains(&Some(0)) {
-                    return Err("a rate must be at least 1: to permit nothing, remove the rights".to_owned());
+                    return Err(EntryError::ZeroRate);
                 }
                 Ok(limits)
             }
@@ -104,34 +105,35 @@ impl Rules {
     /// Parses a file.
     ///
     /// # Errors
-    /// The first thing that is wrong, with its place.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    /// The first error, with its line or entry.
+    pub fn parse(text: &str) -> Result<Self, RulesError> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+        let file: File = toml::from_str(text)?;
         let mut rules = Self::default();
         for bucket in &file.bucket {
             let added = rules.add_bucket(bucket);
-            added.map_err(|wrong| format!("bucket {:?}: {wrong}", bucket.name))?;
+            added.map_err(|error| error.in_entry(format!("bucket {:?}", bucket.name)))?;
         }
         if let Some(anonymous) = &file.anonymous {
             let added = anonymous
                 .limits()
                 .and_then(|limits| rules.add(Account::Anonymous, limits, &anonymous.on, &anonymous.rights));
-            rules.anonymous = Some(Arc::new(added.map_err(|wrong| format!("[anonymous]: {wrong}"))?));
+            rules.anonymous = Some(Arc::new(added.map_err(|error| error.in_entry("[anonymous]"))?));
         }
         for token in &file.token {
             let added = rules.add_token(token);
-            added.map_err(|wrong| format!("token {:?}: {wrong}", token.name))?;
+            added.map_err(|error| error.in_entry(format!("token {:?}", token.name)))?;
         }
         if let Some(jwt) = &file.jwt {
-            rules.subjects = jwt.limits().map_err(|wrong| format!("[jwt]: {wrong}"))?;
+            rules.subjects = jwt.limits().map_err(|error| error.in_entry("[jwt]"))?;
             for (number, table) in (1..).zip(jwt.rule.iter().flatten()) {
-                let rule = ClaimRule::parse(table).map_err(|wrong| format!("[[jwt.rule]] number {number}: {wrong}"))?;
+                let rule =
+                    ClaimRule::parse(table).map_err(|error| error.in_entry(format!("[[jwt.rule]] number {number}")))?;
                 rules.claim_rules.push(rule);
             }
             rules.warnings.extend(claim_rule::collisions(&rules.claim_rules));
         }
-        rules.policy = Policy::parse(&file.policy).map_err(|wrong| format!("[policy]: {wrong}"))?;
+        rules.policy = Policy::parse(&file.policy).map_err(|error| error.in_entry("[policy]"))?;
         Ok(rules)
     }
 
@@ -147,8 +149,8 @@ impl Rules {
         named
     }
 
-    fn add_token(&mut self, token: &Token) -> Result<(), String> {
-        let digest = Digest::parse(&token.sha256).ok_or("sha256 must have 64 hexadecimal digits")?;
+    fn add_token(&mut self, token: &Token) -> Result<(), EntryError> {
+        let digest = Digest::parse(&token.sha256).ok_or(EntryError::Digest)?;
         let account = Account::Token(token.name.clone());
         let grant = Grant {
             expires_ms: token.expires.as_ref().map(time).transpose()?,
@@ -156,15 +158,15 @@ impl Rules {
         };
         match self.tokens.insert(digest, Arc::new(grant)) {
             None => Ok(()),
-            Some(_) => Err("another token has the same sha256".to_owned()),
+            Some(_) => Err(EntryError::DuplicateDigest),
         }
     }
 
-    fn add_bucket(&mut self, bucket: &Bucket) -> Result<(), String> {
+    fn add_bucket(&mut self, bucket: &Bucket) -> Result<(), EntryError> {
         if bucket.name.contains('/') {
-            return Err("a bucket name has no slash".to_owned());
+            return Err(EntryError::SlashInBucket);
         }
-        StreamName::flat(&format!("{}/x", bucket.name)).map_err(|error| format!("invalid name: {error}"))?;
+        StreamName::flat(&format!("{}/x", bucket.name)).map_err(EntryError::BucketName)?;
         let scopes = vec![Scope {
             bucket: bucket.name.clone(),
             prefix: String::new(),
@@ -174,7 +176,7 @@ impl Rules {
     }
 
     /// Adds an account, and returns its grant.
-    fn add(&mut self, account: Account, limits: Limits, on: &Value, rights: &[String]) -> Result<Grant, String> {
+    fn add(&mut self, account: Account, limits: Limits, on: &Value, rights: &[String]) -> Result<Grant, EntryError> {
         let texts = scope_texts(on)?;
         let scopes = texts.as_deref().map(parse_scopes).transpose()?;
         // Wildcards stay literal: interpreting them would widen existing tokens, and rejecting them would stop an upgraded node.
@@ -189,7 +191,7 @@ impl Rules {
             });
         }
         if limits.has_quota() && scopes.is_none() {
-            return Err("streams and stored count the streams that `on` names: name some".to_owned());
+            return Err(EntryError::UnscopedQuota);
         }
         let rights = rights_on(rights, scopes.as_deref())?;
         self.add_limits(account.clone(), limits, scopes.unwrap_or_default())?;
@@ -202,10 +204,10 @@ impl Rules {
         })
     }
 
-    fn add_limits(&mut self, account: Account, limits: Limits, scopes: Vec<Scope>) -> Result<(), String> {
+    fn add_limits(&mut self, account: Account, limits: Limits, scopes: Vec<Scope>) -> Result<(), EntryError> {
         match self.limits.insert(account, (limits, scopes)) {
             None => Ok(()),
-            Some(_) => Err("the name occurs twice".to_owned()),
+            Some(_) => Err(EntryError::DuplicateName),
         }
     }
 }
@@ -247,25 +249,24 @@ impl NewToken<'_> {
 }
 
 /// The entries of `on`; `None` for all streams.
-pub(super) fn scope_texts(on: &Value) -> Result<Option<Vec<&str>>, String> {
-    let wrong = || format!("on is \"{ALL}\", or a list such as [\"chat\", \"logs/web/\", \"=inbox/ann\"]");
+pub(super) fn scope_texts(on: &Value) -> Result<Option<Vec<&str>>, EntryError> {
     match on {
         Value::String(word) if word.eq_ignore_ascii_case(ALL) => Ok(None),
         Value::Array(list) if !list.is_empty() => {
-            let texts = list.iter().map(|text| text.as_str().ok_or_else(wrong));
+            let texts = list.iter().map(|text| text.as_str().ok_or(EntryError::ScopeList));
             texts.collect::<Result<_, _>>().map(Some)
         }
-        _ => Err(wrong()),
+        _ => Err(EntryError::ScopeList),
     }
 }
 
-fn parse_scopes(texts: &[&str]) -> Result<Vec<Scope>, String> {
+fn parse_scopes(texts: &[&str]) -> Result<Vec<Scope>, ScopeError> {
     let scopes: Result<_, _> = texts.iter().map(|text| Scope::parse(text)).collect();
     scopes.map(Scope::disjoint)
 }
 
 /// Each right on each scope.
-fn rights_on(rights: &[String], scopes: Option<&[Scope]>) -> Result<Vec<(Right, Option<Scope>)>, String> {
+fn rights_on(rights: &[String], scopes: Option<&[Scope]>) -> Result<Vec<(Right, Option<Scope>)>, EntryError> {
     let mut all = Vec::new();
     for name in rights {
         let right: Right = name.parse()?;
@@ -278,16 +279,16 @@ fn rights_on(rights: &[String], scopes: Option<&[Scope]>) -> Result<Vec<(Right, 
 }
 
 /// A time in quotes or without.
-fn time(value: &Value) -> Result<u64, String> {
+fn time(value: &Value) -> Result<u64, EntryError> {
     let text = match value {
         Value::Datetime(time) => time.to_string(),
         other => other.as_str().unwrap_or_default().to_owned(),
     };
-    timestamp::parse(&text).ok_or_else(|| "expires is a time such as 2027-01-31T00:00:00Z".to_owned())
+    timestamp::parse(&text).ok_or(EntryError::Expiry)
 }
 
-fn size(text: Option<&str>, key: &str) -> Result<Option<u64>, String> {
-    let parse = |text| parse_size(text).ok_or_else(|| format!("{key} is a size with its unit, as in \"10MiB\""));
+fn size(text: Option<&str>, key: &'static str) -> Result<Option<u64>, EntryError> {
+    let parse = |text| parse_size(text).ok_or(EntryError::Size(key));
     text.map(parse).transpose()
 }
 
@@ -394,23 +395,23 @@ mod tests {
     fn what_is_wrong_is_named() {
         let token = |more: &str| format!("{TOKEN}on = \"all\"\nrights = [\"read\"]\n{more}");
         let table = [
-            (token("").replace("read", "write"), "\"write\" is not a right"),
-            (token("").replace("\"all\"", "[]"), "on is \"all\", or a list"),
-            (token("").replace("all", "chat"), "on is \"all\", or a list"),
-            (token("").replace("\"all\"", "[\"/chat\"]"), "names no streams"),
+            (token("").replace("read", "write"), "unknown permission \"write\""),
+            (token("").replace("\"all\"", "[]"), "`on` must be \"all\", or a list"),
+            (token("").replace("all", "chat"), "`on` must be \"all\", or a list"),
+            (token("").replace("\"all\"", "[\"/chat\"]"), "invalid scope"),
             (token("").replace("9f", "9"), "64 hexadecimal digits"),
             (format!("{TOKEN}rights = []"), "missing field `on`"),
-            (token("expires = \"soon\""), "expires is a time"),
+            (token("expires = \"soon\""), "expires must be an RFC 3339 timestamp"),
             (token("right = 1"), "unknown field `right`"),
-            (token("streams = 1"), "the streams that `on` names"),
+            (token("streams = 1"), "buckets or prefixes in `on`"),
             (token("requests_per_second = 0"), "at least 1"),
             (token(&token("")), "twice"),
-            ("[[bucket]]\nname = \"chat/a\"".to_owned(), "no slash"),
+            ("[[bucket]]\nname = \"chat/a\"".to_owned(), "must not contain a slash"),
             ("[[bucket]]\nname = \"chat\"\nstored = 5".to_owned(), "line 3"),
             ("[[token]]\nname = \"a".to_owned(), "line 2"),
         ];
         for (text, expected) in table {
-            let wrong = Rules::parse(&text).expect_err(&text);
+            let wrong = Rules::parse(&text).expect_err(&text).to_string();
             assert!(wrong.contains(expected), "{text}\n{wrong}");
         }
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::stream::StreamName;
+use crate::stream::{BadName, StreamName};
 
 /// Marks an exact name. It comes first, where no part of a stream name that an application appends can supply or remove it.
 pub(super) const EXACT: char = '=';
@@ -16,14 +16,38 @@ pub struct Scope {
     pub(crate) exact: bool,
 }
 
+/// Why a scope is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ScopeError {
+    /// The text after `=` is not a stream name.
+    #[error("{text:?} is not a stream name: {error}")]
+    Stream {
+        /// The scope.
+        text: String,
+        /// The defect.
+        error: BadName,
+    },
+    /// No stream name can begin with the bucket and prefix.
+    #[error(
+        "invalid scope {text:?}: write a bucket (\"chat\"), a prefix (\"chat/room-1/\") or one stream (\"=inbox/ann\")"
+    )]
+    Prefix {
+        /// The scope.
+        text: String,
+    },
+}
+
 impl Scope {
     /// Parses a scope. Apart from a leading `=`, every character is literal.
     ///
     /// # Errors
     /// If the bucket or the exact name is invalid.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, ScopeError> {
         if let Some(path) = text.strip_prefix(EXACT) {
-            let stream = StreamName::flat(path).map_err(|error| format!("{text:?} is not a stream name: {error}"))?;
+            let stream = StreamName::flat(path).map_err(|error| ScopeError::Stream {
+                text: text.to_owned(),
+                error,
+            })?;
             return Ok(Self {
                 bucket: stream.bucket().to_owned(),
                 prefix: stream.name().to_owned(),
@@ -33,9 +57,7 @@ impl Scope {
         let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
         let is_name = StreamName::flat(&format!("{bucket}/x")).is_ok() && !prefix.chars().any(char::is_control);
         if !is_name {
-            return Err(format!(
-                "{text:?} names no streams: write a bucket (\"chat\"), a prefix (\"chat/room-1/\") or one stream (\"=inbox/ann\")"
-            ));
+            return Err(ScopeError::Prefix { text: text.to_owned() });
         }
         Ok(Self {
             bucket: bucket.to_owned(),

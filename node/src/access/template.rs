@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{
     claims::Claims,
+    rules_error::TemplateError,
     scope::{EXACT, Misspelling, Scope},
 };
 use crate::stream::StreamName;
@@ -28,35 +29,53 @@ pub(super) struct Template {
     segments: Vec<Segment>,
 }
 
+/// Why a template grants nothing to a token.
+#[derive(Debug, thiserror::Error)]
+#[error("the rule for {template:?} does not apply: the claim {claim} {defect}")]
+pub(super) struct UnusableClaim {
+    template: String,
+    claim: String,
+    defect: ClaimDefect,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ClaimDefect {
+    #[error("is missing")]
+    Missing,
+    #[error("is not a string")]
+    NotAString,
+    #[error("is not a valid path segment")]
+    NotASegment,
+    #[error("names a reserved bucket")]
+    ReservedBucket,
+}
+
 /// The bucket of streams whose path has one segment.
 const DEFAULT_BUCKET: &str = "_default";
 
 impl Template {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, TemplateError> {
         let path = text.strip_prefix(EXACT).unwrap_or(text);
         let exact = path.len() < text.len();
-        let mut segments = split(path).map_err(|error| format!("{text:?}: {error}"))?;
+        let mut segments = split(path)?;
 
         let sample: Vec<String> = segments.iter().map(|segment| segment.with("x")).collect();
         let sample = sample.join("/");
         if let Some(misspelling) = Misspelling::of_template(text) {
-            return Err(format!("{text:?}: {}", misspelling.remedy_in_file()));
+            return Err(TemplateError::Misspelled(misspelling));
         }
         let completed = match (exact, segments.len()) {
             (true, _) => sample,
             (false, 1) => format!("{sample}/x"),
             (false, _) => format!("{sample}x"),
         };
-        StreamName::flat(&completed).map_err(|error| format!("{text:?} names no streams: {error}"))?;
+        StreamName::flat(&completed).map_err(TemplateError::Name)?;
 
         match (exact, segments.as_slice()) {
             (true, [_]) => segments.insert(0, Segment::literal(DEFAULT_BUCKET)),
             (false, [_]) => segments.push(Segment::default()),
             (false, [.., last]) if last.claim.is_some() => {
-                return Err(format!(
-                    "{text:?} would also cover every longer claim value: write \"{text}/\" for the streams below it, or \
-                     \"{EXACT}{text}\" for one stream"
-                ));
+                return Err(TemplateError::OpenPrefix(text.to_owned()));
             }
             _ => {}
         }
@@ -68,25 +87,29 @@ impl Template {
     ///
     /// # Errors
     /// If a claim is missing or cannot be a path segment. The template then grants nothing.
-    pub(super) fn expand(&self, claims: &Claims) -> Result<Scope, String> {
+    pub(super) fn expand(&self, claims: &Claims) -> Result<Scope, UnusableClaim> {
         let mut segments = Vec::with_capacity(self.segments.len());
         for (position, segment) in self.segments.iter().enumerate() {
             let Some(claim) = &segment.claim else {
                 segments.push(segment.before.clone());
                 continue;
             };
-            let unusable = |why: &str| format!("the rule for {:?} does not apply: the claim {claim} {why}", self.text);
+            let unusable = |defect| UnusableClaim {
+                template: self.text.clone(),
+                claim: claim.clone(),
+                defect,
+            };
             let value = match claims.get(claim) {
                 Some(Value::String(value)) => value,
-                Some(_) => return Err(unusable("is not a string")),
-                None => return Err(unusable("is missing")),
+                Some(_) => return Err(unusable(ClaimDefect::NotAString)),
+                None => return Err(unusable(ClaimDefect::Missing)),
             };
             if value.contains('/') || StreamName::flat(&format!("x/{value}")).is_err() {
-                return Err(unusable("is not a valid path segment"));
+                return Err(unusable(ClaimDefect::NotASegment));
             }
             let text = segment.with(value);
             if position == 0 && (text == DEFAULT_BUCKET || StreamName::flat(&format!("{text}/x")).is_err()) {
-                return Err(unusable("names a reserved bucket"));
+                return Err(unusable(ClaimDefect::ReservedBucket));
             }
             segments.push(text);
         }
@@ -146,8 +169,7 @@ impl Segment {
 }
 
 /// Splits at slashes outside placeholders: a claim name can be a URL.
-fn split(path: &str) -> Result<Vec<Segment>, &'static str> {
-    const SYNTAX: &str = "write a placeholder as {CLAIM}, as in \"users/{sub}/\"";
+fn split(path: &str) -> Result<Vec<Segment>, TemplateError> {
     let mut segments = Vec::new();
     let mut segment = Segment::default();
     let mut rest = path;
@@ -156,18 +178,18 @@ fn split(path: &str) -> Result<Vec<Segment>, &'static str> {
         match next {
             '/' => segments.push(std::mem::take(&mut segment)),
             '{' if segment.claim.is_some() => {
-                return Err("two placeholders in one path segment are ambiguous: separate them with a slash");
+                return Err(TemplateError::Ambiguous);
             }
             '{' => {
-                let (claim, after) = rest.split_once('}').ok_or(SYNTAX)?;
+                let (claim, after) = rest.split_once('}').ok_or(TemplateError::Placeholder)?;
                 let is_name = !claim.is_empty() && !claim.contains(|c: char| c == '{' || c.is_whitespace());
                 if !is_name || segment.before.ends_with('$') {
-                    return Err(SYNTAX);
+                    return Err(TemplateError::Placeholder);
                 }
                 segment.claim = Some(claim.to_owned());
                 rest = after;
             }
-            '}' => return Err(SYNTAX),
+            '}' => return Err(TemplateError::Placeholder),
             _ if segment.claim.is_some() => segment.after.push(next),
             _ => segment.before.push(next),
         }

@@ -46,26 +46,26 @@ impl Draft {
             };
             // As copied from a web page.
             let hint = if line.contains('\u{a0}') {
-                ". The line has a no-break space: type a plain one"
+                ". The line contains a no-break space (U+00A0): replace it with a regular space"
             } else {
                 ""
             };
-            self.error(location, "", format!("this is not TOML: {}{hint}", error.message()));
+            self.error(location, "", format!("invalid TOML: {}{hint}", error.message()));
         }
         if !errors.is_empty() {
             // The rest of the document is a guess, which is good enough for the format of the error message only.
             let format = document.get("log").and_then(|log| log.get_ref().get("format"));
-            if let (Some(format), Ok(setting)) = (format, find("log.format")) {
+            if let (Some(format), Some(setting)) = (format, find("log.format")) {
                 let _ = setting.field.set(&mut self.config, Input::Toml(format.get_ref()));
             }
             return;
         }
         if document.is_empty() {
-            let message = "the file has no settings. Unless variables give some, this node is a cluster of its own: if it is to join \
-                           another, find out why the file is empty";
+            let message =
+                "the file has no settings. Unless environment variables configure a cluster, the node runs standalone";
             self.warn(Location::Nowhere, "", message);
         } else if !document.contains_key("version") {
-            let message = "is missing, and taken for 1: write `version = 1` at the top of the file";
+            let message = "not set, assuming 1: add `version = 1` at the top of the file";
             self.warn(Location::Nowhere, "version", message);
         }
         self.read_table("", document, &locate);
@@ -91,15 +91,15 @@ impl Draft {
                 _ if is_section => self.error(
                     location,
                     &key,
-                    format!("is a section: write [{key}] on a line of its own"),
+                    format!("expected a section: write [{key}] on a separate line"),
                 ),
-                value if find(&key).is_ok() => self.set(location, &key, &key, Input::Toml(value)),
+                value if find(&key).is_some() => self.set(location, &key, &key, Input::Toml(value)),
                 value => match ursula::find(&key) {
                     Some((name, meaning)) => self.translate(location, &key, name, meaning, value),
                     None if section.is_empty() && value.is_table() => {
                         let sections = |setting: &Setting| setting.section().0.to_owned();
                         let hint = suggestion(&key, sections, |near| format!("[{near}]"));
-                        self.error(location, &key, format!("is no section{hint}"));
+                        self.error(location, &key, format!("unknown section{hint}"));
                     }
                     None => self.set(location, &key, &key, Input::Toml(value)),
                 },
@@ -111,7 +111,7 @@ impl Draft {
         for (name, value) in variables {
             let Some(key) = name.strip_prefix(VARIABLE_PREFIX).map(str::to_ascii_lowercase) else {
                 if let Some(setting) = ursula::variable(&name) {
-                    let message = format!("is Ursula's, and is not read: set {}", setting.variable());
+                    let message = format!("Ursula variable is ignored: set {}", setting.variable());
                     self.warn(Location::Variable(name), "", message);
                 }
                 continue;
@@ -126,7 +126,7 @@ impl Draft {
                 self.error(
                     Location::Variable(name),
                     "",
-                    format!("is no variable of Holdfast's{hint}"),
+                    format!("unknown environment variable{hint}"),
                 );
             }
         }
@@ -141,9 +141,9 @@ impl Draft {
 
     /// Sets the setting `key`, which is given by `name`: its own name, or Ursula's.
     pub(super) fn set(&mut self, location: Location, name: &str, key: &str, input: Input<'_>) {
-        let setting = match find(key) {
-            Ok(setting) => setting,
-            Err(message) => return self.error(location, name, message),
+        let Some(setting) = find(key) else {
+            let hint = suggestion(key, |setting| setting.key.to_owned(), str::to_owned);
+            return self.error(location, name, format!("unknown setting{hint}"));
         };
         let word = input
             .text()
@@ -152,7 +152,7 @@ impl Draft {
             self.warn(
                 location.clone(),
                 name,
-                format!("{theirs:?} is read as {own:?}: write that"),
+                format!("translated the Ursula value {theirs:?}: replace it with {own:?}"),
             );
             Input::Text(own)
         });
@@ -161,13 +161,13 @@ impl Draft {
         let is_in_file = matches!(location, Location::Line(_));
         let other = self.names.get(setting.key).filter(|_| is_in_file).cloned();
         let before = setting.field.to_toml(&self.config);
-        if let Err(message) = setting.field.set(&mut self.config, input) {
-            return self.error(location, name, message);
+        if let Err(error) = setting.field.set(&mut self.config, input) {
+            return self.error(location, name, error.to_string());
         }
         if let Some(other) = other
             && before != setting.field.to_toml(&self.config)
         {
-            let message = format!("differs from {other}, which is the same setting: keep one");
+            let message = format!("conflicts with {other}, another name for the same setting: remove one of them");
             return self.error(location, name, message);
         }
         if is_in_file {
@@ -186,7 +186,7 @@ impl Draft {
         for setting in SETTINGS {
             if setting.field.is_plain_secret(&self.config) {
                 let message =
-                    "is a secret in plain text: write \"$NAME\", and put the secret into the environment variable NAME";
+                    "the secret is in plain text: store it in an environment variable, and refer to it as \"$NAME\"";
                 match self.locations.get(setting.key).cloned() {
                     // The setting's own variable is as good as another.
                     Some(Location::Variable(_)) => {}
@@ -215,13 +215,8 @@ impl Draft {
     }
 }
 
-/// The setting of a key, or an error with the nearest one.
-fn find(key: &str) -> Result<&'static Setting, String> {
-    let setting = SETTINGS.iter().find(|setting| setting.key == key);
-    setting.ok_or_else(|| {
-        let hint = suggestion(key, |setting| setting.key.to_owned(), str::to_owned);
-        format!("is no setting{hint}")
-    })
+fn find(key: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| setting.key == key)
 }
 
 /// Whether Kubernetes sets this variable for a service with the name `holdfast`: `HOLDFAST_SERVICE_HOST`,

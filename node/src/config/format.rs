@@ -33,16 +33,35 @@ impl<'a> Input<'a> {
     }
 }
 
+/// Why a value is not valid for its setting. A value of the wrong type is not quoted, because it may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ValueError {
+    #[error("expected a non-negative integer")]
+    NotAnInteger,
+    #[error("expected a size with a unit, such as \"32MiB\"")]
+    NotASize,
+    #[error("expected a duration with a unit, such as \"20s\"")]
+    NotADuration,
+    #[error("expected a non-empty string")]
+    NotAString,
+    #[error("expected a list of non-empty strings")]
+    NotAList,
+    #[error("expected {choices}")]
+    NotAChoice { choices: String },
+    #[error("{value} is out of range: must be between {min} and {max}")]
+    OutOfRange { value: String, min: String, max: String },
+}
+
 /// How values of type `T` are written.
 pub(super) trait Format<T> {
     /// Parses a value. Bounds are checked later, when all sources are read.
-    fn parse(&self, input: Input<'_>) -> Result<T, String>;
+    fn parse(&self, input: Input<'_>) -> Result<T, ValueError>;
 
     /// The value as in the file; `None` if it has none.
     fn to_toml(&self, value: &T) -> Option<Value>;
 
     /// What is wrong with a value out of bounds.
-    fn violation(&self, _value: &T) -> Option<String> {
+    fn violation(&self, _value: &T) -> Option<ValueError> {
         None
     }
 
@@ -58,21 +77,21 @@ pub(super) trait Format<T> {
 pub(super) struct Number(pub(super) RangeInclusive<u64>);
 
 impl<T: Copy + Into<u64> + TryFrom<u64>> Format<T> for Number {
-    fn parse(&self, input: Input<'_>) -> Result<T, String> {
-        let number = input.number().ok_or("is a whole number, not negative")?;
-        T::try_from(number).map_err(|_| outside(number, &self.0, |number| number.to_string()).unwrap_or_default())
+    fn parse(&self, input: Input<'_>) -> Result<T, ValueError> {
+        let number = input.number().ok_or(ValueError::NotAnInteger)?;
+        T::try_from(number).map_err(|_| out_of_range(number, &self.0, |number| number.to_string()))
     }
 
     fn to_toml(&self, value: &T) -> Option<Value> {
         Some(Value::Integer(i64::try_from((*value).into()).unwrap_or(i64::MAX)))
     }
 
-    fn violation(&self, value: &T) -> Option<String> {
+    fn violation(&self, value: &T) -> Option<ValueError> {
         outside((*value).into(), &self.0, |number| number.to_string())
     }
 
     fn describe(&self) -> String {
-        format!("number, {} to {}", self.0.start(), self.0.end())
+        format!("integer, {} to {}", self.0.start(), self.0.end())
     }
 }
 
@@ -80,16 +99,16 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> Format<T> for Number {
 pub(super) struct Size(pub(super) RangeInclusive<u64>);
 
 impl Format<u64> for Size {
-    fn parse(&self, input: Input<'_>) -> Result<u64, String> {
+    fn parse(&self, input: Input<'_>) -> Result<u64, ValueError> {
         let size = input.text().and_then(parse_size);
-        size.ok_or_else(|| "is a size: write it with its unit, as in \"32MiB\"".to_owned())
+        size.ok_or(ValueError::NotASize)
     }
 
     fn to_toml(&self, value: &u64) -> Option<Value> {
         Some(show_size(*value).into())
     }
 
-    fn violation(&self, value: &u64) -> Option<String> {
+    fn violation(&self, value: &u64) -> Option<ValueError> {
         outside(*value, &self.0, show_size)
     }
 
@@ -102,27 +121,39 @@ impl Format<u64> for Size {
 pub(super) struct Time(pub(super) RangeInclusive<Duration>);
 
 impl Format<Duration> for Time {
-    fn parse(&self, input: Input<'_>) -> Result<Duration, String> {
+    fn parse(&self, input: Input<'_>) -> Result<Duration, ValueError> {
         let time = input.text().and_then(parse_time);
-        time.ok_or_else(|| "is a time: write it with its unit, as in \"20s\"".to_owned())
+        time.ok_or(ValueError::NotADuration)
     }
 
     fn to_toml(&self, value: &Duration) -> Option<Value> {
         Some(show_time(*value).into())
     }
 
-    fn violation(&self, value: &Duration) -> Option<String> {
+    fn violation(&self, value: &Duration) -> Option<ValueError> {
         outside(*value, &self.0, show_time)
     }
 
     fn describe(&self) -> String {
-        format!("time, {} to {}", show_time(*self.0.start()), show_time(*self.0.end()))
+        format!(
+            "duration, {} to {}",
+            show_time(*self.0.start()),
+            show_time(*self.0.end())
+        )
     }
 }
 
-fn outside<T: Copy + PartialOrd>(value: T, bounds: &RangeInclusive<T>, show: impl Fn(T) -> String) -> Option<String> {
-    let [shown, min, max] = [value, *bounds.start(), *bounds.end()].map(show);
-    (!bounds.contains(&value)).then(|| format!("is {shown}: it must be {min} to {max}"))
+fn outside<T: Copy + PartialOrd>(
+    value: T,
+    bounds: &RangeInclusive<T>,
+    show: impl Fn(T) -> String,
+) -> Option<ValueError> {
+    (!bounds.contains(&value)).then(|| out_of_range(value, bounds, show))
+}
+
+fn out_of_range<T: Copy>(value: T, bounds: &RangeInclusive<T>, show: impl Fn(T) -> String) -> ValueError {
+    let [value, min, max] = [value, *bounds.start(), *bounds.end()].map(show);
+    ValueError::OutOfRange { value, min, max }
 }
 
 /// A text that is not empty.
@@ -133,9 +164,9 @@ pub(super) enum TextFormat {
 }
 
 impl Format<String> for TextFormat {
-    fn parse(&self, input: Input<'_>) -> Result<String, String> {
+    fn parse(&self, input: Input<'_>) -> Result<String, ValueError> {
         let text = input.text().filter(|text| !text.is_empty());
-        text.map(str::to_owned).ok_or_else(|| "is a text, not empty".to_owned())
+        text.map(str::to_owned).ok_or(ValueError::NotAString)
     }
 
     fn to_toml(&self, value: &String) -> Option<Value> {
@@ -147,7 +178,7 @@ impl Format<String> for TextFormat {
     }
 
     fn describe(&self) -> String {
-        "text".to_owned()
+        "string".to_owned()
     }
 }
 
@@ -155,7 +186,7 @@ impl Format<String> for TextFormat {
 pub(super) struct List;
 
 impl Format<Vec<String>> for List {
-    fn parse(&self, input: Input<'_>) -> Result<Vec<String>, String> {
+    fn parse(&self, input: Input<'_>) -> Result<Vec<String>, ValueError> {
         let texts: Option<Vec<&str>> = match input {
             Input::Text("") => Some(Vec::new()),
             Input::Text(text) => Some(text.split(',').map(str::trim).collect()),
@@ -164,7 +195,7 @@ impl Format<Vec<String>> for List {
                 .and_then(|items| items.iter().map(|item| item.get_ref().as_str()).collect()),
         };
         let texts = texts.filter(|texts| texts.iter().all(|text| !text.is_empty()));
-        let texts = texts.ok_or("is a list of texts, none of them empty")?;
+        let texts = texts.ok_or(ValueError::NotAList)?;
         Ok(texts.into_iter().map(str::to_owned).collect())
     }
 
@@ -181,12 +212,12 @@ impl Format<Vec<String>> for List {
 pub(super) struct OneOf<T: 'static>(pub(super) &'static [(&'static str, T)]);
 
 impl<T: Copy + PartialEq> Format<T> for OneOf<T> {
-    fn parse(&self, input: Input<'_>) -> Result<T, String> {
+    fn parse(&self, input: Input<'_>) -> Result<T, ValueError> {
         let given = input.text().map(str::trim).unwrap_or_default();
         let found = self.0.iter().find(|(word, _)| word.eq_ignore_ascii_case(given));
-        found
-            .map(|(_, value)| *value)
-            .ok_or_else(|| format!("is {}", self.describe()))
+        found.map(|(_, value)| *value).ok_or_else(|| ValueError::NotAChoice {
+            choices: self.describe(),
+        })
     }
 
     fn to_toml(&self, value: &T) -> Option<Value> {
@@ -204,7 +235,7 @@ impl<T: Copy + PartialEq> Format<T> for OneOf<T> {
 pub(super) struct Optional<F>(pub(super) F);
 
 impl<T, F: Format<T>> Format<Option<T>> for Optional<F> {
-    fn parse(&self, input: Input<'_>) -> Result<Option<T>, String> {
+    fn parse(&self, input: Input<'_>) -> Result<Option<T>, ValueError> {
         self.0.parse(input).map(Some)
     }
 
@@ -212,7 +243,7 @@ impl<T, F: Format<T>> Format<Option<T>> for Optional<F> {
         self.0.to_toml(value.as_ref()?)
     }
 
-    fn violation(&self, value: &Option<T>) -> Option<String> {
+    fn violation(&self, value: &Option<T>) -> Option<ValueError> {
         self.0.violation(value.as_ref()?)
     }
 

@@ -19,7 +19,7 @@ fn reference() -> String {
     let mut page = String::new();
     for (section, about) in SECTIONS {
         page += &format!("\n## [{section}]\n\n{}\n\n", joined(about));
-        page += "| setting | default | type | meaning |\n|---|---|---|---|\n";
+        page += "| setting | default | type | description |\n|---|---|---|---|\n";
         for setting in SETTINGS.iter().filter(|setting| setting.section().0 == *section) {
             // What is required has a default that is no valid value.
             let default = match setting.field.to_toml(&defaults).map(|value| value.to_string()) {

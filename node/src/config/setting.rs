@@ -4,7 +4,7 @@ use toml::Value;
 
 use super::{
     Config,
-    format::{Format, Input},
+    format::{Format, Input, ValueError},
 };
 
 pub(super) const VARIABLE_PREFIX: &str = "HOLDFAST_";
@@ -41,13 +41,13 @@ pub(super) struct Field<T: 'static, F> {
 /// A [`Field`] of any type.
 pub(super) trait AnyField {
     /// Parses a value and stores it.
-    fn set(&self, config: &mut Config, input: Input<'_>) -> Result<(), String>;
+    fn set(&self, config: &mut Config, input: Input<'_>) -> Result<(), ValueError>;
 
     /// The value as in the file; `None` if it has none.
     fn to_toml(&self, config: &Config) -> Option<Value>;
 
     /// What is wrong with the value if it is out of bounds.
-    fn violation(&self, config: &Config) -> Option<String>;
+    fn violation(&self, config: &Config) -> Option<ValueError>;
 
     /// Whether the configuration holds a secret itself, and not the name of a variable with it.
     fn is_plain_secret(&self, config: &Config) -> bool;
@@ -58,7 +58,7 @@ pub(super) trait AnyField {
 }
 
 impl<T, F: Format<T>> AnyField for Field<T, F> {
-    fn set(&self, config: &mut Config, input: Input<'_>) -> Result<(), String> {
+    fn set(&self, config: &mut Config, input: Input<'_>) -> Result<(), ValueError> {
         *(self.get_mut)(config) = self.format.parse(input)?;
         Ok(())
     }
@@ -67,7 +67,7 @@ impl<T, F: Format<T>> AnyField for Field<T, F> {
         self.format.to_toml((self.get)(config)?)
     }
 
-    fn violation(&self, config: &Config) -> Option<String> {
+    fn violation(&self, config: &Config) -> Option<ValueError> {
         self.format.violation((self.get)(config)?)
     }
 

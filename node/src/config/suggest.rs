@@ -12,7 +12,7 @@ const PART_LEN_MIN: usize = 3;
 pub(super) fn suggestion(name: &str, spell: impl Fn(&Setting) -> String, show: impl Fn(&str) -> String) -> String {
     match nearest(name, spell) {
         Some(near) => format!(": did you mean {}?", show(&near)),
-        None => ": leave it out. `holdfast config check` prints all there are, given a file without it".to_owned(),
+        None => ": remove it. `holdfast config check` without a file prints the default settings".to_owned(),
     }
 }
 

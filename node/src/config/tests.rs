@@ -160,7 +160,7 @@ fn a_list_in_the_environment_is_separated_by_commas() {
     let wrong = check_env(CLUSTER, &[("HOLDFAST_CLUSTER_ROUTES", "b:1,,c:2")]);
     assert_eq!(
         errors(wrong),
-        ["HOLDFAST_CLUSTER_ROUTES: cluster.routes: is a list of texts, none of them empty"]
+        ["HOLDFAST_CLUSTER_ROUTES: cluster.routes: expected a list of non-empty strings"]
     );
 }
 
@@ -168,20 +168,20 @@ fn a_list_in_the_environment_is_separated_by_commas() {
 fn an_unknown_key_is_answered_with_the_most_similar() {
     assert_eq!(
         errors_of("[server]\nnode = 1"),
-        ["line 3: server.node: is no setting: did you mean server.node_id?"]
+        ["line 3: server.node: unknown setting: did you mean server.node_id?"]
     );
     assert_eq!(
         errors_of("[htttp]\nmax_body = 1"),
-        ["line 2: htttp: is no section: did you mean [http]?"]
+        ["line 2: htttp: unknown section: did you mean [http]?"]
     );
     assert_eq!(
         errors_of("listen = \"a\""),
-        ["line 2: listen: is no setting: did you mean server.listen?"]
+        ["line 2: listen: unknown setting: did you mean server.listen?"]
     );
     // A right name in a wrong section is nearer than a wrong name in the right one.
     assert_eq!(
         errors_of("[http]\nlisten = \"a\""),
-        ["line 3: http.listen: is no setting: did you mean server.listen?"]
+        ["line 3: http.listen: unknown setting: did you mean server.listen?"]
     );
 }
 
@@ -261,7 +261,9 @@ fn a_file_of_ursula_is_translated() {
     assert_eq!((config.cold.backend, config.s3), (ColdBackend::S3, expected));
     let warnings = warnings_of(text);
     assert_eq!(warnings.len(), 10, "{warnings:#?}");
-    assert!(warnings.contains(&"line 7: cold.s3_bucket: is read as s3.bucket: write that".to_owned()));
+    assert!(
+        warnings.contains(&"line 7: cold.s3_bucket: translated this Ursula setting: rename it to s3.bucket".to_owned())
+    );
 
     assert_eq!(
         check("[cold]\nbackend = \"fs\"").map(|config| config.cold.backend),
@@ -310,7 +312,12 @@ fn the_peers_in_a_file_of_ursula_become_the_cluster() {
 
     let fourth = flags(&[("--node-id", "4")]);
     let refused = Config::read(Some(text), [], &fourth).expect_err("node 4 is not listed");
-    assert!(refused.problems[0].to_string().contains("lacks node 4"), "{refused:?}");
+    assert!(
+        refused.problems[0]
+            .to_string()
+            .contains("does not list this node (node 4)"),
+        "{refused:?}"
+    );
     let twice = format!("{text}\n[cluster]\nname = \"prod\"\nbootstrap_node_id = 1");
     assert!(errors(check(&twice))[0].contains("raft.peers"), "{:?}", check(&twice));
 }
@@ -322,7 +329,7 @@ fn a_variable_of_ursula_gets_a_warning_and_is_ignored() {
     assert_eq!(checked.config, standalone());
     assert_eq!(
         checked.warnings[0].to_string(),
-        "URSULA_COLD_S3_BUCKET: is Ursula's, and is not read: set HOLDFAST_S3_BUCKET"
+        "URSULA_COLD_S3_BUCKET: Ursula variable is ignored: set HOLDFAST_S3_BUCKET"
     );
 }
 
@@ -363,7 +370,7 @@ fn a_plain_secret_in_a_file_of_ursula_gets_a_warning_and_is_masked() {
 fn an_unknown_variable_is_answered_with_the_most_similar() {
     assert_eq!(
         errors(check_env("", &[("HOLDFAST_SERVER_LISTN", "x")])),
-        ["HOLDFAST_SERVER_LISTN: is no variable of Holdfast's: did you mean HOLDFAST_SERVER_LISTEN?"]
+        ["HOLDFAST_SERVER_LISTN: unknown environment variable: did you mean HOLDFAST_SERVER_LISTEN?"]
     );
 }
 
@@ -390,40 +397,43 @@ fn a_value_of_the_wrong_type_is_answered_with_the_right_format() {
     let table = [
         (
             "[server]\nnode_id = \"one\"",
-            "line 3: server.node_id: is a whole number, not negative",
+            "line 3: server.node_id: expected a non-negative integer",
         ),
         (
             "[server]\nnode_id = -1",
-            "line 3: server.node_id: is a whole number, not negative",
+            "line 3: server.node_id: expected a non-negative integer",
         ),
         (
             "[server]\nnode_id = 1.5",
-            "line 3: server.node_id: is a whole number, not negative",
+            "line 3: server.node_id: expected a non-negative integer",
         ),
-        ("[server]\nlisten = 4437", "line 3: server.listen: is a text, not empty"),
+        (
+            "[server]\nlisten = 4437",
+            "line 3: server.listen: expected a non-empty string",
+        ),
         (
             "[server]\nadvertise = \"\"",
-            "line 3: server.advertise: is a text, not empty",
+            "line 3: server.advertise: expected a non-empty string",
         ),
         (
             "[http]\nmax_body = 33554432",
-            "line 3: http.max_body: is a size: write it with its unit, as in \"32MiB\"",
+            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\"",
         ),
         (
             "[http]\nmax_body = \"32MB\"",
-            "line 3: http.max_body: is a size: write it with its unit, as in \"32MiB\"",
+            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\"",
         ),
         (
             "[raft]\nlease = 20",
-            "line 3: raft.lease: is a time: write it with its unit, as in \"20s\"",
+            "line 3: raft.lease: expected a duration with a unit, such as \"20s\"",
         ),
         (
             "[http]\nwrite_routing = \"ask\"",
-            "line 3: http.write_routing: is one of \"forward\", \"redirect\"",
+            "line 3: http.write_routing: expected one of \"forward\", \"redirect\"",
         ),
         (
             "server = 1",
-            "line 2: server: is a section: write [server] on a line of its own",
+            "line 2: server: expected a section: write [server] on a separate line",
         ),
     ];
     for (lines, answer) in table {
@@ -436,15 +446,15 @@ fn a_value_out_of_bounds_is_answered_with_the_bounds() {
     let table = [
         (
             "[server]\nnode_id = 0",
-            "line 3: server.node_id: is 0: it must be 1 to 4294967295",
+            "line 3: server.node_id: 0 is out of range: must be between 1 and 4294967295",
         ),
         (
             "[http]\nmax_body = \"1B\"",
-            "line 3: http.max_body: is 1B: it must be 1KiB to 512MiB",
+            "line 3: http.max_body: 1B is out of range: must be between 1KiB and 512MiB",
         ),
         (
             "[http]\nlong_poll_timeout = \"1h\"",
-            "line 3: http.long_poll_timeout: is 1h: it must be 100ms to 5m",
+            "line 3: http.long_poll_timeout: 1h is out of range: must be between 100ms and 5m",
         ),
     ];
     for (lines, answer) in table {
@@ -453,7 +463,7 @@ fn a_value_out_of_bounds_is_answered_with_the_bounds() {
     for groups in ["0", "1025", "99999999999"] {
         let answers = errors(check(&CLUSTER.replace("groups = 16", &format!("groups = {groups}"))));
         assert!(
-            answers.len() == 1 && answers[0].ends_with("it must be 1 to 1024"),
+            answers.len() == 1 && answers[0].ends_with("must be between 1 and 1024"),
             "{answers:?}"
         );
     }
@@ -463,19 +473,19 @@ fn a_value_out_of_bounds_is_answered_with_the_bounds() {
 fn a_file_needs_its_version() {
     assert_eq!(
         warnings_of("[server]\nnode_id = 1"),
-        ["version: is missing, and taken for 1: write `version = 1` at the top of the file"]
+        ["version: not set, assuming 1: add `version = 1` at the top of the file"]
     );
     assert_eq!(warnings_of("version = 1\n[server]\nnode_id = 1"), [""; 0]);
     assert_eq!(
         errors(check("version = 2")),
-        ["line 1: version: this binary reads version 1, not 2: take the binary that wrote the file"]
+        ["line 1: version: unsupported version 2: this release supports only version 1"]
     );
 }
 
 #[test]
 fn a_syntax_error_is_reported_with_its_line() {
     let answers = errors_of("[server\nnode_id = 1");
-    assert!(answers[0].starts_with("line 2: this is not TOML: "), "{answers:?}");
+    assert!(answers[0].starts_with("line 2: invalid TOML: "), "{answers:?}");
     assert!(
         !errors_of("[server]\nnode_id = 1\nnode_id = 2").is_empty(),
         "a key given twice"
@@ -488,14 +498,14 @@ fn a_cluster_needs_a_name_and_a_bootstrap_node() {
     assert_eq!(
         errors_of("[cluster]"),
         [
-            "cluster.name: is missing: give the cluster a name, the same on every node",
-            "cluster.bootstrap_node_id: is missing: name the one node that may bootstrap the cluster, the same on every node",
+            "cluster.name: required in [cluster]: set the same name on every node",
+            "cluster.bootstrap_node_id: required in [cluster]: set it to the number of the bootstrap node, the same on every node",
         ]
     );
     let answers = errors(check(&CLUSTER.replace("\"prod\"", "\"a b\"")));
     assert_eq!(
         answers,
-        ["line 9: cluster.name: has up to 64 letters, digits, dots, dashes and underscores"]
+        ["line 9: cluster.name: invalid name \"a b\": use at most 64 letters, digits, dots, dashes and underscores"]
     );
 }
 
@@ -503,9 +513,7 @@ fn a_cluster_needs_a_name_and_a_bootstrap_node() {
 fn routes_require_an_advertised_address() {
     assert_eq!(
         errors(check(&CLUSTER.replace("advertise = \"10.0.0.1:4437\"", ""))),
-        [
-            "server.advertise: is missing: with cluster.routes, give the host and port at which the others reach this node"
-        ]
+        ["server.advertise: required with cluster.routes: set the HOST:PORT at which peers reach this node"]
     );
 }
 
@@ -519,21 +527,18 @@ fn routes_list_each_other_node_once() {
         .map(|answer| answer.replace("line 11: cluster.routes: ", ""))
         .collect::<Vec<_>>()
     };
-    assert_eq!(
-        with(r#"["a:1", "a:1"]"#),
-        ["a:1 is listed twice: list every other node once"]
-    );
+    assert_eq!(with(r#"["a:1", "a:1"]"#), ["a:1 is listed twice: remove the duplicate"]);
     assert_eq!(
         with(r#"["10.0.0.1:4437"]"#),
-        ["10.0.0.1:4437 is this node itself: list only the others"]
+        ["10.0.0.1:4437 is this node's own address: list only other nodes"]
     );
     assert_eq!(
         with(r#"["a", "0.0.0.0:1", "b:0", ":1"]"#),
         [
-            r#""a" has no port: write a host and a port, as in "10.0.0.2:4437""#,
-            r#""0.0.0.0:1" stands for every address of a machine, so others cannot connect to it: write a host and a port, as in "10.0.0.2:4437""#,
-            r#""b:0" has no port that others can connect to: write a host and a port, as in "10.0.0.2:4437""#,
-            r#"":1" has no host: write a host and a port, as in "10.0.0.2:4437""#,
+            r#""a" has no port: expected HOST:PORT, such as "10.0.0.2:4437""#,
+            r#""0.0.0.0:1" is a wildcard address, which peers cannot connect to: expected HOST:PORT, such as "10.0.0.2:4437""#,
+            r#""b:0" has an invalid port: expected HOST:PORT, such as "10.0.0.2:4437""#,
+            r#"":1" has an invalid host: expected HOST:PORT, such as "10.0.0.2:4437""#,
         ]
     );
     assert_eq!(with(r#"["[fd00::2]:4437", "node-3.example:4437"]"#), [""; 0]);
@@ -548,7 +553,7 @@ fn a_cluster_of_one_needs_itself_as_bootstrap_node() {
     assert_eq!(alone(1), [""; 0]);
     assert_eq!(
         alone(2),
-        ["cluster.routes: is empty, but node 1 bootstraps the cluster: list that node and the others"]
+        ["cluster.routes: required except on the bootstrap node (node 1): list at least one other node"]
     );
 }
 
@@ -557,9 +562,9 @@ fn contradicting_election_times_are_refused() {
     assert_eq!(
         errors_of("[raft]\nelection_min = \"900ms\"\nelection_max = \"900ms\""),
         [
-            "line 3: raft.election_min: is 900ms: at least twice raft.heartbeat (500ms), or one lost message starts an election",
-            "line 4: raft.election_max: is 900ms: more than raft.election_min (900ms), or candidates split the vote again and again",
-            "raft.lease: is 500ms: at most half of raft.election_min (900ms), or a former leader may serve stale reads",
+            "line 3: raft.election_min: 900ms is too short: must be at least twice raft.heartbeat (500ms), to tolerate a lost heartbeat",
+            "line 4: raft.election_max: 900ms is too short: must be greater than raft.election_min (900ms), to avoid repeated split votes",
+            "raft.lease: 500ms is too long: must be at most half of raft.election_min (900ms), to prevent stale reads",
         ]
     );
 }
@@ -569,10 +574,10 @@ fn contradicting_sizes_are_refused() {
     assert_eq!(
         errors_of("[http]\nmax_body = \"512MiB\"\n[raft]\nkeep_entries = 60000"),
         [
-            "http.max_inflight: is less than twice http.max_body (512MiB): a JSON body of that size would never be accepted",
-            "journal.segment: is 64MiB: at least http.max_body (512MiB) and 64KiB, or a body does not fit",
-            "journal.queue: is 64MiB: at least http.max_body (512MiB) and 64KiB, or a body does not fit",
-            "line 5: raft.keep_entries: is 60000: no more than raft.snapshot_entries (50000)",
+            "http.max_inflight: must be at least twice http.max_body (512MiB), because parsing a JSON body needs twice its size",
+            "journal.segment: 64MiB is too small: must be at least http.max_body (512MiB) plus 64KiB",
+            "journal.queue: 64MiB is too small: must be at least http.max_body (512MiB) plus 64KiB",
+            "line 5: raft.keep_entries: 60000 is too large: must not exceed raft.snapshot_entries (50000)",
         ]
     );
 }
@@ -592,8 +597,8 @@ fn the_largest_body_and_the_largest_segment_fit_the_journal() {
             "[http]\nmax_body = \"513MiB\"\nmax_inflight = \"2GiB\"\n[journal]\nsegment = \"1025MiB\"\nqueue = \"1GiB\""
         ),
         [
-            "line 3: http.max_body: is 513MiB: it must be 1KiB to 512MiB",
-            "line 6: journal.segment: is 1025MiB: it must be 64KiB to 1GiB",
+            "line 3: http.max_body: 513MiB is out of range: must be between 1KiB and 512MiB",
+            "line 6: journal.segment: 1025MiB is out of range: must be between 64KiB and 1GiB",
         ]
     );
 }
@@ -605,8 +610,7 @@ fn a_lease_is_at_most_half_of_the_election_timeout() {
     assert_eq!(
         errors_of("[raft]\nlease = \"501ms\""),
         [
-            "line 3: raft.lease: is 501ms: at most half of raft.election_min (1s), or a former leader may serve stale \
-          reads"
+            "line 3: raft.lease: 501ms is too long: must be at most half of raft.election_min (1s), to prevent stale reads"
         ]
     );
 }
@@ -636,8 +640,7 @@ fn a_cold_backend_needs_what_it_uses() {
     assert_eq!(
         errors(check(&CLUSTER.replace("backend = \"none\"", "backend = \"local\""))),
         [
-            "line 17: cold.backend: \"local\" is a folder that the other nodes cannot read: write \"none\", and the journal \
-          keeps everything"
+            "line 17: cold.backend: \"local\" is not supported in a cluster, because peers cannot read it: use \"s3\" or \"none\""
         ]
     );
     assert_eq!(errors_of("[cold]\nbackend = \"s3\"\n[s3]\nbucket = \"b\""), [""; 0]);
@@ -670,10 +673,10 @@ fn all_errors_are_reported_at_once() {
     assert_eq!(
         answers,
         [
-            "line 4: server.listn: is no setting: did you mean server.listen?",
-            "HOLDFAST_HTTP_CACHE: http.cache: is one of \"public\", \"private\"",
-            "line 3: server.node_id: is 0: it must be 1 to 4294967295",
-            "--listen: server.listen: \"localhost\" is no address to listen on: write an IP and a port, as in \"0.0.0.0:4437\"",
+            "line 4: server.listn: unknown setting: did you mean server.listen?",
+            "HOLDFAST_HTTP_CACHE: http.cache: expected one of \"public\", \"private\"",
+            "line 3: server.node_id: 0 is out of range: must be between 1 and 4294967295",
+            "--listen: server.listen: invalid listen address \"localhost\": expected IP:PORT, such as \"0.0.0.0:4437\"",
         ]
     );
 }

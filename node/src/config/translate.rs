@@ -26,7 +26,11 @@ impl Draft {
     ) {
         match meaning {
             Meaning::Setting(setting) => {
-                self.warn(location.clone(), key, format!("is read as {setting}: write that"));
+                self.warn(
+                    location.clone(),
+                    key,
+                    format!("translated this Ursula setting: rename it to {setting}"),
+                );
                 self.set(location, key, setting, Input::Toml(value));
             }
             // One warning for a section, not one for each line.
@@ -42,7 +46,7 @@ impl Draft {
             }
             Meaning::Peers => match peers(value) {
                 Some(peers) => self.peers = Some((location, peers)),
-                None => self.error(location, key, "is a list of tables, each with a node_id and a url"),
+                None => self.error(location, key, "expected a list of tables, each with node_id and url"),
             },
         }
     }
@@ -52,7 +56,7 @@ impl Draft {
         if self.is_translated("s3.endpoint") && !self.locations.contains_key("s3.addressing") {
             self.config.s3.addressing = S3Addressing::Path;
             let location = self.locations.get("s3.endpoint").cloned().unwrap_or(Location::Nowhere);
-            let message = "is taken for \"path\", which most stores other than AWS need: write that, or \"host\"";
+            let message = "not set, assuming \"path\", which most object stores other than AWS require: set it to \"path\" or \"host\"";
             self.warn(location, "s3.addressing", message);
         }
         if let Some((location, peers)) = self.peers.take() {
@@ -64,13 +68,13 @@ impl Draft {
     fn join_peers(&mut self, location: Location, peers: Vec<Peer>) {
         let key = "raft.peers";
         if self.config.cluster.is_some() {
-            let message = "repeats the members of the cluster: keep the section [cluster], and remove this";
+            let message = "conflicts with the [cluster] section: remove raft.peers";
             return self.error(location, key, message);
         }
         let node_id = self.config.server.node_id;
         let (own, others): (Vec<Peer>, Vec<Peer>) = peers.into_iter().partition(|peer| peer.node_id == node_id);
         let Some(own) = own.into_iter().next() else {
-            let message = format!("lacks node {node_id}, which is this one: give its number with --node-id");
+            let message = format!("does not list this node (node {node_id}): set the node number with --node-id");
             return self.error(location, key, message);
         };
         let Some(bootstrap_node_id) = others.iter().map(|peer| peer.node_id.min(node_id)).min() else {
@@ -82,8 +86,7 @@ impl Draft {
         cluster.bootstrap_node_id = bootstrap_node_id;
         cluster.routes = others.into_iter().map(|peer| peer.address).collect();
         let message = format!(
-            "is read as a section [cluster] with name = {CLUSTER_NAME:?}, bootstrap_node_id = {bootstrap_node_id} and routes, \
-             and as server.advertise: write those"
+            "translated this Ursula setting: replace it with server.advertise and a [cluster] section with name = {CLUSTER_NAME:?}, bootstrap_node_id = {bootstrap_node_id} and routes"
         );
         self.locations.insert("cluster.routes", location.clone());
         self.warn(location, key, message);

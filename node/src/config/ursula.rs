@@ -3,7 +3,7 @@
 use super::{setting, settings::SETTINGS};
 use Meaning::{Nothing, Peers, Setting};
 
-/// What a name in such a file meaning here.
+/// The Holdfast equivalent of an Ursula setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// This setting.
@@ -14,14 +14,13 @@ pub(super) enum Meaning {
     Peers,
 }
 
-const BOOTSTRAP: &str =
-    "has no effect: the node that cluster.bootstrap_node_id names bootstraps the cluster. Leave it out";
-const GROUPS: &str =
-    "has no effect: a group costs more here, and fewer are needed. Leave it out, or see cluster.groups";
-const ON_DISK: &str = "has no effect: data is on disk before it is acknowledged. Leave it out";
-const TUNING: &str = "has no counterpart: leave it out";
-const KEYED: &str = "has no counterpart: there are no keyed streams here. Leave it out";
-const COLD_TUNING: &str = "has no counterpart: leave it out, or see the section [cold]";
+const BOOTSTRAP: &str = "Ursula setting is ignored: remove it. cluster.bootstrap_node_id selects the bootstrap node";
+const GROUPS: &str = "Ursula setting is ignored: remove it. Holdfast needs fewer Raft groups; see cluster.groups";
+const ON_DISK: &str =
+    "Ursula setting is ignored: remove it. Writes are always synced to disk before they are acknowledged";
+const TUNING: &str = "Ursula setting is ignored: remove it";
+const KEYED: &str = "Ursula setting is ignored: remove it. Keyed streams are not supported";
+const COLD_TUNING: &str = "Ursula setting is ignored: remove it. Tiering is configured in [cold]";
 
 /// All names. That of a section stands for every name in it that isn't listed.
 pub(super) const NAMES: &[(&str, Meaning)] = &[
@@ -35,7 +34,7 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     ("keyed_state", Nothing(KEYED)),
     (
         "observability",
-        Nothing("has no counterpart: see [log], and GET /metrics. Leave it out"),
+        Nothing("Ursula setting is ignored: remove it. See [log], [traces] and GET /metrics"),
     ),
     ("raft.bootstrap_peer_connect", Nothing(TUNING)),
     ("raft.bootstrap_peer_probe", Nothing(TUNING)),
@@ -43,7 +42,7 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     ("raft.group_count", Nothing(GROUPS)),
     (
         "raft.groups",
-        Nothing("has no counterpart: every node holds every group. Leave it out"),
+        Nothing("Ursula setting is ignored: remove it. Every node replicates every group"),
     ),
     ("raft.grpc_reconnect_after_failures", Nothing(TUNING)),
     ("raft.init_membership", Nothing(BOOTSTRAP)),
@@ -61,7 +60,9 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     ("runtime", Nothing(TUNING)),
     (
         "server.admin_listen",
-        Nothing("has no counterpart: operators use the port for clients, or server.second_listen. Leave it out"),
+        Nothing(
+            "Ursula setting is ignored: remove it. The admin API is served on server.listen or server.second_listen",
+        ),
     ),
     ("server.cluster_listen", Setting("server.second_listen")),
     ("server.hot_payload_backend", Nothing(ON_DISK)),
@@ -70,8 +71,7 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     (
         "server.write_only_leader",
         Nothing(
-            "has no counterpart: leave it out. Every node answers reads, and with http.read_consistency = \"local\" a \
-             follower does so without asking the leader",
+            "Ursula setting is ignored: remove it. Every node serves reads; with http.read_consistency = \"local\", followers do not contact the leader",
         ),
     ),
     ("storage.cold", Nothing(COLD_TUNING)),
@@ -90,7 +90,7 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     ("storage.cold.s3.session_token", Setting("s3.session_token")),
     (
         "storage.snapshot",
-        Nothing("has no counterpart: snapshots of the log are made automatically. Leave it out"),
+        Nothing("Ursula setting is ignored: remove it. Raft snapshots are taken automatically"),
     ),
 ];
 

@@ -3,32 +3,32 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use node::access::{Misspelling, Right, Scope};
+use node::access::{Misspelling, Right, Scope, ScopeError};
 
 #[derive(Args)]
 pub(crate) struct CreateArgs {
-    /// A name for the token, unique in the file.
+    /// Token name, unique in the rule file.
     pub(super) name: String,
-    /// What it permits: read, append, create, delete, operate, metrics.
+    /// Permissions to grant: read, append, create, delete, operate, metrics.
     #[arg(long, value_name = "RIGHT,…", value_delimiter = ',', required = true)]
     pub(super) rights: Vec<Right>,
-    /// Limit it to a bucket ("chat") or a prefix ("chat/room-1/"). Can be repeated. Default: all streams.
+    /// Restrict the token to a bucket ("chat") or a prefix ("chat/room-1/"). Can be repeated. Default: all streams.
     #[arg(long, value_name = "STREAMS")]
     on: Vec<String>,
-    /// Limit it to exactly this stream ("inbox/ann"). Can be repeated, and combined with --on.
+    /// Restrict the token to exactly this stream ("inbox/ann"). Can be repeated, and combined with --on.
     #[arg(long, value_name = "STREAM")]
     stream: Vec<String>,
-    /// How long it is valid, as in "90days". Default: until it is revoked.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    /// Validity period, such as 90days. Default: no expiry.
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub(super) expires: Option<Duration>,
-    /// The rule file (`access.rules`). It is created if it does not exist.
+    /// Rule file (access.rules). It is created if it does not exist.
     #[arg(long, value_name = "FILE")]
     pub(super) file: PathBuf,
 }
 
 impl CreateArgs {
     /// The entries of `on` for the rule file, and warnings about them.
-    pub(super) fn scopes(&self) -> Result<(Vec<String>, Vec<String>), String> {
+    pub(super) fn scopes(&self) -> Result<(Vec<String>, Vec<String>), ScopeFlagError> {
         let mut scopes = Vec::new();
         let mut warnings = Vec::new();
         for text in &self.on {
@@ -50,10 +50,11 @@ impl CreateArgs {
             match Misspelling::of(text) {
                 Some(list @ Misspelling::List(_)) => return Err(reject("--stream", text, &list)),
                 Some(misspelling) => {
-                    return Err(format!(
-                        "--stream takes one name: {}",
-                        reject("--on", text, &misspelling)
-                    ));
+                    return Err(ScopeFlagError::NotOneStream(Box::new(reject(
+                        "--on",
+                        text,
+                        &misspelling,
+                    ))));
                 }
                 None => scopes.push(Scope::parse(&format!("={}", text.trim_start_matches('=')))?.to_string()),
             }
@@ -72,7 +73,20 @@ impl CreateArgs {
     }
 }
 
-fn reject(flag: &str, text: &str, misspelling: &Misspelling) -> String {
-    let remedy = misspelling.remedy("omit --on", |item| format!("{flag} {item}"), " ");
-    format!("{text:?} would be matched literally; {remedy}")
+/// Why a value of `--on` or `--stream` is rejected.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ScopeFlagError {
+    #[error(transparent)]
+    Invalid(#[from] ScopeError),
+    #[error("{text:?} would be matched literally; {remedy}")]
+    Misspelled { text: String, remedy: String },
+    #[error("--stream takes one name: {0}")]
+    NotOneStream(Box<Self>),
+}
+
+fn reject(flag: &str, text: &str, misspelling: &Misspelling) -> ScopeFlagError {
+    ScopeFlagError::Misspelled {
+        text: text.to_owned(),
+        remedy: misspelling.remedy("omit --on", |item| format!("{flag} {item}"), " "),
+    }
 }

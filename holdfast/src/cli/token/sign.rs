@@ -15,23 +15,23 @@ pub(crate) struct SignArgs {
     /// Sign with this PEM private key (RS256, ES256, ES384 or EdDSA, depending on its type).
     #[arg(long, value_name = "FILE")]
     pub(super) key: Option<PathBuf>,
-    /// The header `kid`.
+    /// Key id (the `kid` header).
     #[arg(long, value_name = "ID")]
     pub(super) key_id: Option<String>,
-    /// The claim `sub`.
+    /// Subject (the `sub` claim).
     #[arg(long, value_name = "USER")]
     subject: Option<String>,
-    /// Permissions for the claim `scope`, as in "read:chat append:=chat/room-1". Can be repeated.
+    /// Permissions (the `scope` claim), such as "read:chat append:=chat/room-1". Can be repeated.
     #[arg(long, value_name = "PERMISSIONS")]
     scope: Vec<String>,
-    /// The claim `iss`.
+    /// Issuer (the `iss` claim).
     #[arg(long)]
     issuer: Option<String>,
-    /// The claim `aud`.
+    /// Audience (the `aud` claim).
     #[arg(long)]
     audience: Option<String>,
-    /// How long the token is valid.
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = humantime::parse_duration)]
+    /// Validity period.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
     expires: Duration,
     /// An additional claim with a string value. Can be repeated.
     #[arg(long, value_name = "NAME=TEXT", value_parser = string_claim)]
@@ -42,12 +42,12 @@ pub(crate) struct SignArgs {
 }
 
 fn string_claim(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=TEXT, as in role=admin")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=TEXT, such as role=admin")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn json_claims(text: &str) -> Result<Map<String, Value>, String> {
-    serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
+fn json_claims(text: &str) -> serde_json::Result<Map<String, Value>> {
+    serde_json::from_str(text)
 }
 
 impl SignArgs {

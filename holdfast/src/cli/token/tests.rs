@@ -39,7 +39,7 @@ fn scopes(flags: &str) -> Result<(Vec<String>, Vec<String>), String> {
     let TokenCommand::Create(args) = parse(&format!("create a --rights read {flags} --file"), Path::new("-")) else {
         panic!("another command");
     };
-    args.scopes()
+    args.scopes().map_err(|error| error.to_string())
 }
 
 #[test]

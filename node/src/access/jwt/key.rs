@@ -4,8 +4,7 @@ use std::fmt;
 
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey};
 
-/// Shortest HMAC secret. A shorter one could be guessed offline from a single token.
-const SECRET_BYTES_MIN: usize = 32;
+use super::error::{KeyError, SECRET_BYTES_MIN, SecretError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Curve {
@@ -23,29 +22,25 @@ pub(super) enum PublicKey {
 
 impl PublicKey {
     /// From a big-endian modulus and exponent. Java-based issuers and DER put a zero sign byte in front.
-    pub(super) fn rsa(n: &[u8], e: &[u8]) -> Result<Self, String> {
+    pub(super) fn rsa(n: &[u8], e: &[u8]) -> Result<Self, KeyError> {
         let (n, e) = (without_leading_zeros(n), without_leading_zeros(e));
         let bits = n.len() * 8;
         if !(2048..=8192).contains(&bits) {
-            return Err(format!(
-                "an RSA key of {bits} bits is unsupported: use 2048 to 8192 bits"
-            ));
+            return Err(KeyError::RsaSize(bits));
         }
         if e.is_empty() {
-            return Err("the RSA exponent is zero".to_owned());
+            return Err(KeyError::RsaExponent);
         }
         let (n, e) = (n.to_vec(), e.to_vec());
         Ok(Self::Rsa { n, e })
     }
 
     /// From big-endian coordinates, which some issuers do not pad to the size of the curve.
-    pub(super) fn coordinates(curve: Curve, x: &[u8], y: &[u8]) -> Result<Self, String> {
+    pub(super) fn coordinates(curve: Curve, x: &[u8], y: &[u8]) -> Result<Self, KeyError> {
         let size: usize = if curve == Curve::P384 { 48 } else { 32 };
         let mut point = vec![4];
         for coordinate in [x, y].map(without_leading_zeros) {
-            let padding = size
-                .checked_sub(coordinate.len())
-                .ok_or("a coordinate is too long for its curve")?;
+            let padding = size.checked_sub(coordinate.len()).ok_or(KeyError::Point)?;
             point.resize(point.len() + padding, 0);
             point.extend(coordinate);
         }
@@ -53,10 +48,10 @@ impl PublicKey {
     }
 
     /// From an uncompressed point, or the 32 bytes of an Ed25519 key.
-    pub(super) fn point(curve: Curve, point: &[u8]) -> Result<Self, String> {
+    pub(super) fn point(curve: Curve, point: &[u8]) -> Result<Self, KeyError> {
         match (curve, point.len()) {
             (Curve::P256, 65) | (Curve::P384, 97) | (Curve::Ed25519, 32) => Ok(Self::Point(curve, point.to_vec())),
-            _ => Err(format!("the {curve:?} key is truncated or a compressed point")),
+            _ => Err(KeyError::Point),
         }
     }
 
@@ -92,21 +87,16 @@ impl Secret {
     ///
     /// # Errors
     /// If it is too short, or is a key in PEM or JWK format: anybody who knows a public key could sign with it.
-    pub fn new(text: &str) -> Result<Self, String> {
+    pub fn new(text: &str) -> Result<Self, SecretError> {
         let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         if text.contains("-----BEGIN") || text.contains("\"kty\"") || text.starts_with("ssh-") {
-            return Err("this is a key, not an HMAC secret: public keys belong in access.jwt_keys".to_owned());
+            return Err(SecretError::Key);
         }
         if text.starts_with("https://") || text.starts_with("http://") {
-            return Err(
-                "this is a URL, not an HMAC secret: the URL of a key set belongs in access.jwt_keys".to_owned(),
-            );
+            return Err(SecretError::Url);
         }
         if text.len() < SECRET_BYTES_MIN {
-            return Err(format!(
-                "the secret has {} bytes, but needs at least {SECRET_BYTES_MIN}: generate one with `openssl rand -hex 32`",
-                text.len()
-            ));
+            return Err(SecretError::TooShort(text.len()));
         }
         Ok(Self(text.as_bytes().to_vec()))
     }

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::{
     JwtError,
+    error::{KeyError, KeySetError},
     key::{Curve, PublicKey},
     pem,
 };
@@ -32,17 +33,14 @@ struct Key {
 pub(in crate::access) struct KeySet(Vec<Key>);
 
 impl KeySet {
-    pub(in crate::access) fn parse(text: &str) -> Result<Self, String> {
+    pub(in crate::access) fn parse(text: &str) -> Result<Self, KeySetError> {
         let text = text.trim_start_matches('\u{feff}').trim_start();
         let candidates = if text.starts_with(['{', '[']) {
-            let json = serde_json::from_str(text).map_err(|error| format!("the key set is invalid JSON: {error}"))?;
-            json_keys(&json)?
+            json_keys(&serde_json::from_str(text)?)?
         } else if text.contains(pem::BEGIN) {
             pem_keys(None, text)
         } else {
-            return Err(
-                "expected a JWKS ({\"keys\": [...]}) or a PEM public key (-----BEGIN PUBLIC KEY-----)".to_owned(),
-            );
+            return Err(KeySetError::UnknownFormat);
         };
         let mut keys = Vec::new();
         let mut reasons = Vec::new();
@@ -55,8 +53,8 @@ impl KeySet {
         }
         match (keys.is_empty(), reasons.is_empty()) {
             (false, _) => Ok(Self(keys)),
-            (true, true) => Err("the key set is empty".to_owned()),
-            (true, false) => Err(format!("no usable public key: {}", reasons.join("; "))),
+            (true, true) => Err(KeySetError::Empty),
+            (true, false) => Err(KeySetError::NoUsableKey(reasons)),
         }
     }
 
@@ -93,7 +91,7 @@ fn key_id(value: &Value) -> Option<String> {
     }
 }
 
-fn json_keys(json: &Value) -> Result<Vec<Result<Key, String>>, String> {
+fn json_keys(json: &Value) -> Result<Vec<Result<Key, KeyError>>, KeySetError> {
     if let Some(list) = json["keys"].as_array().or(json.as_array()) {
         return Ok(list.iter().map(jwk).collect());
     }
@@ -101,21 +99,21 @@ fn json_keys(json: &Value) -> Result<Vec<Result<Key, String>>, String> {
         return Ok(vec![jwk(json)]);
     }
     if let Some(url) = json["jwks_uri"].as_str() {
-        return Err(format!(
-            "this is an OpenID discovery document, not a key set: use its jwks_uri, {url:?}"
-        ));
+        return Err(KeySetError::Discovery {
+            jwks_uri: url.to_owned(),
+        });
     }
     // Firebase publishes a map from key id to certificate.
     let entries = json.as_object().into_iter().flatten();
     let keys = entries.flat_map(|(id, value)| pem_keys(Some(id), value.as_str().unwrap_or_default()));
     let keys: Vec<_> = keys.collect();
     if keys.is_empty() {
-        return Err("this is not a JWKS: the list \"keys\" is missing".to_owned());
+        return Err(KeySetError::NotAKeySet);
     }
     Ok(keys)
 }
 
-fn pem_keys(id: Option<&str>, text: &str) -> Vec<Result<Key, String>> {
+fn pem_keys(id: Option<&str>, text: &str) -> Vec<Result<Key, KeyError>> {
     let keys = pem::blocks(text).into_iter().map(|block| {
         Ok(Key {
             id: id.map(str::to_owned),
@@ -131,9 +129,9 @@ fn member<'a>(jwk: &'a Value, name: &str) -> Option<&'a str> {
     jwk[name].as_str().filter(|text| !text.is_empty())
 }
 
-fn jwk(jwk: &Value) -> Result<Key, String> {
+fn jwk(jwk: &Value) -> Result<Key, KeyError> {
     if let Some(usage) = member(jwk, "use").filter(|usage| !usage.eq_ignore_ascii_case("sig")) {
-        return Err(format!("a key has use {usage:?} instead of \"sig\""));
+        return Err(KeyError::Use(usage.to_owned()));
     }
     let may_verify = match &jwk["key_ops"] {
         Value::Null => true,
@@ -142,7 +140,7 @@ fn jwk(jwk: &Value) -> Result<Key, String> {
         operation => operation == "verify",
     };
     if !may_verify {
-        return Err("a key's key_ops lacks \"verify\"".to_owned());
+        return Err(KeyError::Operations);
     }
     let public = jwk_material(jwk)?;
     let algorithm = member(jwk, "alg").map(|name| {
@@ -152,7 +150,7 @@ fn jwk(jwk: &Value) -> Result<Key, String> {
             .parse()
             .ok()
             .filter(|algorithm| public.supports(*algorithm));
-        algorithm.ok_or_else(|| format!("alg {name:?} is not a supported signature algorithm for its key"))
+        algorithm.ok_or_else(|| KeyError::Algorithm(name.to_owned()))
     });
     Ok(Key {
         id: key_id(&jwk["kid"]),
@@ -161,29 +159,24 @@ fn jwk(jwk: &Value) -> Result<Key, String> {
     })
 }
 
-fn jwk_material(jwk: &Value) -> Result<PublicKey, String> {
-    let bytes = |name: &str| {
-        let decoded = member(jwk, name).and_then(base64);
-        decoded.ok_or_else(|| format!("a key's {name} is missing or not base64"))
-    };
+fn jwk_material(jwk: &Value) -> Result<PublicKey, KeyError> {
+    let bytes = |name: &'static str| member(jwk, name).and_then(base64).ok_or(KeyError::Member(name));
     let certificate = jwk["x5c"][0].as_str().or_else(|| member(jwk, "x5c"));
     let has_parameters = member(jwk, "n").or_else(|| member(jwk, "x")).is_some();
     let key_type = member(jwk, "kty").unwrap_or_default();
     if key_type == "oct" {
-        return Err("a symmetric key (kty \"oct\") is never taken from a key set: use access.jwt_secret".to_owned());
+        return Err(KeyError::Symmetric);
     }
     if let Some(certificate) = certificate.filter(|_| !has_parameters) {
-        return pem::certificate_key(&base64(certificate).ok_or("a key's x5c is not base64")?);
+        return pem::certificate_key(&base64(certificate).ok_or(KeyError::Member("x5c"))?);
     }
     match (key_type, member(jwk, "crv").unwrap_or_default()) {
         ("RSA", _) => PublicKey::rsa(&bytes("n")?, &bytes("e")?),
         ("EC", "P-256") => PublicKey::coordinates(Curve::P256, &bytes("x")?, &bytes("y")?),
         ("EC", "P-384") => PublicKey::coordinates(Curve::P384, &bytes("x")?, &bytes("y")?),
         ("OKP", "Ed25519") => PublicKey::point(Curve::Ed25519, &bytes("x")?),
-        ("EC" | "OKP", curve) => Err(format!(
-            "the curve {curve:?} is unsupported: use P-256, P-384 or Ed25519"
-        )),
-        _ => Err(format!("the key type {key_type:?} is unsupported: use RSA, EC or OKP")),
+        ("EC" | "OKP", curve) => Err(KeyError::Curve(curve.to_owned())),
+        _ => Err(KeyError::KeyType(key_type.to_owned())),
     }
 }
 

@@ -3,6 +3,7 @@
 //! The key determines the algorithm family. HMAC uses only the configured secret, and the key set holds only public keys, so a public key
 //! can never serve as a secret. Header parameters that supply keys (`jwk`, `jku`, `x5u`, `x5c`) are ignored.
 
+mod error;
 mod key;
 mod key_set;
 mod options;
@@ -19,6 +20,7 @@ use jsonwebtoken::{
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+pub use error::{KeyError, KeySetError, SecretError, SigningError};
 pub use key::Secret;
 pub(super) use key_set::KeySet;
 pub use options::JwtOptions;
@@ -54,7 +56,7 @@ pub enum JwtError {
     #[error("the token's signature does not match access.jwt_secret")]
     WrongSecret,
     /// It has expired.
-    #[error("the token has expired: get a new one")]
+    #[error("the token has expired: request a new one")]
     Expired,
     /// Its `nbf` is in the future.
     #[error("the token is not valid yet: compare the clocks of the issuer and this node")]

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use super::key::Secret;
+use super::{error::SecretError, key::Secret};
 use crate::{access::claims::SCOPE_CLAIMS, config};
 
 /// How tokens are verified, and where their permissions are.
@@ -46,9 +46,8 @@ impl Default for JwtOptions {
 
 impl JwtOptions {
     /// `None` if the settings have neither keys nor a secret.
-    pub(in crate::access) fn from_config(config: &config::Access) -> Result<Option<Self>, String> {
-        let secret = config.jwt_secret.as_deref().map(Secret::new).transpose();
-        let secret = secret.map_err(|error| format!("access.jwt_secret: {error}"))?;
+    pub(in crate::access) fn from_config(config: &config::Access) -> Result<Option<Self>, SecretError> {
+        let secret = config.jwt_secret.as_deref().map(Secret::new).transpose()?;
         if secret.is_none() && config.jwt_keys.is_none() {
             return Ok(None);
         }

@@ -11,16 +11,22 @@ use x509_parser::{
     x509::SubjectPublicKeyInfo,
 };
 
-use super::key::{Curve, PublicKey};
+use super::{
+    error::KeyError,
+    key::{Curve, PublicKey},
+};
 
 pub(super) const BEGIN: &str = "-----BEGIN ";
 
-fn corrupt<E>(_: E) -> String {
-    "a key or certificate is truncated or corrupt".to_owned()
+fn corrupt<E>(_: E) -> KeyError {
+    KeyError::Corrupt
 }
 
 /// The blocks in a text. Line breaks may be missing, or be `\n` escapes as in `.env` files.
-pub(super) fn blocks(text: &str) -> Vec<Result<Pem, String>> {
+///
+/// Markers are therefore recognized anywhere in a line. The loader of TLS files cannot share this: it must skip a certificate that is
+/// commented out.
+pub(super) fn blocks(text: &str) -> Vec<Result<Pem, KeyError>> {
     let text = text.replace("\\r", "").replace("\\n", "\n");
     let lines = text.split("-----").map(|part| {
         if part.starts_with("BEGIN ") || part.starts_with("END ") {
@@ -34,25 +40,23 @@ pub(super) fn blocks(text: &str) -> Vec<Result<Pem, String>> {
     blocks.map(|block| block.map_err(corrupt)).collect()
 }
 
-pub(super) fn public_key(block: &Pem) -> Result<PublicKey, String> {
+pub(super) fn public_key(block: &Pem) -> Result<PublicKey, KeyError> {
     let der = &block.contents;
     match block.label.as_str() {
         "PUBLIC KEY" => subject_public_key(&SubjectPublicKeyInfo::from_der(der).map_err(corrupt)?.1),
         "RSA PUBLIC KEY" => rsa_key(der),
         "CERTIFICATE" => certificate_key(der),
-        label if label.ends_with("PRIVATE KEY") => {
-            Err("this is a private key: extract the public key with `openssl pkey -in KEY -pubout`".to_owned())
-        }
-        label => Err(format!("a PEM block {label:?} is not a public key")),
+        label if label.ends_with("PRIVATE KEY") => Err(KeyError::Private),
+        label => Err(KeyError::PemLabel(label.to_owned())),
     }
 }
 
-pub(super) fn certificate_key(der: &[u8]) -> Result<PublicKey, String> {
+pub(super) fn certificate_key(der: &[u8]) -> Result<PublicKey, KeyError> {
     let (_, certificate) = X509Certificate::from_der(der).map_err(corrupt)?;
     subject_public_key(certificate.public_key())
 }
 
-fn subject_public_key(info: &SubjectPublicKeyInfo<'_>) -> Result<PublicKey, String> {
+fn subject_public_key(info: &SubjectPublicKeyInfo<'_>) -> Result<PublicKey, KeyError> {
     let key = &info.subject_public_key.data;
     let key_type = &info.algorithm.algorithm;
     let curve = info
@@ -70,11 +74,11 @@ fn subject_public_key(info: &SubjectPublicKeyInfo<'_>) -> Result<PublicKey, Stri
     } else if curve == Some(OID_NIST_EC_P384) {
         PublicKey::point(Curve::P384, key)
     } else {
-        Err("the key type or curve is unsupported: use RSA, P-256, P-384 or Ed25519".to_owned())
+        Err(KeyError::Unsupported)
     }
 }
 
-fn rsa_key(der: &[u8]) -> Result<PublicKey, String> {
+fn rsa_key(der: &[u8]) -> Result<PublicKey, KeyError> {
     let (_, key) = RSAPublicKey::from_der(der).map_err(corrupt)?;
     PublicKey::rsa(key.modulus, key.exponent)
 }

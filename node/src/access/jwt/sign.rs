@@ -4,6 +4,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::Value;
 
 use super::{
+    error::SigningError,
     key::Secret,
     pem,
     provider::{self, Signing},
@@ -26,15 +27,13 @@ impl SigningKey {
     ///
     /// # Errors
     /// If the text has no supported, unencrypted private key.
-    pub fn from_pem(text: &str) -> Result<Self, String> {
+    pub fn from_pem(text: &str) -> Result<Self, SigningError> {
         if text.contains("ENCRYPTED") {
-            return Err("the private key has a passphrase: decrypt it with `openssl pkey -in KEY`".to_owned());
+            return Err(SigningError::Encrypted);
         }
         let blocks: Vec<_> = pem::blocks(text).into_iter().collect::<Result<_, _>>()?;
         let block = blocks.iter().find(|block| block.label.ends_with("PRIVATE KEY"));
-        let der = &block
-            .ok_or("expected a PEM private key (-----BEGIN PRIVATE KEY-----)")?
-            .contents;
+        let der = &block.ok_or(SigningError::NoPrivateKey)?.contents;
         let candidates = [
             Self::new(Algorithm::RS256, EncodingKey::from_rsa_der(der)),
             Self::new(Algorithm::ES256, EncodingKey::from_ec_der(der)),
@@ -44,9 +43,7 @@ impl SigningKey {
         let usable = candidates
             .into_iter()
             .find(|signer| Signing::new(signer.algorithm, &signer.key).is_some());
-        usable.ok_or_else(|| {
-            "the private key is unsupported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519".to_owned()
-        })
+        usable.ok_or(SigningError::Unsupported)
     }
 
     fn new(algorithm: Algorithm, key: EncodingKey) -> Self {
@@ -58,9 +55,9 @@ impl SigningKey {
     ///
     /// # Errors
     /// If the algorithm needs random numbers, and the system has none.
-    pub fn sign(&self, key_id: Option<&str>, claims: &Value) -> Result<String, String> {
+    pub fn sign(&self, key_id: Option<&str>, claims: &Value) -> Result<String, SigningError> {
         let mut header = Header::new(self.algorithm);
         header.kid = key_id.map(str::to_owned);
-        jsonwebtoken::encode(&header, claims, &self.key).map_err(|error| format!("signing failed: {error}"))
+        Ok(jsonwebtoken::encode(&header, claims, &self.key)?)
     }
 }

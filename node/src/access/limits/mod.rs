@@ -186,8 +186,8 @@ impl Accounts {
     pub fn admit(&self, account: &Account, limits: &Limits, now: Instant) -> Result<(), LimitReached> {
         self.with(account, |used| {
             let rates = [
-                ("requests a second", &mut used.requests, limits.requests),
-                ("bytes a second", &mut used.bytes, limits.bytes),
+                ("requests per second", &mut used.requests, limits.requests),
+                ("bytes per second", &mut used.bytes, limits.bytes),
             ];
             for (what, rate, limit) in rates {
                 Rate::set(rate, limit, now);

@@ -82,7 +82,7 @@ fn bytes_are_taken_after_the_fact() {
     assert!(node.admit(&CHAT(), &limits, start).is_ok());
     let wait = node.take_bytes(&CHAT(), &limits, 250, start);
     let reached = node.admit(&CHAT(), &limits, start).unwrap_err();
-    assert_eq!((reached.what, reached.limit), ("bytes a second", 100));
+    assert_eq!((reached.what, reached.limit), ("bytes per second", 100));
     assert_eq!(wait, Some(reached.retry_after));
     assert!(reached.retry_after > Duration::from_secs(2) && reached.retry_after < Duration::from_millis(2100));
     assert!(node.admit(&CHAT(), &limits, start + reached.retry_after).is_ok());

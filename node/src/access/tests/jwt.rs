@@ -215,7 +215,7 @@ fn unsafe_secrets_are_rejected() {
         ),
     ];
     for (secret, expected) in table {
-        let error = Secret::new(&secret).expect_err(expected);
+        let error = Secret::new(&secret).expect_err(expected).to_string();
         assert!(error.contains(expected) && !error.contains(&secret), "{error}");
     }
 }

@@ -101,7 +101,7 @@ fn a_set_without_a_usable_key_is_explained_and_replaces_nothing() {
     ];
     let access = with_keys(RSA_PUBLIC);
     for (keys, expected) in table {
-        let error = access.set_keys(&keys).expect_err(&keys);
+        let error = access.set_keys(&keys).expect_err(&keys).to_string();
         assert!(error.contains(expected), "{error}");
     }
     assert_eq!(rejection(&access, &sign(RSA, None, json!({}))), None);

@@ -7,12 +7,17 @@ use tokio::sync::oneshot;
 
 use super::*;
 
+type FetchError = Box<dyn std::error::Error>;
+
 fn key(name: &str, id: &str) -> String {
     jwks(&[jwk(name, json!({ "kid": id }))])
 }
 
 async fn fetch(access: &Access, keys: String) {
-    access.refresh_keys(ready(Ok(keys))).await.expect("usable keys");
+    access
+        .refresh_keys(ready(Ok::<_, FetchError>(keys)))
+        .await
+        .expect("usable keys");
 }
 
 fn run(test: impl AsyncFnOnce(&Access)) {
@@ -44,7 +49,8 @@ fn a_request_waits_for_a_fetch_that_starts_after_it() {
         run(async |access| {
             fetch(access, key("rsa", "old")).await;
             let (respond, response) = oneshot::channel();
-            let mut in_flight = pin!(access.refresh_keys(response.map(|keys| Ok(keys.expect("a response")))));
+            let mut in_flight =
+                pin!(access.refresh_keys(response.map(|keys| Ok::<_, FetchError>(keys.expect("a response")))));
             assert!((&mut in_flight).now_or_never().is_none());
 
             let token = sign(&ed25519(), key_id, json!({}));
@@ -66,7 +72,7 @@ fn a_request_waits_for_a_fetch_that_starts_after_it() {
 fn an_unknown_key_is_rejected_only_after_a_successful_fetch() {
     for (response, expected) in [
         (Ok(key("rsa", "a")), JwtError::UnknownKey.into()),
-        (Err("unreachable".to_owned()), Denied::KeysUnavailable),
+        (Err(FetchError::from("unreachable")), Denied::KeysUnavailable),
         (Ok("<html>".to_owned()), Denied::KeysUnavailable),
     ] {
         run(async |access| {

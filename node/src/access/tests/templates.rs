@@ -130,16 +130,16 @@ fn an_ambiguous_rule_is_rejected_with_the_correct_spelling() {
         (on("users/{{sub}}/"), "{CLAIM}"),
         (on("users/{sub/"), "{CLAIM}"),
         (on("users/{}/"), "{CLAIM}"),
-        (on("/users/{sub}/"), "names no streams"),
-        (on("=users/{sub}/"), "names no streams"),
-        (on("users/../{sub}/"), "names no streams"),
+        (on("/users/{sub}/"), "matches no valid stream name"),
+        (on("=users/{sub}/"), "matches no valid stream name"),
+        (on("users/../{sub}/"), "matches no valid stream name"),
         (on("a").replace("read", "operate"), "whole cluster"),
         (on("a").replace("when = 'authenticated'", ""), "write when ="),
-        (rule("{}", "'all'"), "names no claim"),
+        (rule("{}", "'all'"), "lists no claim"),
         (rule("{ role = [] }", "'all'"), "non-empty list"),
     ];
     for (rules, expected) in table {
-        let error = Rules::parse(&rules).expect_err(&rules);
+        let error = Rules::parse(&rules).expect_err(&rules).to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
