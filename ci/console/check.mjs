@@ -83,16 +83,16 @@ async function lists(node) {
   await button(page, "Show more").click();
   await shows(page, "tbody", "other");
   assert.equal(await page.locator("tbody tr").count(), 131);
-  await page.getByLabel("Names that begin with").fill("item-12");
+  await page.getByLabel("Filter by prefix").fill("item-12");
   await until(async () => await page.locator("tbody tr").count() === 10);
   await page.reload();
   await until(async () => await page.locator("tbody tr").count() === 10);
   await picture(page, "bucket");
-  await page.getByLabel("Names that begin with").fill("nothing");
-  await shows(page, "main", "No name begins with this.");
+  await page.getByLabel("Filter by prefix").fill("nothing");
+  await shows(page, "main", "No names match this prefix.");
   await button(page, "Delete bucket").click();
   await button(page.getByRole("dialog"), "Delete bucket").click();
-  await shows(page, page.getByRole("dialog"), "This bucket still has streams.");
+  await shows(page, page.getByRole("dialog"), "The bucket is not empty.");
   await button(page, "Cancel").click();
   await page.getByRole("link", { name: "Streams" }).first().click();
   await shows(page, "tbody", /shelf\s+131/);
@@ -122,7 +122,7 @@ async function oneStream(node) {
 
   await button(page, "Close stream").click();
   await button(page.getByRole("dialog"), "Close stream").click();
-  await shows(page, "main", "This stream is closed: nothing can be appended.");
+  await shows(page, "main", "This stream is closed and accepts no more appends.");
   await shows(page, "dl", /State\s+closed/);
   assert.equal(await button(page, "Append").count(), 0);
 
@@ -143,7 +143,7 @@ async function messages(node) {
   await shows(page, ".content", '{"id": 12345678901234567890, "10": "a", "2": ["b", null]}');
   await page.getByLabel("Append JSON").fill('{"text": ');
   await button(page, "Append").click();
-  await shows(page, "main", "This is not valid JSON");
+  await shows(page, "main", "Invalid JSON");
   await page.getByLabel("Append JSON").fill('[{"text":"one"},{"text":"<b>two</b>"}]');
   await button(page, "Append").click();
   await shows(page, ".content", '{"text": "one"}\n{"text": "<b>two</b>"}');
@@ -223,13 +223,13 @@ async function tokens(node) {
   await node.call("PUT", "/v1/stream/private/room", "secret\n", { ...TEXT, authorization: `Bearer ${all}` });
 
   const page = await node.open("", { expected: /status of (401|403|429)/ });
-  await shows(page, "main", "This needs a token.");
+  await shows(page, "main", "Authentication required.");
   await picture(page, "token");
-  const use = async (token) => { await page.getByLabel("Token").fill(token); await button(page, "Use this token").click(); };
+  const use = async (token) => { await page.getByLabel("Token").fill(token); await button(page, "Sign in").click(); };
   await use("with blanks");
-  await shows(page, "main", "A token has only letters");
+  await shows(page, "main", "Invalid token: it must consist of");
   await use("hf_unknown");
-  await shows(page, "main", "This token is not known here.");
+  await shows(page, "main", "Unknown token");
   await use(reader);
   await shows(page, "tbody", "chat");
   assert.doesNotMatch(await page.locator("tbody").innerText(), /private/);
@@ -238,26 +238,26 @@ async function tokens(node) {
   await shows(page, ".content", "hello");
   await page.getByLabel("Append text").fill("more");
   await button(page, "Append").click();
-  await shows(page, "main", "The token lacks the right to append here.");
+  await shows(page, "main", "Access denied. Missing permission: append:=chat/room");
   await picture(page, "forbidden");
   for (const section of ["Cluster", "Rates"]) {
     await page.getByRole("link", { name: section }).click();
-    await shows(page, "main", /The token lacks the right to .* Sign out to use another token\./);
+    await shows(page, "main", /Missing permission: metrics\. Sign out to use another token\./);
   }
   await page.reload();
-  await shows(page, "main", "The token lacks the right to");
+  await shows(page, "main", "Missing permission: metrics");
   // It is in the storage of this tab, and nowhere else.
   const places = await page.evaluate(() =>
     JSON.stringify([location.href, document.documentElement.outerHTML, document.cookie, { ...localStorage }]));
   assert(!places.includes(reader), "the page tells the token");
   assert(JSON.stringify(await page.evaluate(() => ({ ...sessionStorage }))).includes(reader));
   await button(page, "Sign out").click();
-  await shows(page, "main", "This needs a token.");
+  await shows(page, "main", "Authentication required.");
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
   await use(all);
   await shows(page, "main", "Live readers");
   await page.getByRole("link", { name: "Cluster" }).click();
-  await shows(page, "main", "Everything works");
+  await shows(page, "main", "Healthy");
 
   // Everybody may read now, and the bucket "full" takes one stream: a dialog asks for the token, then tells the limit.
   appendFileSync(join(node.folder, "access.toml"), '[anonymous]\non = "all"\nrights = ["read"]\n[[bucket]]\nname = "full"\nstreams = 1\n');
@@ -269,9 +269,9 @@ async function tokens(node) {
   await button(page, "New stream").click();
   await page.getByLabel("Name", { exact: true }).fill("second");
   await button(page, "Create stream").click();
-  await shows(page, page.getByRole("dialog"), "This needs a token.");
+  await shows(page, page.getByRole("dialog"), "Authentication required.");
   await use(all);
-  await shows(page, page.getByRole("dialog"), "Now try again with this token.");
+  await shows(page, page.getByRole("dialog"), "Signed in. Submit the form again.");
   await button(page, "Create stream").click();
   await shows(page, page.getByRole("dialog"), "the quota of 1 streams is full");
   await picture(page, "limit");
@@ -280,7 +280,7 @@ async function tokens(node) {
 
 async function cluster(node) {
   const single = await node.open("#/cluster");
-  await shows(single, "main", "This node works on its own, with 4 groups.");
+  await shows(single, "main", "This is a single node with 4 groups.");
   await picture(single, "one-node");
   assert.deepEqual(single.errors, []);
 
@@ -301,13 +301,13 @@ routes = ${JSON.stringify(others)}
   }
   await Promise.all(nodes.map((member) => member.start()));
   const page = await nodes[0].open("#/cluster", { expected: /status of 503/ });
-  await shows(page, "main", "All 3 nodes answer, and each of the 4 groups has a leader.");
+  await shows(page, "main", "All 3 nodes are reachable, and each of the 4 groups has a leader.");
   await nodes[2].process.kill();
   await shows(page, ".bad", "Node 3 does not answer");
-  await shows(page, "tbody", /Node 3[\s\S]*does not answer/);
+  await shows(page, "tbody", /Node 3[\s\S]*unreachable/);
   await picture(page, "cluster");
   await nodes[1].process.kill();
-  await shows(page, ".bad", /Node 2 does not answer|list of nodes can't be read/);
+  await shows(page, ".bad", /Node 2 does not answer|Cannot list the nodes/);
   await shows(page, "tbody", "Node 2");
   await nodes[0].process.kill();
   return page;
@@ -321,8 +321,8 @@ async function rates(node) {
   const chart = (title) => page.getByRole("figure").filter({ has: page.getByRole("heading", { name: title }) });
   await shows(page, chart("Requests"), /all [\d.,]+\/s/);
   await shows(page, chart("Appends"), /[1-9][\d.,]*\/s/);
-  await shows(page, chart("Written to disk"), /[1-9]\d* (KiB|MiB)\/s/);
-  await shows(page, chart("Time to answer writes"), /median [\d.]+ ms/);
+  await shows(page, chart("Journal writes"), /[1-9]\d* (KiB|MiB)\/s/);
+  await shows(page, chart("Write latency"), /median [\d.]+ ms/);
   await load;
   assert.match(await chart("Appends").locator("path").first().getAttribute("d"), /^M.*L.*L/);
   await picture(page, "rates");
@@ -335,11 +335,11 @@ async function nodeAway(node) {
   const page = await node.open("#/stream/chat/room", { expected: /ERR_|status of 503/ });
   await shows(page, ".content", "before");
   await node.process.kill();
-  await shows(page, "#trouble", "The node does not answer. This page goes on by itself as soon as it can.");
+  await shows(page, "#trouble", "The node is unreachable. Retrying automatically.");
   await picture(page, "node-away");
   await page.getByLabel("Append text").fill("lost");
   await button(page, "Append").click();
-  await shows(page, "form.append", "The node does not answer.");
+  await shows(page, "form.append", "The node is unreachable.");
   await node.start();
   await until(() => page.locator("#trouble").isHidden());
   await node.call("POST", "/v1/stream/chat/room", "after\n");
@@ -351,16 +351,16 @@ async function nodeAway(node) {
 
 async function goneThings(node) {
   const page = await node.open("#/stream/gone/stream", { expected: /status of 404/ });
-  await shows(page, "main", "There is no such stream.");
+  await shows(page, "main", "Stream not found.");
   await page.goto(`${node.url}/#/bucket/gone`);
-  await shows(page, "main", "There is no such bucket.");
+  await shows(page, "main", "Bucket not found.");
   await page.goto(`${node.url}/#/nonsense/%ff`);
-  await shows(page, "main", "This address names nothing here.");
+  await shows(page, "main", "Page not found.");
   await node.call("PUT", "/v1/stream/soon/gone", "x");
   await page.goto(`${node.url}/#/stream/soon/gone`);
   await shows(page, ".content", "x");
   await node.call("DELETE", "/v1/stream/soon/gone");
-  await shows(page, "main", "There is no such stream. It may have been deleted");
+  await shows(page, "main", "Stream not found. It may have been deleted");
   return page;
 }
 
@@ -434,7 +434,7 @@ async function phone(node) {
     page = await node.open("", { colorScheme, viewport: { width: 360, height: 740 } });
     for (const [name, hash] of Object.entries(views)) {
       await page.goto(`${node.url}/#/${hash}`);
-      await shows(page, "main", { stream: "a small screen", cluster: "Everything works", rates: "Requests" }[name] ?? "small");
+      await shows(page, "main", { stream: "a small screen", cluster: "Healthy", rates: "Requests" }[name] ?? "small");
       for (const width of [360, 640]) {
         await page.setViewportSize({ width, height: 740 });
         const wide = await page.evaluate(() => document.documentElement.scrollWidth);

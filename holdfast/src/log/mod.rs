@@ -181,7 +181,8 @@ fn current_directives(directive: &str) -> String {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FilterError {
     #[error(
-        "log.filter: unknown level {0:?}: use error, warn, info, debug or trace, optionally per module, such as \"info,node::replication=debug\""
+        "log.filter: unknown level {0:?}: use error, warn, info, debug or trace, optionally per module, such as \
+         \"info,node::replication=debug\""
     )]
     UnknownLevel(String),
     #[error("log.filter: {0}")]

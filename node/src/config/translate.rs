@@ -86,7 +86,8 @@ impl Draft {
         cluster.bootstrap_node_id = bootstrap_node_id;
         cluster.routes = others.into_iter().map(|peer| peer.address).collect();
         let message = format!(
-            "translated this Ursula setting: replace it with server.advertise and a [cluster] section with name = {CLUSTER_NAME:?}, bootstrap_node_id = {bootstrap_node_id} and routes"
+            "translated this Ursula setting: replace it with server.advertise and a [cluster] section with name = \
+             {CLUSTER_NAME:?}, bootstrap_node_id = {bootstrap_node_id} and routes"
         );
         self.locations.insert("cluster.routes", location.clone());
         self.warn(location, key, message);

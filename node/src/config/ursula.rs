@@ -71,7 +71,8 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     (
         "server.write_only_leader",
         Nothing(
-            "Ursula setting is ignored: remove it. Every node serves reads; with http.read_consistency = \"local\", followers do not contact the leader",
+            "Ursula setting is ignored: remove it. Every node serves reads; with http.read_consistency = \"local\", \
+             followers do not contact the leader",
         ),
     ),
     ("storage.cold", Nothing(COLD_TUNING)),

@@ -247,7 +247,8 @@ fn cors_origins(origins: &[String], found: &mut Violations) {
         let is_legal = |b: u8| b.is_ascii_graphic() && !b.is_ascii_uppercase() && !b"/?#@,*".contains(&b);
         if host.is_empty() || !host.bytes().all(is_legal) || !origin.bytes().all(|b| b.is_ascii_graphic()) {
             let message = format!(
-                "invalid origin {origin:?}: expected SCHEME://HOST[:PORT] in lower case and without a trailing slash, such as \"https://example.org\""
+                "invalid origin {origin:?}: expected SCHEME://HOST[:PORT] in lower case and without a trailing slash, \
+                 such as \"https://example.org\""
             );
             found.add(key, message);
         }

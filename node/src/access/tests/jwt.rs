@@ -74,7 +74,7 @@ fn a_misspelled_scope_grants_nothing_more_and_is_explained() {
         ("", "read:*", "for all streams, write read;"),
         ("", "read:all", "for all streams, write read;"),
         ("", "read:chat,logs", "read:chat read:logs"),
-        ("", "read,append", "one right per scope"),
+        ("", "read,append", "one permission per scope"),
         ("jwt_scope_prefix = 'hf:'", "read:chat", "lacks the prefix \"hf:\""),
     ];
     let stream = StreamName::from_parts("chat", "a");

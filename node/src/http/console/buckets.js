@@ -14,7 +14,7 @@ async function showList(view, { path, query, signal, caption, columns, select, r
   });
   const place = element("div");
   const more = element("button", { type: "button", onclick: () => next() }, "Show more");
-  view.append(element("search", {}, field("Names that begin with", search)), place, more);
+  view.append(element("search", {}, field("Filter by prefix", search)), place, more);
 
   let typing, rows, cursor, reading;
   signal.addEventListener("abort", () => { clearTimeout(typing); reading.abort(signal.reason); });
@@ -39,16 +39,16 @@ async function showList(view, { path, query, signal, caption, columns, select, r
       rows.push(...select(body));
       cursor = body.next_cursor;
       more.hidden = !body.has_more;
-      const nothing = search.value ? "No name begins with this. Capital letters count." : empty;
+      const nothing = search.value ? "No names match this prefix. Prefixes are case-sensitive." : empty;
       place.replaceChildren(rows.length ? table(caption, columns, rows.map(row)) : element("p", { class: "empty" }, nothing));
-      announce(`${counted(rows.length, "name")}${body.has_more ? ", and there are more" : ""}`);
+      announce(`${counted(rows.length, "name")}${body.has_more ? "; more available" : ""}`);
       // Who uses the keyboard goes on in the new rows.
       if (before) place.querySelectorAll("tbody a")[before]?.focus();
     } catch (error) {
       if (signal.aborted) return;
       more.hidden = true;
       place.replaceChildren(explained(error));
-      if (error.status === 403) place.append(element("p", {}, "If your token is for names with a certain beginning, enter that above."));
+      if (error.status === 403) place.append(element("p", {}, "If your token is restricted to a prefix, enter the prefix above."));
     } finally {
       more.disabled = false;
     }
@@ -72,7 +72,7 @@ export async function showBuckets(view, names, query, signal) {
     columns: ["Bucket", ["Streams", "number"]],
     select: (body) => body.buckets,
     row: ({ bucket_id: name, streams }) => [element("a", { class: "entry", href: pageOf("bucket", name) }, userText(name)), count(streams)],
-    empty: "There are no streams yet. Create the first one here, or send a PUT to /v1/stream/ and a name.",
+    empty: "No streams yet. Create one with New stream, or with PUT /v1/stream/{name}.",
   });
 }
 
@@ -105,7 +105,7 @@ function createBucket() {
     title: "New bucket",
     content: field("Name", element("input", {
       name: "name", required: true, pattern: "[a-z0-9_\\-]{4,64}", autocomplete: "off", autocapitalize: "none", spellcheck: "false",
-    }), "4 to 64 small letters, digits, _ and -"),
+    }), "4 to 64 characters: lowercase letters, digits, _ and -"),
     action: "Create bucket",
     async submit(form) {
       await send("PUT", `/${form.get("name")}`);
@@ -117,12 +117,12 @@ function createBucket() {
 function deleteBucket(bucket) {
   openDialog({
     title: "Delete this bucket?",
-    content: element("p", {}, "Only a bucket without streams can be deleted: ", userText(bucket)),
+    content: element("p", {}, "The bucket must be empty: ", userText(bucket)),
     action: "Delete bucket",
     isDangerous: true,
     async submit() {
       await send("DELETE", `/${encodeURIComponent(bucket)}`);
-      announce("The bucket is deleted.");
+      announce("Bucket deleted.");
       location.hash = "#/";
     },
   });
@@ -146,16 +146,16 @@ function createStream(bucket) {
       field("Bucket", element("input", {
         name: "bucket", value: bucket ?? "_default", readonly: bucket !== undefined, required: true, pattern: "[^\\/]+",
         autocomplete: "off", autocapitalize: "none", spellcheck: "false",
-      }), bucket === undefined && "It is created if there is none of this name."),
+      }), bucket === undefined && "The bucket is created if it does not exist."),
       field("Name", element("input", { name: "name", required: true, autocomplete: "off", autocapitalize: "none", spellcheck: "false" })),
-      field("Content", type),
+      field("Content type", type),
       otherField,
     ],
     action: "Create stream",
     async submit(form) {
       const [bucket, name] = [form.get("bucket"), form.get("name")];
       const { status } = await send("PUT", pathOf(bucket, name), { headers: { "content-type": form.get("type") || form.get("other") } });
-      announce(status === 201 ? "The stream is created." : "This stream existed already.");
+      announce(status === 201 ? "Stream created." : "The stream already exists.");
       location.hash = pageOf("stream", bucket, name);
     },
   });

@@ -30,24 +30,24 @@ export async function showCluster(view, names, query, signal) {
 
 function health(cluster, node, ready, storage) {
   const problems = new Set([
-    cluster.error && `the list of nodes can't be read: ${cluster.error.message}`,
+    cluster.error && `cannot list the nodes: ${cluster.error.message}`,
     ...(cluster.problems ?? []),
     ...(ready.reasons ?? []),
-    storage.backpressure?.disk_full && "the disk of this node is nearly full: it transfers leadership, or rejects appends",
-    storage.backpressure?.cold_behind && "the cold store does not keep up: appends wait for it",
+    storage.backpressure?.disk_full && "this node's disk is nearly full: the node transfers leadership or rejects appends",
+    storage.backpressure?.cold_behind && "tiering is falling behind: appends are rejected until it catches up",
   ].filter(Boolean));
   if (problems.size) {
     return element("section", { class: "card bad", role: "status" },
-      element("h2", {}, "What is wrong now"),
+      element("h2", {}, "Unhealthy"),
       element("ul", {}, [...problems].map((problem) => element("li", {}, capital(problem)))),
       cluster.writes_available && element("p", {}, tolerance(cluster)));
   }
   const groups = counted(node.groups.length, "group");
   return element("section", { class: "card good", role: "status" },
-    element("h2", {}, "Everything works"),
+    element("h2", {}, "Healthy"),
     element("p", {}, node.members.length > 1
-      ? `All ${node.members.length} nodes answer, and each of the ${groups} has a leader.`
-      : `This node works on its own, with ${groups}.`),
+      ? `All ${node.members.length} nodes are reachable, and each of the ${groups} has a leader.`
+      : `This is a single node with ${groups}.`),
     node.members.length > 1 && element("p", {}, tolerance(cluster)),
     (cluster.warnings ?? []).map((warning) => element("p", { class: "note" }, capital(warning))));
 }
@@ -57,8 +57,8 @@ const tolerance = ({ tolerated_failures: failures }) =>
 
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-const PEER_STATES = { connected: "connected", connecting: "connecting", unreachable: "does not answer", closed: "disconnected" };
-const ROLES = { active: "active", drained: "drained, only keeps copies", leaving: "leaving" };
+const PEER_STATES = { connected: "connected", connecting: "connecting", unreachable: "unreachable", closed: "disconnected" };
+const ROLES = { active: "active", drained: "drained (learner)", leaving: "leaving" };
 
 function nodes(cluster, node) {
   const peers = new Map(node.peers.map((peer) => [peer.node_id, peer]));
@@ -75,7 +75,7 @@ function nodes(cluster, node) {
       ROLES[role] ?? "unknown",
       [element("span", { class: isHere || peer?.state === "connected" ? "state ok" : "state" }, state),
         peer?.reason && element("small", {}, peer.reason),
-        peer?.reason && peer.last_answer_ms && element("small", {}, `last answer ${duration(peer.last_answer_ms / 1000)} ago`)],
+        peer?.reason && peer.last_answer_ms && element("small", {}, `last response ${duration(peer.last_answer_ms / 1000)} ago`)],
       peer?.state === "connected" && peer.round_trip_us !== undefined ? `${rounded(peer.round_trip_us / 1000)} ms` : "",
       peer?.queued_bytes ? size(peer.queued_bytes) : "",
       known(lag, count),
@@ -85,10 +85,10 @@ function nodes(cluster, node) {
   });
   return element("section", {},
     element("h2", {}, "Nodes"),
-    element("p", { class: "note" }, `As node ${node.node_id} sees them. It runs version ${node.version}.`),
+    element("p", { class: "note" }, `Reported by node ${node.node_id}, version ${node.version}.`),
     table("Nodes", [
       "Node", "Role", "Connection",
-      ...["Round trip", "Unsent", "Lag", "Free space", "Corrupt records"].map((title) => [title, "number"]),
+      ...["Round-trip time", "Send queue", "Lag", "Free space", "Corrupt records"].map((title) => [title, "number"]),
     ], rows, true));
 }
 
@@ -107,7 +107,7 @@ function groups(cluster, node) {
     return [
       `Group ${here.group}`,
       group.leader ? `node ${group.leader}` : element("span", { class: "state" }, "none"),
-      [voters(group), group.learners?.length > 0 && element("small", {}, `copies only: ${group.learners.join(", ")}`)],
+      [voters(group), group.learners?.length > 0 && element("small", {}, `learners: ${group.learners.join(", ")}`)],
       count(here.committed?.index ?? 0),
       behind ? `${count(behind)} ${behind === 1 ? "entry" : "entries"}` : "none",
       isChanging && `changing${group.waits_for ? `: ${group.waits_for}` : ""}`,
@@ -116,25 +116,25 @@ function groups(cluster, node) {
   return element("section", {},
     element("h2", {}, "Groups"),
     element("p", { class: "note" },
-      "Each stream belongs to one group. Its leader takes the appends, and a majority of its voters stores them."),
-    table("Groups", ["Group", "Leader", "Voters", ["Log entries", "number"], ["Lag of this node", "number"], "Change"], rows, true));
+      "Each stream belongs to one Raft group. An append is acknowledged when a quorum of the group's voters has stored it."),
+    table("Groups", ["Group", "Leader", "Voters", ["Commit index", "number"], ["Local lag", "number"], "Membership"], rows, true));
 }
 
 function stored({ backend, total, traffic }) {
   if (!total) return element("section");
-  const stores = { local: "a folder of this node", s3: "S3" };
+  const stores = { local: "local directory", s3: "S3" };
   const rows = [
-    ["In the journal", size(total.hot_bytes)],
-    ["In the cold store", size(total.cold_bytes)],
-    ["Objects there", count(total.objects)],
-    ["To be freed there", size(total.dead_bytes)],
-    ["Failed calls", count(traffic?.failures ?? 0)],
+    ["Hot data", size(total.hot_bytes)],
+    ["Cold data", size(total.cold_bytes)],
+    ["Objects", count(total.objects)],
+    ["Reclaimable", size(total.dead_bytes)],
+    ["Failed requests", count(traffic?.failures ?? 0)],
   ];
   return element("section", {},
     element("h2", {}, "Storage"),
     element("p", { class: "note" }, backend
-      ? `Old bytes move to the cold store: ${stores[backend] ?? backend}.`
-      : "There is no cold store: all bytes stay in the journal."),
+      ? `Cold data is tiered to the object store (${stores[backend] ?? backend}).`
+      : "Tiering is disabled: all data stays in the journal."),
     element("dl", { class: "figures" }, (backend ? rows : rows.slice(0, 1)).map(([name, value]) =>
       element("div", {}, element("dt", {}, name), element("dd", {}, value)))));
 }
@@ -152,7 +152,7 @@ function operations({ operations = {} }) {
   return element("section", {},
     element("h2", {}, "Operations"),
     rows.length
-      ? table("Operations", [["No.", "number"], "Operation", "State", "Ordered", "Last step"], rows, true)
+      ? table("Operations", [["ID", "number"], "Operation", "State", "Started", "Updated"], rows, true)
       : element("p", { class: "note" },
-        "None yet. ", element("code", {}, "holdfast cluster"), " replaces, drains, restarts and removes nodes."));
+        "No operations. Use ", element("code", {}, "holdfast cluster"), " to replace, drain, restart or remove nodes."));
 }

@@ -29,7 +29,7 @@ async function open() {
   } catch (error) {
     if (signal.aborted) return;
     const problem = error instanceof URIError
-      ? element("p", { class: "problem" }, "This address names nothing here. ", element("a", { href: "#/" }, "See all streams."))
+      ? element("p", { class: "problem" }, "Page not found. ", element("a", { href: "#/" }, "See all streams."))
       : explained(error);
     // What the view has shown so far stays, such as its heading.
     view.append(problem);
@@ -63,20 +63,20 @@ events.addEventListener("token", () => {
   signOut.hidden = !hasToken();
   const isTyping = document.querySelector("dialog") || [...document.querySelectorAll("main textarea")].some((area) => area.value);
   if (hasToken() && isTyping) {
-    for (const form of document.querySelectorAll("form.token")) form.replaceWith(element("p", {}, "Now try again with this token."));
+    for (const form of document.querySelectorAll("form.token")) form.replaceWith(element("p", {}, "Signed in. Submit the form again."));
     return;
   }
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
-  announce(hasToken() ? "The token is used from now on." : "You are signed out.");
+  announce(hasToken() ? "Signed in." : "Signed out.");
   open();
 });
 
 events.addEventListener("trouble", () => {
   const place = document.querySelector("#trouble");
   const text = trouble();
-  if (!text && !place.hidden) announce("The node answers again.");
+  if (!text && !place.hidden) announce("Reconnected.");
   place.hidden = !text;
-  place.textContent = text ? `${text} This page goes on by itself as soon as it can.` : "";
+  place.textContent = text ? `${text} Retrying automatically.` : "";
 });
 
 signOut.hidden = !hasToken();

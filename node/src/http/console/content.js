@@ -24,12 +24,12 @@ export class ContentView {
     this.earlier = button("Earlier", (signal) => this.#showEarlier(signal));
     this.later = button("Later", (signal) => this.#showLater(signal));
     this.wantsLive = element("input", { type: "checkbox", checked: true, onchange: () => this.#run((signal) => this.#follow(signal)) });
-    this.live = element("label", { class: "live", title: "Adds what is appended, while the end is shown" }, this.wantsLive, " Live");
+    this.live = element("label", { class: "live", title: "Show new appends while the last page is displayed" }, this.wantsLive, " Live");
     this.kind = element("select", { "aria-label": "Show content as", onchange: () => this.#redraw() },
       element("option", { value: "text" }, "Text"),
       element("option", { value: "hex" }, "Hex"));
     this.position = element("p", { class: "position" });
-    this.content = element("div", { class: "content", tabindex: 0, role: "region", "aria-label": "Content of the stream" });
+    this.content = element("div", { class: "content", tabindex: 0, role: "region", "aria-label": "Stream content" });
     this.problem = element("div", { role: "alert" });
     this.element = element("div", {},
       element("div", { class: "toolbar" },
@@ -60,15 +60,15 @@ export class ContentView {
 
   #explained(error) {
     const sentence = {
-      offset_beyond_tail: "The stream ends before this place: it may have been deleted and created again.",
-      bad_offset: "No message begins at this place.",
+      offset_beyond_tail: "This offset is past the end of the stream. The stream may have been deleted and recreated.",
+      bad_offset: "This offset is not at a message boundary.",
     }[error.code];
     if (!sentence) return [explained(error)];
     const showEnd = () => {
       this.reader.forget();
       this.show();
     };
-    return [element("p", { class: "problem" }, sentence), element("button", { type: "button", onclick: showEnd }, "Show the end")];
+    return [element("p", { class: "problem" }, sentence), element("button", { type: "button", onclick: showEnd }, "Go to end")];
   }
 
   async #showFrom(from, signal) {
@@ -112,7 +112,7 @@ export class ContentView {
       if (isAtBottom) this.content.scrollTop = this.content.scrollHeight;
       if (part.next > part.offset && Date.now() > this.#announced_ms + ANNOUNCE_MS) {
         this.#announced_ms = Date.now();
-        announce("There is new content.");
+        announce("New data received.");
       }
     }
     this.live.classList.remove("on");
@@ -156,7 +156,7 @@ export class ContentView {
         this.#shown.shift().node.remove();
       }
     } else if (!this.#shown.length) {
-      const text = this.reader.tail > this.reader.first ? "Nothing comes after this place yet." : "The stream is empty.";
+      const text = this.reader.tail > this.reader.first ? "No data after this offset yet." : "The stream is empty.";
       this.content.replaceChildren(element("p", { class: "empty" }, text));
     }
     this.earlier.ariaDisabled = String(this.#begin <= this.reader.first);

@@ -73,7 +73,7 @@ function showMessage(text) {
   const isLong = text.length > MESSAGE_MAX;
   return element("div", { class: "message" },
     isLong ? text.slice(0, MESSAGE_MAX) : layOut(text),
-    isLong && element("p", { class: "note" }, `This message has ${size(new Blob([text]).size)}. Only its beginning is shown.`));
+    isLong && element("p", { class: "note" }, `Truncated for display. The full message is ${size(new Blob([text]).size)}.`));
 }
 
 /** JSON with line breaks, indentation and colours where it is long. */

@@ -39,7 +39,7 @@ export function field(label, input, hint) {
 
 /** An error as a part of the page. If a token would help, it asks for one. */
 export function explained(error) {
-  if (error.status === 401) return tokenForm(hasToken() ? inWords(error) : "This needs a token.");
+  if (error.status === 401) return tokenForm(hasToken() ? inWords(error) : "Authentication required.");
   const hint = error.status === 403 && hasToken() && "Sign out to use another token.";
   return element("p", { class: "problem" }, inWords(error), hint && ` ${hint}`);
 }
@@ -48,7 +48,7 @@ export function explained(error) {
 function tokenForm(reason) {
   const input = element("input", { type: "password", name: "token", autocomplete: "off", spellcheck: "false", required: true });
   const problem = element("p", { class: "problem", role: "alert", hidden: true },
-    "A token has only letters, digits and signs, and no blanks.");
+    "Invalid token: it must consist of printable ASCII characters, without spaces.");
   const use = (event) => {
     event.preventDefault();
     // Dialogs have a form of their own around this.
@@ -62,7 +62,7 @@ function tokenForm(reason) {
   return element("form", { class: "token card", onsubmit: use },
     element("p", {}, reason),
     element("label", { class: "field" }, element("span", {}, "Token"), input,
-      element("small", {}, "It stays in this tab, and is forgotten when you close it or sign out.")),
+      element("small", {}, "The token is stored in this tab until you close the tab or sign out.")),
     problem,
-    element("button", { class: "main" }, "Use this token"));
+    element("button", { class: "main" }, "Sign in"));
 }

@@ -81,12 +81,12 @@ const shownTime = () => Math.min(WINDOW_MS, Math.max(WINDOW_MIN_MS, samples.leng
 const milliseconds = (seconds) => `${rounded(1000 * seconds)} ms`;
 
 const CHARTS = [
-  { title: "Requests", lines: { all: perSecond("requests"), refused: perSecond("failed") }, format: each("/s") },
+  { title: "Requests", lines: { all: perSecond("requests"), errors: perSecond("failed") }, format: each("/s") },
   { title: "Appends", lines: { appends: perSecond("appends") }, format: each("/s") },
-  { title: "Written to disk", lines: { bytes: perSecond("bytes") }, format: (value) => `${size(value)}/s`, base: 1024 },
+  { title: "Journal writes", lines: { bytes: perSecond("bytes") }, format: (value) => `${size(value)}/s`, base: 1024 },
   { title: "Live readers", lines: { readers: (before, after) => after.readers }, format: each("") },
-  { title: "Time to answer writes", lines: { median: latency("write", 0.5), "99 %": latency("write", 0.99) }, format: milliseconds },
-  { title: "Time to answer reads", lines: { median: latency("read", 0.5), "99 %": latency("read", 0.99) }, format: milliseconds },
+  { title: "Write latency", lines: { median: latency("write", 0.5), p99: latency("write", 0.99) }, format: milliseconds },
+  { title: "Read latency", lines: { median: latency("read", 0.5), p99: latency("read", 0.99) }, format: milliseconds },
 ];
 
 /** The charts. */
@@ -103,8 +103,8 @@ export async function showRates(view, names, query, signal) {
         return failed(refusal);
       }
       intro.textContent = samples.length < 2
-        ? "The first figures come in a few seconds."
-        : `This node in the last ${duration(WINDOW_MS / 1000)}, as far as this page was open.`;
+        ? "Collecting samples…"
+        : `Metrics of this node for the last ${duration(WINDOW_MS / 1000)}, sampled while the console is open.`;
       for (const chart of charts) chart.draw();
     };
     changes.addEventListener("sample", draw, { signal });
@@ -158,7 +158,7 @@ class Chart {
       return [names.length > 1 && `${name} `, element("strong", {}, value === undefined ? "–" : this.format(value))];
     });
     update(this.values, element("p", {}, texts.map((text, line) => element("span", { class: `line${line}` }, text))));
-    this.drawing.setAttribute("aria-label", `${this.title}: ${this.values.textContent || "nothing yet"}; at most ${this.format(highest)}`);
+    this.drawing.setAttribute("aria-label", `${this.title}: ${this.values.textContent || "no data"}; maximum ${this.format(highest)}`);
     update(this.drawing, shape("svg", {},
       names.map((_, line) => shape("path", { class: `line${line}`, d: path(points, line, top) })),
       this.pointed !== undefined && shown && shape("path", { class: "pointer", d: `M${shown.x} 0V100` })));

@@ -33,25 +33,25 @@ export class Refused extends Error {
 
 /** Errors whose own sentence is for programs. Others are shown as the node says them. */
 const SENTENCES = {
-  no_answer: "The node does not answer.",
-  no_answer_to_write: "The node does not answer. It is not known whether this was done: look before you try again.",
-  stream_not_found: "There is no such stream. It may have been deleted, or have expired.",
-  stream_gone: "This stream is deleted. Its content is kept only for streams that were forked from it.",
-  stream_closed: "This stream is closed, and takes nothing more.",
-  stream_exists: "There is a stream of this name already, with another type or another lifetime.",
-  bucket_not_found: "There is no such bucket. It may have been deleted.",
-  bucket_exists: "There is a bucket of this name already.",
-  bucket_not_empty: "This bucket still has streams. Delete them first.",
-  invalid_json: "This is not valid JSON.",
-  not_leader: "Another node leads this stream, and this page can't write there. Open the console of that node: Cluster has its address.",
-  outcome_unknown: "It is not known whether this was done. Look before you try again.",
-  no_leader: "The cluster has no leader for this now, because too few nodes reach each other.",
-  disk_full: "The node's disk is nearly full: it takes no more content until there is room.",
+  no_answer: "The node is unreachable.",
+  no_answer_to_write: "The node is unreachable. The outcome is unknown: check the result before you retry.",
+  stream_not_found: "Stream not found. It may have been deleted or may have expired.",
+  stream_gone: "This stream has been deleted. Its data is retained only for its forks.",
+  stream_closed: "This stream is closed and accepts no more appends.",
+  stream_exists: "A stream with this name already exists with different properties.",
+  bucket_not_found: "Bucket not found. It may have been deleted.",
+  bucket_exists: "A bucket with this name already exists.",
+  bucket_not_empty: "The bucket is not empty. Delete its streams first.",
+  invalid_json: "Invalid JSON.",
+  not_leader: "This node is not the stream's leader. Write from the leader's console; the Cluster page lists its address.",
+  outcome_unknown: "The outcome is unknown: check the result before you retry.",
+  no_leader: "No leader is available: an election is in progress, or a quorum is unreachable.",
+  disk_full: "The node's disk is nearly full. Appends are rejected until space is freed.",
 };
 
 /** An error in plain words. */
 export function inWords(error) {
-  if (!(error instanceof Refused)) return `The console failed: ${error.message}`;
+  if (!(error instanceof Refused)) return `Console error: ${error.message}`;
   const sentence = SENTENCES[error.code] ?? `${error.message.charAt(0).toUpperCase()}${error.message.slice(1)}`;
   return /[.!?]$/.test(sentence) ? sentence : `${sentence}.`;
 }
@@ -66,7 +66,7 @@ export async function send(method, path, { headers = {}, body, as, signal, timeo
     // The page may only talk to its own node, so a redirected write would look like one that got no answer.
     const redirect = isRead ? "follow" : "manual";
     const response = await fetch(path, { method, headers, body, redirect, cache: "no-store", signal: AbortSignal.any(signals) });
-    if (response.type === "opaqueredirect") throw new Refused(307, "not_leader", "another node leads");
+    if (response.type === "opaqueredirect") throw new Refused(307, "not_leader", "this node is not the leader");
     if (!response.ok && !accepts.includes(response.status)) throw await refusal(response);
     const result = { status: response.status, headers: response.headers };
     if (as) result.body = await response[as]();
@@ -74,7 +74,7 @@ export async function send(method, path, { headers = {}, body, as, signal, timeo
     return result;
   } catch (error) {
     if (error instanceof Refused || signal?.aborted) throw error;
-    throw new Refused(0, isRead ? "no_answer" : "no_answer_to_write", "the node does not answer");
+    throw new Refused(0, isRead ? "no_answer" : "no_answer_to_write", "the node is unreachable");
   }
 }
 
@@ -86,7 +86,7 @@ async function refusal(response) {
   } catch {
     // A proxy may answer in the node's place, with a page of its own.
   }
-  const message = error?.message ?? `the answer was ${response.status} ${response.statusText}`.trim();
+  const message = error?.message ?? `unexpected response: ${response.status} ${response.statusText}`.trim();
   return new Refused(response.status, error?.code, message, response.headers);
 }
 

@@ -25,7 +25,7 @@ export async function showStream(view, [bucket, name], query, signal) {
     shown = found;
     update(properties, element("dl", {}, propertyRows(reader.path, found)));
     close.hidden = found.isClosed;
-    if (found.isClosed) append.replaceChildren(element("p", { class: "note" }, "This stream is closed: nothing can be appended."));
+    if (found.isClosed) append.replaceChildren(element("p", { class: "note" }, "This stream is closed and accepts no more appends."));
   };
   await readProperties();
   if (!shown.isClosed) append.append(appendForm(reader));
@@ -47,9 +47,9 @@ function propertyRows(path, { type, tail, isClosed, ttl, expires, keptSeconds, k
     State: isClosed ? "closed" : "open",
     Type: type,
     Size: tail < 1024 ? size(tail) : `${size(tail)} (${count(tail)} bytes)`,
-    Expires: ttl !== undefined ? `${duration(ttl)} after its last use` : expires && new Date(expires).toLocaleString(),
-    Keeps: kept.length > 0 && `the last ${kept.join(", at most ")}`,
-    Snapshot: snapshot !== undefined && `of the first ${size(snapshot)}`,
+    Expires: ttl !== undefined ? `${duration(ttl)} after the last read or write` : expires && new Date(expires).toLocaleString(),
+    Retention: kept.length > 0 && `last ${kept.join(", at most ")}`,
+    Snapshot: snapshot !== undefined && `at offset ${count(snapshot)}`,
     Path: element("code", {}, path),
   };
   const shown = Object.entries(rows).filter(([, value]) => value);
@@ -83,21 +83,21 @@ function appendForm(reader) {
       }
     },
   },
-    field(takesJson ? "Append JSON" : "Append text", text, takesJson && "An array appends each of its elements as a message."),
+    field(takesJson ? "Append JSON" : "Append text", text, takesJson && "Each element of an array is appended as a separate message."),
     problem,
     element("div", { class: "actions" },
-      !takesJson && element("label", {}, endsLine, " End with a line break"),
+      !takesJson && element("label", {}, endsLine, " Add a trailing newline"),
       button));
   return form;
 }
 
 /** A text that is JSON. The browser says where it is not. */
 function checkedJson(text) {
-  if (!text.trim()) throw new SyntaxError("There is nothing to append yet.");
+  if (!text.trim()) throw new SyntaxError("Enter a JSON value to append.");
   try {
     JSON.parse(text);
   } catch (error) {
-    throw new SyntaxError(`This is not valid JSON: ${error.message}.`);
+    throw new SyntaxError(`Invalid JSON: ${error.message}.`);
   }
   return text;
 }
@@ -105,7 +105,7 @@ function checkedJson(text) {
 function closeStream(path, closed) {
   openDialog({
     title: "Close this stream?",
-    content: element("p", {}, "Nothing can be appended to it any more. It stays readable, and can't be opened again."),
+    content: element("p", {}, "The stream remains readable, but accepts no more appends. This cannot be undone."),
     action: "Close stream",
     isDangerous: true,
     async submit() {
@@ -118,12 +118,12 @@ function closeStream(path, closed) {
 function deleteStream(path, bucket, name) {
   openDialog({
     title: "Delete this stream?",
-    content: element("p", {}, "Its content is lost for good: ", userText(name)),
+    content: element("p", {}, "This permanently deletes the stream and its data: ", userText(name)),
     action: "Delete stream",
     isDangerous: true,
     async submit() {
       await send("DELETE", path);
-      announce("The stream is deleted.");
+      announce("Stream deleted.");
       location.hash = pageOf("bucket", bucket);
     },
   });
