@@ -1,10 +1,11 @@
 // Checks what a person sees in the console. The last line is a summary; the exit code is 1 if a check failed.
 import assert from "node:assert/strict";
-import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { appendFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 
 import { chromium } from "playwright-core";
 
+import { Server } from "./client.mjs";
 import { freePort, killAll, Program, until } from "./programs.mjs";
 import { serve } from "./serve.mjs";
 
@@ -18,17 +19,13 @@ let browser, passed = 0, failed = 0;
 
 /** A node, and the address of its console. */
 class Node {
-  constructor(name, port, { settings, args = "" } = {}) {
-    Object.assign(this, { name, settings, args, address: `127.0.0.1:${port}`, folder: join(work, "nodes", name) });
-    rmSync(this.folder, { recursive: true, force: true });
-    mkdirSync(this.folder, { recursive: true });
+  constructor(server) {
+    Object.assign(this, { server, address: server.address, folder: dirname(server.data) });
   }
 
   async start() {
-    const env = { ...process.env, HOLDFAST_LOG: "warn", HOLDFAST_SERVER_LISTEN: this.address, ...this.settings };
-    this.process = new Program(`exec '${program}' serve ${this.args}`, this.folder, env);
-    await until(async () => (await fetch(`http://${this.address}/readyz/cluster`).catch(() => undefined))?.ok)
-      .catch(() => { throw new Error(`node "${this.name}" does not start:\n${this.process.output.slice(-1500)}`); });
+    await this.server.start();
+    await this.server.ready();
     if (this.url) return;
     const port = source === "files" ? await freePort() : undefined;
     if (port) (await serve(this.address, port, files)).unref();
@@ -284,32 +281,18 @@ async function cluster(node) {
   await picture(single, "one-node");
   assert.deepEqual(single.errors, []);
 
-  const ports = await Promise.all([freePort(), freePort(), freePort()]);
-  const addresses = ports.map((port) => `127.0.0.1:${port}`);
-  const nodes = ports.map((port, at) => new Node(`member${at + 1}`, port, { args: "--config node.toml" }));
-  for (const [at, member] of nodes.entries()) {
-    const others = addresses.filter((address) => address !== member.address);
-    writeFileSync(join(member.folder, "node.toml"), `version = 1
-[server]
-node_id = ${at + 1}
-advertise = "${member.address}"
-[cluster]
-name = "test"
-bootstrap_node_id = 1
-routes = ${JSON.stringify(others)}
-`);
-  }
+  const nodes = (await Server.cluster("member", 3)).map((server) => new Node(server));
   await Promise.all(nodes.map((member) => member.start()));
   const page = await nodes[0].open("#/cluster", { expected: /status of 503/ });
   await shows(page, "main", "All 3 nodes are reachable, and each of the 4 groups has a leader.");
-  await nodes[2].process.kill();
-  await shows(page, ".bad", "Node 3 does not answer");
+  await nodes[2].server.kill();
+  await shows(page, ".bad", "Node 3 is unreachable");
   await shows(page, "tbody", /Node 3[\s\S]*unreachable/);
   await picture(page, "cluster");
-  await nodes[1].process.kill();
-  await shows(page, ".bad", /Node 2 does not answer|Cannot list the nodes/);
+  await nodes[1].server.kill();
+  await shows(page, ".bad", /Node 2 is unreachable|Cannot list the nodes/);
   await shows(page, "tbody", "Node 2");
-  await nodes[0].process.kill();
+  await nodes[0].server.kill();
   return page;
 }
 
@@ -334,7 +317,7 @@ async function nodeAway(node) {
   await node.call("PUT", "/v1/stream/chat/room", "before\n");
   const page = await node.open("#/stream/chat/room", { expected: /ERR_|status of 503/ });
   await shows(page, ".content", "before");
-  await node.process.kill();
+  await node.server.kill();
   await shows(page, "#trouble", "The node is unreachable. Retrying automatically.");
   await picture(page, "node-away");
   await page.getByLabel("Append text").fill("lost");
@@ -469,10 +452,10 @@ async function check(name, test, node) {
 try {
   const args = ["--disable-background-networking", "--disable-component-update"];
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
-  const node = new Node("open", await freePort());
+  const node = new Node(await Server.create("open"));
   await node.start();
-  const guarded = new Node("tokens", await freePort(), { settings: { HOLDFAST_ACCESS_RULES: "access.toml" } });
-  const away = new Node("away", await freePort());
+  const guarded = new Node(await Server.create("tokens", { "access.rules": join(node.folder, "access.toml") }));
+  const away = new Node(await Server.create("away"));
   await Promise.all([
     (async () => {
       await check("a cluster that loses its nodes", cluster, node);
