@@ -191,7 +191,7 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
     let (encryption, rng) = (connections.encryption.clone(), RngSource::from_os());
     // RocksDB writes when it is opened, so whatever else can fail comes first.
     let checked = preflight(config, disk.clone(), encryption.clone(), &rng).await;
-    checked.map_err(Failure::refused)?;
+    let checked = checked.map_err(Failure::refused)?;
     let bucket = match config.cold.backend {
         ColdBackend::S3 => Some(s3::NodeBucket::open(&config.s3, &*disk).await?),
         ColdBackend::None | ColdBackend::Local => None,
@@ -199,7 +199,7 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
     let starting = async {
         let bucket = bucket.as_ref().map(|bucket| bucket.store.clone());
         let environment = environment(config, disk.clone(), bucket, connections, rng.clone())?;
-        Ok::<_, NotStarted>(Node::start(config.clone(), environment).await?)
+        Ok::<_, NotStarted>(checked.start(environment).await?)
     };
     match starting.await {
         Ok(node) => {
