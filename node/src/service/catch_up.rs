@@ -21,7 +21,7 @@ use super::{
     error::ReadError,
     leaders::{LeaderError, Leaders},
 };
-use crate::replication::Leader;
+use crate::replication::{GroupError, Leader};
 
 /// The lag beyond which a replica is behind.
 const LAG_MAX: Duration = Duration::from_secs(4);
@@ -47,8 +47,8 @@ pub(crate) enum CatchUpError {
     #[error("this node has not caught up")]
     Lagging,
     /// The replica has stopped or failed.
-    #[error("{0}")]
-    Replica(String),
+    #[error(transparent)]
+    Replica(#[from] GroupError),
 }
 
 /// The state of each replica on this node. Atomic, because every read consults it.
@@ -149,8 +149,7 @@ impl Leaders {
     async fn catch_up_to(&self, group: u32, index: u64, deadline: Instant) -> Result<(), CatchUpError> {
         self.note_reached(group);
         let applied = rt::timeout_at(deadline, self.groups.wait_applied(group, index)).await;
-        let applied = applied.map_err(|rt::Elapsed| CatchUpError::Lagging)?;
-        applied.map_err(|error| CatchUpError::Replica(error.to_string()))?;
+        applied.map_err(|rt::Elapsed| CatchUpError::Lagging)??;
         self.catch_up.caught_up(group);
         Ok(())
     }

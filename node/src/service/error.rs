@@ -2,17 +2,17 @@
 
 use crate::{
     objects::ColdReadError,
-    peer::{PeerError, PeerErrorKind},
+    peer::PeerError,
     replication,
     stream::{ReadRefusal, StreamRow},
 };
 
-/// Part of the rejection of a peer request of an unknown kind. Every version sends these words, so they are part of the wire format.
+// TRANSITIONAL
 pub(crate) const UNKNOWN_KIND: &str = "are not known here";
 
-/// Whether a peer rejected a request because its version does not know that kind.
+// TRANSITIONAL
 pub(crate) fn is_unknown_kind(error: &PeerError) -> bool {
-    matches!(&error.kind, PeerErrorKind::NotExecuted(reason) if reason.contains(UNKNOWN_KIND))
+    error.is_unknown_kind()
 }
 
 /// Why a write has no outcome.

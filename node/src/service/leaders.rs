@@ -13,13 +13,12 @@ use super::{catch_up::CatchUp, error::ReadError, free_space::FullPeers, reachabi
 use crate::{
     config::Config,
     identity::node_number,
-    peer::{NotExecuted, PeerError, Peers},
-    replication::{Groups, Leader},
+    peer::{Message, NotExecuted, PeerError, Peers},
+    replication::{Groups, Leader, ReadIndexError},
 };
 
-/// Kind of the peer request for a read index: no payload, answered with the index and the leader's time in Unix milliseconds,
-/// both as u64, big-endian.
-pub(crate) const READ_INDEX: u8 = 0x40;
+// TRANSITIONAL
+pub(crate) const READ_INDEX: u8 = Message::ReadIndex.kind();
 
 /// Requests for read indexes that are under way at once: thousands of readers that wake together must not crowd out Raft.
 const REQUESTS_MAX: usize = 256;
@@ -45,8 +44,8 @@ pub(crate) enum LeaderError {
     #[error("too many read index requests in flight")]
     Overloaded,
     /// This node leads the group, and could not confirm that.
-    #[error("{0}")]
-    Unconfirmed(String),
+    #[error(transparent)]
+    Unconfirmed(#[from] ReadIndexError),
     #[error("node {node}: {error}")]
     Peer { node: u64, error: PeerError },
     #[error("malformed read index from node {node}")]
@@ -146,7 +145,11 @@ impl Leaders {
                 };
                 let left = deadline.saturating_duration_since(Instant::now());
                 let timeout = left.min(self.config.raft.rpc_deadline);
-                match self.peers.call(node, READ_INDEX, group, Vec::new(), timeout).await {
+                match self
+                    .peers
+                    .request(node, Message::ReadIndex, group, Vec::new(), timeout)
+                    .await
+                {
                     Ok(mut answer) => match (answer.try_get_u64(), answer.try_get_u64()) {
                         (Ok(index), Ok(now_ms)) => Ok(ReadIndex { index, now_ms }),
                         _ => Err(LeaderError::Malformed {
@@ -163,7 +166,7 @@ impl Leaders {
         }
     }
 
-    /// Answers [`READ_INDEX`].
+    /// Handles [`Message::ReadIndex`]. The response is the index and the time in Unix milliseconds, each a big-endian `u64`.
     pub(crate) async fn answer_read_index(&self, group: u32) -> Result<Vec<Bytes>, NotExecuted> {
         let deadline = Instant::now() + self.config.raft.rpc_deadline;
         let confirmed = self.own_read_index(group, deadline).await;
@@ -172,11 +175,7 @@ impl Leaders {
     }
 
     async fn own_read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, LeaderError> {
-        let index = self
-            .groups
-            .read_index(group, deadline)
-            .await
-            .map_err(|error| LeaderError::Unconfirmed(error.to_string()))?;
+        let index = self.groups.read_index(group, deadline).await?;
         let now_ms = self.groups.now_ms(group);
         Ok(ReadIndex { index, now_ms })
     }

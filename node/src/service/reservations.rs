@@ -15,6 +15,7 @@ impl Service {
         ];
         all.extend(self.reader.reservations());
         all.extend(self.groups.reservations());
+        all.extend(self.peers.reservations());
         if let Some(cold) = &self.cold {
             all.extend(cold.reservations());
         }

@@ -13,16 +13,14 @@ use net::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::error::is_unknown_kind;
 use crate::{
     identity::node_number,
-    peer::{NotExecuted, Peers},
+    peer::{Message, NotExecuted, Peers},
     replication::{Groups, ScrubReport},
 };
 
-/// Kind of the peer request for the state of a scrub. The payload is one byte: 1 starts a scrub first, 0 does not. The response is a
-/// [`ScrubState`] as JSON.
-pub(crate) const SCRUB: u8 = 0x49;
+// TRANSITIONAL
+pub(crate) const SCRUB: u8 = Message::Scrub.kind();
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -97,7 +95,7 @@ impl Scrubs {
         states.into_iter().map(node_scrub).collect()
     }
 
-    /// Responds to [`SCRUB`].
+    /// Handles [`Message::Scrub`]. A payload of 1 starts a scrub first; the response is a [`ScrubState`] as JSON.
     pub(crate) fn answer(self: &Arc<Self>, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
         let state = self.of_this_node(payload.first() == Some(&1));
         let state = serde_json::to_vec(&state).map_err(|error| NotExecuted(error.to_string()))?;
@@ -106,11 +104,15 @@ impl Scrubs {
 
     async fn of_peer(&self, member: u64, start: bool) -> ScrubState {
         let payload = vec![Bytes::copy_from_slice(&[u8::from(start)])];
-        match self.peers.call(member, SCRUB, 0, payload, RESPONSE_TIMEOUT).await {
+        match self
+            .peers
+            .request(member, Message::Scrub, 0, payload, RESPONSE_TIMEOUT)
+            .await
+        {
             Ok(state) => serde_json::from_slice(&state).unwrap_or_else(|error| ScrubState::Failed {
                 error: format!("malformed response: {error}"),
             }),
-            Err(error) if is_unknown_kind(&error) => ScrubState::Unsupported,
+            Err(error) if error.is_unknown_kind() => ScrubState::Unsupported,
             Err(error) => ScrubState::Unreachable {
                 error: error.to_string(),
             },

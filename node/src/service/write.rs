@@ -15,8 +15,6 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use net::rt::{self, Instant};
 
-pub(crate) use forward::FORWARD;
-
 use super::{early_appends::EarlyAppends, error::WriteError, leaders::Leaders, upload_ahead::Uploads};
 use crate::{
     cluster::ClusterMembership,
@@ -28,6 +26,9 @@ use crate::{
 };
 use attempt::AttemptError;
 use retry::{Decision, RetryPolicy};
+
+// TRANSITIONAL
+pub(crate) const FORWARD: u8 = crate::peer::Message::Forward.kind();
 
 /// Subtracted from the deadline of a forwarded command, so that its response arrives in time.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(50);

@@ -48,7 +48,7 @@ pub(super) async fn fork(
                 let known = known.map_err(|error| refusal::read_failed(Broken::of(error).into()))?;
                 let producer_state = known
                     .and_then(|(now, producer_state)| producer_state.filter(|_| now.incarnation == row.incarnation));
-                // As in `sequence`: a request without bytes appends nothing.
+                // As in `Service::create_sequence`: a request without bytes appends nothing.
                 let appends = !body.is_empty() || request.closed;
                 let tuple = sequence.producer.as_ref().filter(|_| appends);
                 let producer = tuple.and_then(|tuple| find_duplicate(producer_state.as_ref(), tuple));

@@ -9,13 +9,10 @@ use net::rt::Instant;
 use super::attempt::AttemptError;
 use crate::{
     identity::node_number,
-    peer::{BULK, NotExecuted, PeerError, Peers, detach_short},
+    peer::{Message, NotExecuted, PeerError, Peers, detach_short},
     service::error::WriteError,
     stream::{Command, Outcome},
 };
-
-/// The kind of the peer request.
-pub(crate) const FORWARD: u8 = BULK | 0x40;
 
 /// An outcome follows.
 const DONE: u8 = 0;
@@ -38,7 +35,10 @@ pub(super) async fn send(
 ) -> Result<Outcome, AttemptError> {
     let request = encode_request(command);
     let timeout = deadline.saturating_duration_since(Instant::now());
-    decode_response(leader, peers.call(leader, FORWARD, group, request, timeout).await)
+    decode_response(
+        leader,
+        peers.request(leader, Message::Forward, group, request, timeout).await,
+    )
 }
 
 fn encode_request(command: &Command) -> Vec<Bytes> {
