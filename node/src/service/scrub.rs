@@ -11,9 +11,9 @@ use net::{
     rt::{self, Mutex, MutexGuard},
     serve::Shutdown,
 };
-use serde::{Deserialize, Serialize};
 
 use crate::{
+    admin_api::{NodeScrub, ScrubState},
     identity::node_number,
     peer::{Message, NotExecuted, Peers},
     replication::{Groups, ScrubReport},
@@ -23,34 +23,6 @@ use crate::{
 pub(crate) const SCRUB: u8 = Message::Scrub.kind();
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The state of the last requested scrub of a node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "state", rename_all = "snake_case")]
-enum ScrubState {
-    /// None was requested since the node started.
-    #[default]
-    Idle,
-    Running,
-    Finished(ScrubReport),
-    Failed {
-        error: String,
-    },
-    /// The node did not respond.
-    Unreachable {
-        error: String,
-    },
-    /// The node runs a version that cannot scrub.
-    Unsupported,
-}
-
-/// A node, and the state of its scrub.
-#[derive(Debug, Serialize)]
-pub(crate) struct NodeScrub {
-    node: u64,
-    #[serde(flatten)]
-    state: ScrubState,
-}
 
 #[derive(Default)]
 struct Progress {
