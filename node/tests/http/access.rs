@@ -354,7 +354,7 @@ fn a_single_node_with_rules_answers_no_other_node() {
         loop {
             let answer = other.call_at("GET", "/readyz/cluster", &[], b"").await;
             let text = String::from_utf8_lossy(answer.body()).into_owned();
-            let mut reasons = ["belongs to the cluster", "closed the connection"].into_iter();
+            let mut reasons = ["belongs to cluster", "closed the connection"].into_iter();
             if let Some(reason) = reasons.find(|reason| text.contains(reason)) {
                 other.node.shutdown(Duration::ZERO).await;
                 return reason;
@@ -362,7 +362,7 @@ fn a_single_node_with_rules_answers_no_other_node() {
             rt::sleep(Duration::from_millis(20)).await;
         }
     };
-    with_server(async |server: &Server| assert_eq!(told(server).await, "belongs to the cluster"));
+    with_server(async |server: &Server| assert_eq!(told(server).await, "belongs to cluster"));
     with_rules("", async |server: &Server| {
         assert_eq!(told(server).await, "closed the connection")
     });
@@ -372,8 +372,8 @@ fn a_single_node_with_rules_answers_no_other_node() {
 fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
     let table = [
         ("127.0.0.1:0", true, ""),
-        ("0.0.0.0:0", true, "there are no access rules"),
-        ("0.0.0.0:0", false, "nodes need no proof"),
+        ("0.0.0.0:0", true, "no access rules are configured"),
+        ("0.0.0.0:0", false, "peer connections are not authenticated"),
     ];
     for (listen, is_open, expected) in table {
         let access = if is_open {

@@ -441,7 +441,10 @@ fn a_node_that_starts_without_a_quorum_reports_that_writes_are_unavailable() {
             health.problems[0].starts_with("writes are unavailable: no quorum"),
             "{health:?}"
         );
-        assert!(health.warnings[0].contains("has not read the roster"), "{health:?}");
+        assert!(
+            health.warnings[0].contains("has not read the cluster membership"),
+            "{health:?}"
+        );
         alone.shutdown(Duration::ZERO).await;
     });
 }
