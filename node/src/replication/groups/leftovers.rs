@@ -171,7 +171,7 @@ impl Found {
 
 impl Groups {
     /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
-    pub(crate) fn reservations(&self) -> [(&'static str, u64); 7] {
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 6] {
         let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
         [
             (
@@ -192,7 +192,6 @@ impl Groups {
                 (self.shared.settings.body_permits() - self.group(0).body_bytes.available_permits()) as u64,
             ),
             ("reads waiting for a read index", sum(Group::waiting_reads)),
-            ("bytes in the journal queue", self.journal().queued_bytes()),
         ]
     }
 
