@@ -19,6 +19,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use crate::cluster::roster::{OperationState, Order, Role, Turn};
+use crate::ids::{GroupId, MemberId, NodeId};
 pub use crate::replication::ScrubReport;
 use crate::{cluster::roster, identity::UniqueId};
 
@@ -87,9 +88,9 @@ pub struct Verdict {
 #[serde(default)]
 pub struct NodeReport {
     /// Its node id.
-    pub node: u64,
+    pub node: NodeId,
     /// Its member id.
-    pub member: u64,
+    pub member: MemberId,
     /// Its advertised address.
     pub address: String,
     /// Its role.
@@ -131,13 +132,13 @@ pub enum DiskCondition {
 #[serde(default)]
 pub struct GroupReport {
     /// Its id.
-    pub group: u32,
+    pub group: GroupId,
     /// Its leader, if a quorum confirms one.
-    pub leader: Option<u64>,
+    pub leader: Option<NodeId>,
     /// The nodes that are voters.
-    pub voters: BTreeSet<u64>,
+    pub voters: BTreeSet<NodeId>,
     /// The nodes that are learners.
-    pub learners: BTreeSet<u64>,
+    pub learners: BTreeSet<NodeId>,
     /// Voters and learners by member: a node that is being replaced has two. Empty from earlier versions.
     pub members: Vec<GroupMember>,
     /// How many more of its voters may fail.
@@ -154,9 +155,9 @@ pub struct GroupReport {
 #[serde(default)]
 pub struct GroupMember {
     /// Its node id.
-    pub node: u64,
+    pub node: NodeId,
     /// Its member id.
-    pub member: u64,
+    pub member: MemberId,
     /// Whether it is a voter.
     pub voter: bool,
     /// Whether it was replaced or removed.
@@ -177,16 +178,16 @@ pub struct Operation {
     pub action: Extensible<Action>,
     /// The group of a transfer.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub group: Option<u32>,
+    pub group: Option<GroupId>,
     /// The node that it concerns, unless it is a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub node: Option<u64>,
+    pub node: Option<NodeId>,
     /// Whether the node of a removal is lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<bool>,
     /// The nodes of a restart; empty for all.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub nodes: Option<Vec<u64>>,
+    pub nodes: Option<Vec<NodeId>>,
     /// The version that is expected after a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -204,7 +205,7 @@ pub struct Operation {
     pub before: Option<PreviousMember>,
     /// The nodes that have restarted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub restarted: Vec<u64>,
+    pub restarted: Vec<NodeId>,
     /// The node that is restarting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub turn: Option<Turn>,
@@ -234,7 +235,7 @@ pub enum Action {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviousMember {
     /// Its member id.
-    pub member: u64,
+    pub member: MemberId,
     /// The id of its data directory.
     pub data: UniqueId,
     /// Its advertised address.
@@ -332,7 +333,7 @@ pub struct ClusterScrub {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeScrub {
     /// Its node id.
-    pub node: u64,
+    pub node: NodeId,
     /// The state of the scrub.
     #[serde(flatten)]
     pub state: ScrubState,

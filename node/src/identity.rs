@@ -1,6 +1,7 @@
 //! Identity of nodes and clusters: their unique ids, the bootstrap record, and what a node tells of itself in a
 //! handshake.
 
+use crate::ids::{MemberId, NodeId};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use net::rt;
@@ -10,21 +11,21 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 pub(crate) mod numbers {
     use serde::Serializer;
 
-    use super::node_number;
+    use crate::ids::MemberId;
 
-    pub(crate) fn one<S: Serializer>(member: &u64, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u64(node_number(*member))
+    pub(crate) fn one<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u64(member.node().0)
     }
 
-    pub(crate) fn optional<S: Serializer>(member: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn optional<S: Serializer>(member: &Option<MemberId>, serializer: S) -> Result<S::Ok, S::Error> {
         match member {
-            Some(member) => serializer.serialize_some(&node_number(*member)),
+            Some(member) => serializer.serialize_some(&member.node()),
             None => serializer.serialize_none(),
         }
     }
 
-    pub(crate) fn all<S: Serializer>(members: &[u64], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(members.iter().copied().map(node_number))
+    pub(crate) fn all<S: Serializer>(members: &[MemberId], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(members.iter().copied().map(MemberId::node))
     }
 }
 
@@ -85,18 +86,6 @@ impl<'de> Deserialize<'de> for UniqueId {
     }
 }
 
-/// The number of a node (`server.node_id`), from its id as a member of a cluster. For members of the bootstrap the two are the same. A
-/// node that was added or replaced later has the epoch of that change above the 32 bits of its number, because no id is used twice.
-#[must_use]
-pub fn node_number(member: u64) -> u64 {
-    member & u64::from(u32::MAX)
-}
-
-/// The version of the roster that added a member; 0 for those of the bootstrap.
-pub(crate) fn epoch(member: u64) -> u64 {
-    member >> 32
-}
-
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -112,24 +101,24 @@ pub struct BootstrapRecord {
     /// The cluster's id.
     pub cluster: UniqueId,
     /// The members, by id.
-    pub members: BTreeMap<u64, Member>,
+    pub members: BTreeMap<MemberId, Member>,
 }
 
 impl BootstrapRecord {
     /// The id of the member with this data directory.
-    pub fn member_with(&self, data: UniqueId) -> Option<u64> {
+    pub fn member_with(&self, data: UniqueId) -> Option<MemberId> {
         let found = self.members.iter().find(|(_, member)| member.data == data);
         found.map(|(id, _)| *id)
     }
 
     /// The member that is the node of this number.
-    pub fn member_of(&self, number: u64) -> Option<&Member> {
-        let found = self.members.iter().find(|(id, _)| node_number(**id) == number);
+    pub fn member_of(&self, number: NodeId) -> Option<&Member> {
+        let found = self.members.iter().find(|(id, _)| id.node() == number);
         found.map(|(_, member)| member)
     }
 
     /// The members' addresses, by id.
-    pub fn addresses(&self) -> BTreeMap<u64, String> {
+    pub fn addresses(&self) -> BTreeMap<MemberId, String> {
         self.members
             .iter()
             .map(|(id, member)| (*id, member.address.clone()))
@@ -192,7 +181,7 @@ impl Default for LogFormats {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// Its id as a member of its cluster; its number if there is none yet.
-    pub node_id: u64,
+    pub member_id: MemberId,
     /// The id of its data directory.
     pub data: UniqueId,
     /// Where it can be reached, `host:port`.
@@ -202,7 +191,7 @@ pub struct Hello {
     /// The number of groups in its configuration.
     pub groups: u32,
     /// The node that may bootstrap the cluster, by its configuration.
-    pub bootstrap_node_id: u64,
+    pub bootstrap_node_id: NodeId,
     /// The cluster that it belongs to, if there is one yet.
     pub bootstrap: Option<BootstrapRecord>,
     /// The formats of commands that it knows. Sent after the rest, since older versions neither send nor read it.
@@ -215,12 +204,12 @@ impl Hello {
     #[cfg(test)]
     pub(crate) fn of_new_node(node_id: u64, data: u128) -> Self {
         Self {
-            node_id,
+            member_id: MemberId(node_id),
             data: UniqueId(data),
             advertise: format!("n{node_id}:1"),
             cluster_name: "prod".into(),
             groups: 4,
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             bootstrap: None,
             formats: LogFormats::default(),
         }

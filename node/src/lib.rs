@@ -15,6 +15,7 @@
 //! | [`access`] | who may do what: tokens, rights and limits |
 //! | [`config`], [`keys`], `eviction`, `ticks`, `timestamp`, [`traces`] | settings; layout of the index; the map behind the caches; when background tasks wake; times as text; steps of requests |
 //! | [`stream`] | the stream state machine: pure |
+//! | [`ids`] | identifiers of nodes, members and groups |
 //!
 //! A module imports only those below it in this order; `ci/tests/integration/tidy.rs` finds cycles. A [`Node`] is a value: several live in
 //! one process, as in the simulator. It is handed its disk, index, object store, clock and random numbers ([`Environment`]), takes
@@ -29,6 +30,7 @@ pub mod config;
 mod eviction;
 mod http;
 pub mod identity;
+pub mod ids;
 pub mod keys;
 pub mod objects;
 pub mod operations;

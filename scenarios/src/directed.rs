@@ -257,7 +257,10 @@ impl TestCluster {
     pub fn differing(&self, node: usize) -> Vec<usize> {
         let node = self.cluster.node(node);
         let differ = node.map(|node| node.groups().diverged_replicas()).unwrap_or_default();
-        differ.into_iter().map(|differs| differs.node as usize - 1).collect()
+        differ
+            .into_iter()
+            .map(|differs| differs.node.node().0 as usize - 1)
+            .collect()
     }
 
     /// Why nodes ended by themselves or refused to start.

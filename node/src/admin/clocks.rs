@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::ids::{GroupId, MemberId};
 use crate::service::Service;
 
 /// Kind of the peer call that asks for the wall clock. The answer is Unix milliseconds as 8 bytes, big-endian; older versions
@@ -20,9 +21,12 @@ impl Service {
 
     /// By how many milliseconds at least the clock of a peer is ahead of this node's, or behind if negative. `None` if the
     /// peer does not answer.
-    pub(crate) async fn clock_ahead_of(&self, peer: u64) -> Option<i64> {
+    pub(crate) async fn clock_ahead_of(&self, peer: MemberId) -> Option<i64> {
         let asked = self.groups.wall_clock_ms();
-        let answer = self.peers.call_urgent(peer, CLOCK, 0, Vec::new(), ANSWER_TIMEOUT).await;
+        let answer = self
+            .peers
+            .call_urgent(peer, CLOCK, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
+            .await;
         let answered = self.groups.wall_clock_ms();
         let theirs = u64::from_be_bytes(answer.ok()?[..].try_into().ok()?);
         Some(ahead(theirs, asked, answered))

@@ -7,7 +7,6 @@ use storage::journal::{Journal, SYNC_BOUNDS_US};
 
 use super::exposition::{self, Metric, Samples, metric_table};
 use crate::{
-    identity::node_number,
     objects::TrafficNow,
     peer::{PeerState, PeerStatus},
     replication::{EntryId, GroupStatus, IntegrityStatus, TierSizes},
@@ -86,7 +85,7 @@ const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_raft_digest_differs" "1 if the peer has applied the same entries but has a different state." |node| {
         let differences = node.service.groups.diverged_replicas().into_iter();
         Samples::labelled(differences.map(|found| {
-            (vec![("group", found.group.to_string()), ("peer", node_number(found.node).to_string())], 1)
+            (vec![("group", found.group.to_string()), ("peer", found.node.node().to_string())], 1)
         }))
     };
 
@@ -147,7 +146,7 @@ pub(crate) fn write(service: &Arc<Service>, page: &mut String) {
     let tier = |group| service.groups.view(group).tier_sizes();
     let node = Node {
         groups: service.groups.status(),
-        tiers: (0..service.groups.count()).map(tier).collect(),
+        tiers: service.groups.ids().map(tier).collect(),
         peers: service.peers.status(),
         integrity: service.groups.integrity(),
         traffic: service.cold.as_ref().map(|store| store.traffic().now()),
@@ -175,7 +174,7 @@ impl Node {
     fn each_peer<V: Display>(&self, value: fn(&PeerStatus) -> Option<V>) -> Samples {
         let peers = self.peers.iter();
         Samples::labelled(
-            peers.filter_map(|peer| Some((vec![("peer", node_number(peer.node_id).to_string())], value(peer)?))),
+            peers.filter_map(|peer| Some((vec![("peer", peer.member_id.node().to_string())], value(peer)?))),
         )
     }
 
@@ -187,7 +186,11 @@ impl Node {
         let Some(store) = &self.service.cold else {
             return Samples::optional(None::<u64>);
         };
-        let groups = (0..self.service.groups.count()).filter(|_| self.service.config.cold.has_backup());
+        let groups = self
+            .service
+            .groups
+            .ids()
+            .filter(|_| self.service.config.cold.has_backup());
         Samples::labelled(groups.filter_map(|group| {
             let report = store.report(group)?;
             Some((vec![("group", group.to_string())], report.recorded_entries))

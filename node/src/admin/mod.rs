@@ -90,7 +90,7 @@ pub(crate) fn tier_sizes(service: &Service) -> Report {
     // The same condition refuses appends: see `Machine::is_full`.
     let is_full = |group: &TierSizes| service.cold.is_some() && group.hot_bytes > service.config.cold.hot_max;
     let tier = |group| service.groups.view(group).tier_sizes();
-    let groups: Vec<TierSizes> = (0..service.groups.count()).map(tier).collect();
+    let groups: Vec<TierSizes> = service.groups.ids().map(tier).collect();
     let sum = |of: fn(&TierSizes) -> u64| groups.iter().map(of).sum::<u64>();
     let total = json!({
         "hot_bytes": sum(|group| group.hot_bytes),
@@ -99,11 +99,13 @@ pub(crate) fn tier_sizes(service: &Service) -> Report {
         "objects": sum(|group| group.objects),
         "dead_bytes": sum(|group| group.dead_bytes),
     });
-    let per_group: Vec<Value> = (0..)
+    let per_group: Vec<Value> = service
+        .groups
+        .ids()
         .zip(&groups)
-        .map(|(number, group): (u32, _)| {
+        .map(|(number, group)| {
             let mut shown = json!(group);
-            shown["group"] = number.into();
+            shown["group"] = number.0.into();
             shown["leads"] = service.groups.leading_term(number).is_some().into();
             shown["backpressure"] = is_full(group).into();
             if let Some(report) = service.cold.as_ref().and_then(|store| store.report(number)) {

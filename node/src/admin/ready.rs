@@ -7,7 +7,7 @@ use net::rt::Instant;
 use serde_json::json;
 
 use super::Report;
-use crate::{identity::node_number, service::Service};
+use crate::service::Service;
 
 /// How long the leaders have to confirm their leadership.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,13 +49,16 @@ pub(crate) async fn ready_cluster(service: &Service) -> Report {
     }
     if reasons.is_empty() {
         let deadline = Instant::now() + CONFIRM_TIMEOUT;
-        let confirmations = (0..service.groups.count()).map(|group| service.leaders.confirm_current(group, deadline));
+        let confirmations = service
+            .groups
+            .ids()
+            .map(|group| service.leaders.confirm_current(group, deadline));
         let answers = join_all(confirmations).await.into_iter().enumerate();
         reasons.extend(answers.filter_map(|(group, answer)| Some(format!("group {group}: {}", answer.err()?))));
     }
     reasons.extend(awaits_keys(service));
     reasons.extend(service.groups.diverged_replicas().iter().map(|differs| {
-        let (group, node, index) = (differs.group, node_number(differs.node), differs.index);
+        let (group, node, index) = (differs.group, differs.node.node(), differs.index);
         format!(
             "group {group}: node {node} has diverged from this node: their states differ after entry {index}; see \
              docs/operations.md#two-histories"

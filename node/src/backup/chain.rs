@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::format::{SectionContent, StateName, sections_in};
+use crate::ids::GroupId;
 
 /// The backup files of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -10,14 +11,14 @@ pub struct BackupFiles {
     files: Vec<File>,
     /// The newest complete state of each group, with its generation. Before and after a restore there are two
     /// histories: no log of the one follows a state of the other.
-    newest: BTreeMap<u32, (u64, StateName)>,
+    newest: BTreeMap<GroupId, (u64, StateName)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct File {
     key: String,
     generation: u64,
-    sections: Vec<(u32, SectionContent)>,
+    sections: Vec<(GroupId, SectionContent)>,
 }
 
 /// A section and its file.
@@ -69,7 +70,7 @@ impl BackupFiles {
         };
         let files: Vec<File> = names.into_iter().filter_map(file).collect();
         // The number of parts of each state, and how many it must have.
-        let mut parts = BTreeMap::<(u32, (u64, StateName)), (u32, Option<u32>)>::new();
+        let mut parts = BTreeMap::<(GroupId, (u64, StateName)), (u32, Option<u32>)>::new();
         for file in &files {
             for (group, holds) in &file.sections {
                 if let SectionContent::State { state, part, is_last } = *holds {
@@ -87,13 +88,13 @@ impl BackupFiles {
 
     /// The generation of the cluster that a group can be restored from.
     #[must_use]
-    pub fn generation(&self, group: u32) -> Option<u64> {
+    pub fn generation(&self, group: GroupId) -> Option<u64> {
         self.newest.get(&group).map(|(generation, _)| *generation)
     }
 
     /// What can be restored of a group.
     #[must_use]
-    pub fn chain(&self, group: u32) -> Chain {
+    pub fn chain(&self, group: GroupId) -> Chain {
         let Some((generation, newest)) = self.newest.get(&group) else {
             return Chain::default();
         };
@@ -132,7 +133,7 @@ impl BackupFiles {
 
     /// The files that no group needs: all groups in them have a newer state.
     pub fn obsolete(&self) -> impl Iterator<Item = &String> {
-        let is_needless = |of: u64, group: &u32, holds: &SectionContent| match (self.newest.get(group), holds) {
+        let is_needless = |of: u64, group: &GroupId, holds: &SectionContent| match (self.newest.get(group), holds) {
             (None, _) => false,
             (Some((generation, _)), _) if of != *generation => of < *generation,
             // A newer one may be in the making by a leader that has seen more.
@@ -161,11 +162,11 @@ mod tests {
         SectionContent::Log { from, to }
     }
 
-    fn file(sections: &[(u32, SectionContent)]) -> String {
+    fn file(sections: &[(GroupId, SectionContent)]) -> String {
         file_of(0, sections)
     }
 
-    fn file_of(generation: u64, sections: &[(u32, SectionContent)]) -> String {
+    fn file_of(generation: u64, sections: &[(GroupId, SectionContent)]) -> String {
         file_key(7, generation, 1, sections.iter().copied())
     }
 
@@ -180,22 +181,25 @@ mod tests {
     #[test]
     fn the_newest_whole_state_counts_and_the_log_that_follows_it_without_a_gap() {
         let older = [
-            file(&[(2, state(10, 0, false))]),
-            file(&[(2, state(10, 1, true)), (2, log(11, 20))]),
+            file(&[(GroupId(2), state(10, 0, false))]),
+            file(&[(GroupId(2), state(10, 1, true)), (GroupId(2), log(11, 20))]),
         ];
-        let newest = [file(&[(2, state(20, 0, false))]), file(&[(2, state(20, 1, true))])];
+        let newest = [
+            file(&[(GroupId(2), state(20, 0, false))]),
+            file(&[(GroupId(2), state(20, 1, true))]),
+        ];
         let others = [
             // Its middle is missing, and the other has no end.
-            file(&[(2, state(30, 0, false)), (2, state(30, 2, true))]),
-            file(&[(2, state(40, 0, false))]),
-            file(&[(2, log(15, 25)), (2, log(21, 23))]),
-            file(&[(2, log(26, 30)), (2, log(32, 40))]),
+            file(&[(GroupId(2), state(30, 0, false)), (GroupId(2), state(30, 2, true))]),
+            file(&[(GroupId(2), state(40, 0, false))]),
+            file(&[(GroupId(2), log(15, 25)), (GroupId(2), log(21, 23))]),
+            file(&[(GroupId(2), log(26, 30)), (GroupId(2), log(32, 40))]),
             "00000000000000000000000000000007/record/x".into(),
             "y".into(),
         ];
         let names = [&older[..], &newest, &others].concat();
         let backup_files = backup_files(&names);
-        let chain = backup_files.chain(2);
+        let chain = backup_files.chain(GroupId(2));
         assert_eq!(held(&chain.state), [state(20, 0, false), state(20, 1, true)]);
         assert_eq!(held(&chain.log), [log(15, 25), log(26, 30)]);
         assert_eq!(chain.end(), Some(30));
@@ -206,14 +210,20 @@ mod tests {
     #[test]
     fn what_a_lost_cluster_still_writes_is_no_part_of_the_restored_one() {
         let lost = [
-            file(&[(2, state(10, 0, true)), (2, log(11, 30))]),
-            file(&[(2, state(40, 0, true))]),
+            file(&[(GroupId(2), state(10, 0, true)), (GroupId(2), log(11, 30))]),
+            file(&[(GroupId(2), state(40, 0, true))]),
         ];
-        let restored = [file_of(1, &[(2, state(12, 0, true))]), file_of(1, &[(2, log(13, 15))])];
-        assert_eq!(backup_files(&lost).generation(2), Some(0));
+        let restored = [
+            file_of(1, &[(GroupId(2), state(12, 0, true))]),
+            file_of(1, &[(GroupId(2), log(13, 15))]),
+        ];
+        assert_eq!(backup_files(&lost).generation(GroupId(2)), Some(0));
         let backup_files = backup_files(&[&lost[..], &restored].concat());
         assert_eq!(
-            (backup_files.generation(2), backup_files.chain(2).end()),
+            (
+                backup_files.generation(GroupId(2)),
+                backup_files.chain(GroupId(2)).end()
+            ),
             (Some(1), Some(15))
         );
         assert_eq!(backup_files.obsolete().cloned().collect::<Vec<_>>(), lost);
@@ -221,15 +231,15 @@ mod tests {
 
     #[test]
     fn a_file_stays_for_as_long_as_one_of_its_groups_needs_it() {
-        let shared = file(&[(1, log(5, 9)), (2, log(3, 4))]);
-        let first = file(&[(1, state(4, 0, true))]);
-        let second = file(&[(2, state(2, 0, true))]);
+        let shared = file(&[(GroupId(1), log(5, 9)), (GroupId(2), log(3, 4))]);
+        let first = file(&[(GroupId(1), state(4, 0, true))]);
+        let second = file(&[(GroupId(2), state(2, 0, true))]);
         let mut names = vec![shared.clone(), first.clone(), second.clone()];
         assert_eq!(backup_files(&names).obsolete().count(), 0);
-        names.push(file(&[(1, state(9, 0, true))]));
+        names.push(file(&[(GroupId(1), state(9, 0, true))]));
         assert_eq!(backup_files(&names).obsolete().collect::<Vec<_>>(), [&first]);
-        assert_eq!(held(&backup_files(&names).chain(2).log), [log(3, 4)]);
-        names.push(file(&[(2, state(4, 0, true))]));
+        assert_eq!(held(&backup_files(&names).chain(GroupId(2)).log), [log(3, 4)]);
+        names.push(file(&[(GroupId(2), state(4, 0, true))]));
         assert_eq!(
             backup_files(&names).obsolete().collect::<Vec<_>>(),
             [&shared, &first, &second]
@@ -238,10 +248,13 @@ mod tests {
 
     #[test]
     fn without_a_whole_state_nothing_can_be_restored_and_nothing_is_needless() {
-        let names = [file(&[(2, state(10, 0, false))]), file(&[(2, log(0, 20))])];
+        let names = [
+            file(&[(GroupId(2), state(10, 0, false))]),
+            file(&[(GroupId(2), log(0, 20))]),
+        ];
         let backup_files = backup_files(&names);
-        assert_eq!(backup_files.chain(2), Chain::default());
-        assert_eq!(backup_files.chain(2).end(), None);
+        assert_eq!(backup_files.chain(GroupId(2)), Chain::default());
+        assert_eq!(backup_files.chain(GroupId(2)).end(), None);
         assert_eq!(backup_files.obsolete().count(), 0);
     }
 }

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use storage::cold::KEY_LEN_MAX;
 
+use crate::ids::GroupId;
 use crate::objects::{BadObject, ColdReadError, Kind, Packed, Store};
 
 /// A file of sections.
@@ -52,7 +53,7 @@ pub struct Head {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Section {
     /// The group.
-    pub group: u32,
+    pub group: GroupId,
     /// What is in it.
     pub holds: SectionContent,
     /// The highest term of an entry in it, or of the last entry of the state.
@@ -97,7 +98,7 @@ pub struct StateName {
 impl Head {
     /// Finds a section in the file.
     #[must_use]
-    pub fn find(&self, group: u32, holds: SectionContent) -> Option<(std::ops::Range<u64>, &Section)> {
+    pub fn find(&self, group: GroupId, holds: SectionContent) -> Option<(std::ops::Range<u64>, &Section)> {
         let mut at = BACKUP.seal(self).len() as u64;
         self.sections.iter().find_map(|section| {
             let range = at..at + section.len;
@@ -139,7 +140,7 @@ pub fn file_key(
     cluster: u128,
     generation: u64,
     nonce: u64,
-    sections: impl IntoIterator<Item = (u32, SectionContent)>,
+    sections: impl IntoIterator<Item = (GroupId, SectionContent)>,
 ) -> String {
     let mut key = format!("{}{nonce:016x}", file_prefix(cluster));
     if generation > 0 {
@@ -153,7 +154,7 @@ pub fn file_key(
 }
 
 /// The generation and the sections of the file with this name; none if it is not a backup file of this cluster.
-pub(super) fn sections_in(cluster: u128, key: &str) -> Option<(u64, Vec<(u32, SectionContent)>)> {
+pub(super) fn sections_in(cluster: u128, key: &str) -> Option<(u64, Vec<(GroupId, SectionContent)>)> {
     let mut parts = key.strip_prefix(&file_prefix(cluster))?.split('/');
     let first = parts.next()?;
     let (nonce, generation) = first.split_once('-').unwrap_or((first, "0"));
@@ -165,7 +166,8 @@ pub(super) fn sections_in(cluster: u128, key: &str) -> Option<(u64, Vec<(u32, Se
     is_ours.then_some((generation, sections))
 }
 
-fn section_name(group: u32, holds: SectionContent) -> String {
+fn section_name(group: GroupId, holds: SectionContent) -> String {
+    let group = group.0;
     match holds {
         SectionContent::State { state, part, is_last } => {
             let last = if is_last { ".last" } else { "" };
@@ -175,7 +177,7 @@ fn section_name(group: u32, holds: SectionContent) -> String {
     }
 }
 
-fn parse_section_name(name: &str) -> Option<(u32, SectionContent)> {
+fn parse_section_name(name: &str) -> Option<(GroupId, SectionContent)> {
     let (kind, rest) = name.split_at_checked(1)?;
     let (rest, is_last) = match rest.strip_suffix(".last") {
         Some(rest) => (rest, true),
@@ -189,10 +191,13 @@ fn parse_section_name(name: &str) -> Option<(u32, SectionContent)> {
         ("s", &[group, index, nonce, part]) => {
             let state = StateName { index, nonce };
             let part = part.try_into().ok()?;
-            Some((group.try_into().ok()?, SectionContent::State { state, part, is_last }))
+            Some((
+                GroupId(group.try_into().ok()?),
+                SectionContent::State { state, part, is_last },
+            ))
         }
         ("l", &[group, from, to]) if from <= to && !is_last => {
-            Some((group.try_into().ok()?, SectionContent::Log { from, to }))
+            Some((GroupId(group.try_into().ok()?), SectionContent::Log { from, to }))
         }
         _ => None,
     }
@@ -215,7 +220,7 @@ struct OpenSection {
 
 impl FileBuilder {
     /// Begins a section.
-    pub(super) fn begin(&mut self, group: u32, holds: SectionContent, term: u64, at_ms: u64) {
+    pub(super) fn begin(&mut self, group: GroupId, holds: SectionContent, term: u64, at_ms: u64) {
         self.open.push(OpenSection {
             section: Section {
                 group,
@@ -325,10 +330,10 @@ mod tests {
             part: 1,
             is_last: true,
         };
-        file.begin(3, state, 5, 300);
+        file.begin(GroupId(3), state, 5, 300);
         file.add(vec![Bytes::from("ab"), Bytes::from("c")]);
         file.add(vec![Bytes::from("d")]);
-        file.begin(9, SectionContent::Log { from: 7, to: 7 }, 6, 301);
+        file.begin(GroupId(9), SectionContent::Log { from: 7, to: 7 }, 6, 301);
         file.add(vec![Bytes::from("ef")]);
         if let Some(section) = file.last() {
             section.holds = SectionContent::Log { from: 7, to: 8 };
@@ -431,7 +436,7 @@ mod tests {
         ] {
             let (mut file, mut count) = (FileBuilder::default(), 0);
             while file.takes_another() {
-                file.begin(u32::MAX, holds, 1, 1);
+                file.begin(GroupId(u32::MAX), holds, 1, 1);
                 file.add(vec![Bytes::from("a")]);
                 count += 1;
             }

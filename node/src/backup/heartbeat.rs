@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use net::rt::{self, Instant};
 
+use crate::ids::GroupId;
 use crate::objects::{HEARTBEAT, Heartbeat, Store, StoreError, heartbeat_every, heartbeat_prefix, packed};
 use crate::service::Service;
 
@@ -22,10 +23,13 @@ pub(crate) async fn send_heartbeats(service: Arc<Service>, store: Arc<Store>) {
         next += every;
         rt::sleep_until(next).await;
         next = Instant::now();
-        let Some(term) = service.groups.leading_term(0) else {
+        let Some(term) = service.groups.leading_term(GroupId(0)) else {
             continue;
         };
-        if let Err(because) = heartbeats.give(&store, term, every, service.groups.now_ms(0)).await {
+        if let Err(because) = heartbeats
+            .give(&store, term, every, service.groups.now_ms(GroupId(0)))
+            .await
+        {
             tracing::warn!(
                 because = because.to_string(),
                 "failed to write a heartbeat to the object store; will retry"

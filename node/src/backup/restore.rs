@@ -26,6 +26,7 @@ use storage::cold::ColdStore;
 use storage::disk::Disk;
 
 use crate::config::Config;
+use crate::ids::GroupId;
 use crate::objects::{HEARTBEATS_MISSED, Options, Owner, Store};
 use crate::{
     cluster::{ClusterMembership, IdentityError, MembershipSettings, Mismatch},
@@ -47,7 +48,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) async fn replay_in_term(
     groups: &crate::replication::Groups,
     backup: &Arc<BackupReader>,
-    group: u32,
+    group: GroupId,
     term: u64,
 ) -> Result<crate::replication::Restoration, String> {
     Ok(replay_as_leader(groups, backup, group, term).await?)

@@ -17,6 +17,7 @@ use rand::RngExt;
 
 use super::chain::{BackupFiles, Chain};
 use super::format::{FileBuilder, Section, SectionContent, StateName, file_prefix};
+use crate::ids::GroupId;
 use crate::objects::{Put, Store, StoreError};
 use crate::service::Service;
 use crate::tiering::upload_timeout;
@@ -90,7 +91,7 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
                 .store
                 .update_report(*group, |report| report.recorded_entries = next);
         }
-        for group in 0..worker.service.groups.count() {
+        for group in worker.service.groups.ids() {
             worker.retain_log(group);
         }
     }
@@ -103,7 +104,7 @@ struct BackupWorker {
     /// See [`Store::generation`]; none before it was read.
     generation: Option<u64>,
     /// The groups that this node leads.
-    groups: BTreeMap<u32, GroupProgress>,
+    groups: BTreeMap<GroupId, GroupProgress>,
     /// Files that no group needs, and since when this is known.
     obsolete: BTreeMap<String, Instant>,
 }
@@ -111,7 +112,7 @@ struct BackupWorker {
 impl BackupWorker {
     async fn round(&mut self, cluster: u128) -> Result<(), BackupError> {
         self.refresh_groups(cluster).await?;
-        let led: Vec<u32> = self.groups.keys().copied().collect();
+        let led: Vec<GroupId> = self.groups.keys().copied().collect();
         let (mut file, mut without_log) = (FileBuilder::default(), Vec::new());
         for group in &led {
             // The log first: if the state is damaged here, the group is backed up all the same.
@@ -136,7 +137,10 @@ impl BackupWorker {
 
     /// Finds out which groups this node leads, and how far the new ones are backed up.
     async fn refresh_groups(&mut self, cluster: u128) -> Result<(), BackupError> {
-        let terms: BTreeMap<u32, u64> = (0..self.service.groups.count())
+        let terms: BTreeMap<GroupId, u64> = self
+            .service
+            .groups
+            .ids()
             .filter_map(|group| Some((group, self.service.groups.leading_term(group)?)))
             .collect();
         self.groups
@@ -190,7 +194,7 @@ impl BackupWorker {
         Ok(backup_files)
     }
 
-    fn wants_state(&self, group: u32) -> bool {
+    fn wants_state(&self, group: GroupId) -> bool {
         let object = self.service.config.cold.object;
         self.groups.get(&group).is_none_or(|group_progress| {
             group_progress.next.is_none()
@@ -200,18 +204,18 @@ impl BackupWorker {
     }
 
     /// The first entry that is still to be backed up, if the log holds it. If not, the whole state is due.
-    fn unwritten(&self, group: u32) -> Option<u64> {
+    fn unwritten(&self, group: GroupId) -> Option<u64> {
         let next = self.groups.get(&group)?.next?;
         self.service.groups.log_contains(group, next).then_some(next)
     }
 
     /// Retains the log from the first entry that is not backed up.
-    fn retain_log(&self, group: u32) {
+    fn retain_log(&self, group: GroupId) {
         self.service.groups.retain_log_from(group, self.unwritten(group));
     }
 
     /// Whether a state may be written that failed before.
-    fn may_try(&mut self, group: u32) -> bool {
+    fn may_try(&mut self, group: GroupId) -> bool {
         self.groups.get_mut(&group).is_some_and(|group_progress| {
             let (_, left) = &mut group_progress.rest;
             *left = left.saturating_sub(1);
@@ -220,7 +224,7 @@ impl BackupWorker {
     }
 
     /// Adds the entries of a group applied since the last round; `false` if its log no longer holds them.
-    async fn add_log(&mut self, cluster: u128, file: &mut FileBuilder, group: u32) -> Result<bool, BackupError> {
+    async fn add_log(&mut self, cluster: u128, file: &mut FileBuilder, group: GroupId) -> Result<bool, BackupError> {
         let at_ms = self.service.groups.now_ms(group);
         let Some(group_progress) = self.groups.get_mut(&group) else {
             return Ok(true);
@@ -236,7 +240,7 @@ impl BackupWorker {
                 Ok(entries) => entries,
                 // Other groups can be backed up all the same.
                 Err(error) => {
-                    tracing::warn!(group, %error, "failed to back up a group; will retry");
+                    tracing::warn!(group = group.0, %error, "failed to back up a group; will retry");
                     return Ok(true);
                 }
             };
@@ -267,7 +271,7 @@ impl BackupWorker {
     }
 
     /// Adds the current state of a group.
-    async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: u32) -> Result<(), BackupError> {
+    async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: GroupId) -> Result<(), BackupError> {
         let object = self.service.config.cold.object;
         let piece_bytes = usize::try_from(object).unwrap_or(usize::MAX).min(READ_BYTES);
         let at_ms = self.service.groups.now_ms(group);
@@ -275,7 +279,7 @@ impl BackupWorker {
             Ok(Some(taken)) => taken,
             Ok(None) => return Ok(()),
             Err(error) => {
-                tracing::warn!(group, %error, "failed to back up a group; will retry");
+                tracing::warn!(group = group.0, %error, "failed to back up a group; will retry");
                 return Ok(());
             }
         };
@@ -306,7 +310,7 @@ impl BackupWorker {
         }
         if let Err(error) = next {
             // A state without its last part is ignored. It is written again only when it is due.
-            tracing::warn!(group, %error, "failed to back up the state of a group; will retry");
+            tracing::warn!(group = group.0, %error, "failed to back up the state of a group; will retry");
             if let Some(group_progress) = self.groups.get_mut(&group) {
                 (group_progress.log_bytes, group_progress.log_rounds) = (0, 1);
                 let rounds = (2 * group_progress.rest.0).clamp(1, REST_MAX);
@@ -314,7 +318,7 @@ impl BackupWorker {
             }
             return Ok(());
         }
-        tracing::debug!(group, index, "backed up the state of a group");
+        tracing::debug!(group = group.0, index, "backed up the state of a group");
         Ok(())
     }
 

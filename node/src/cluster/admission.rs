@@ -9,7 +9,8 @@ use super::{
     identity_file::Identity,
     roster::{Applicant, Roster},
 };
-use crate::identity::{Exclusion, Hello, UniqueId, node_number};
+use crate::identity::{Exclusion, Hello, UniqueId};
+use crate::ids::NodeId;
 use crate::peer::{HandshakePolicy, Peers};
 
 /// How long a node counts as one that asks, after it last did.
@@ -22,11 +23,11 @@ const APPLICANTS_MAX: usize = 100;
 #[derive(Default)]
 pub(super) struct Admission {
     /// Data directories that must not come back.
-    former: BTreeMap<UniqueId, u64>,
+    former: BTreeMap<UniqueId, NodeId>,
     /// Whether a roster was read since the start.
     has_roster: bool,
     /// Nodes that have asked to join, by number, and when they last did.
-    applicants: BTreeMap<u64, (Applicant, Instant)>,
+    applicants: BTreeMap<NodeId, (Applicant, Instant)>,
 }
 
 impl Admission {
@@ -65,7 +66,7 @@ impl ClusterMembership {
     /// Whether this node has joined later, and has yet to learn which nodes were members before.
     pub(crate) fn awaits_roster(&self) -> bool {
         let member = self.member_id();
-        member != node_number(member) && self.last_restore().is_none() && !self.observed().admission.has_roster
+        member.epoch() > 0 && self.last_restore().is_none() && !self.observed().admission.has_roster
     }
 
     /// Whether this node admits no others: it is the only member, and has no routes. With an empty disk it could not find out that its
@@ -98,13 +99,13 @@ impl ClusterMembership {
                 address: theirs.advertise.clone(),
                 replaces,
             };
-            let number = node_number(theirs.node_id);
+            let number = theirs.member_id.node();
             admission.applicants.insert(number, (applicant, Instant::now()));
         }
     }
 
     /// The nodes that ask to join, by number.
-    pub(crate) fn applicants(&self) -> BTreeMap<u64, Applicant> {
+    pub(crate) fn applicants(&self) -> BTreeMap<NodeId, Applicant> {
         let applicants = &mut self.observed().admission.applicants;
         applicants.retain(|_, (_, asked)| asked.elapsed() < ASKS_FOR);
         let current = applicants.iter();

@@ -3,7 +3,7 @@
 use net::rt;
 
 use super::{ClusterMembership, rejection::Excluded, startup::Peer};
-use crate::identity::{Exclusion, UniqueId, node_number};
+use crate::identity::{Exclusion, UniqueId};
 use crate::peer::HandshakePolicy;
 
 impl ClusterMembership {
@@ -34,8 +34,8 @@ impl ClusterMembership {
         };
         let is_later = identity.restore.is_none_or(|own| own.count < restore.count);
         // A member that joined under an earlier version may lack the counter; if the peer does not list it yet, it still lists the peer.
-        let is_apart = theirs.member_with(identity.data) != Some(identity.node_id)
-            && ours.member_with(peer.hello.data) != Some(peer.hello.node_id);
+        let is_apart = theirs.member_with(identity.data) != Some(identity.member_id)
+            && ours.member_with(peer.hello.data) != Some(peer.hello.member_id);
         ours.cluster == theirs.cluster && is_later && is_apart
     }
 
@@ -56,7 +56,7 @@ impl ClusterMembership {
     /// Why this node can no longer be a member, if so.
     pub(super) fn excluded(&self) -> Option<Excluded> {
         let exclusion = self.observed().exclusion?;
-        let node = node_number(self.identity().node_id);
+        let node = self.identity().member_id.node();
         let data = self.identity().data;
         Some(match exclusion {
             Exclusion::HasLeft => self.former_directory(data),

@@ -1,6 +1,7 @@
 //! The rules by which a node accepts or rejects another one in a handshake. Pure; the order of the rules matters.
 
-use crate::identity::{BootstrapRecord, Hello, node_number};
+use crate::identity::{BootstrapRecord, Hello};
+use crate::ids::NodeId;
 
 /// What a node concludes from another node's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub(super) enum HandshakeResult {
 /// Evaluates the hello of another node.
 pub(super) fn evaluate(mine: &Hello, theirs: &Hello) -> HandshakeResult {
     use HandshakeResult::{Accepted, Join, NotAdmitted, NotBootstrapped, Rejected};
-    let (me, it) = (node_number(mine.node_id), node_number(theirs.node_id));
+    let (me, it) = (mine.member_id.node(), theirs.member_id.node());
     if theirs.cluster_name != mine.cluster_name {
         return Rejected(format!(
             "node {it} at {} belongs to cluster `{}`, but node {me} belongs to `{}`",
@@ -43,7 +44,7 @@ pub(super) fn evaluate(mine: &Hello, theirs: &Hello) -> HandshakeResult {
             "the nodes at {} and {} both have node id {me}; `server.node_id` must be unique",
             mine.advertise, theirs.advertise
         )),
-        (Some(ours), _) if ours.member_with(theirs.data) == Some(theirs.node_id) => Accepted,
+        (Some(ours), _) if ours.member_with(theirs.data) == Some(theirs.member_id) => Accepted,
         // It may know of changes that this node has missed.
         (Some(_), Some(known)) if has(known, theirs) && has(known, mine) => Accepted,
         (Some(ours), _) => Rejected(match ours.member_of(it) {
@@ -69,11 +70,11 @@ pub(super) fn evaluate(mine: &Hello, theirs: &Hello) -> HandshakeResult {
 
 /// Whether a record lists a node under its id.
 fn has(record: &BootstrapRecord, node: &Hello) -> bool {
-    record.member_with(node.data) == Some(node.node_id)
+    record.member_with(node.data) == Some(node.member_id)
 }
 
 /// The node has the number of a member of `cluster`, but another data directory.
-fn other_directory(node: u64, cluster: &BootstrapRecord) -> String {
+fn other_directory(node: NodeId, cluster: &BootstrapRecord) -> String {
     format!(
         "node {node} is already a member of cluster {} with another data directory, and the current one lacks its votes and \
          acknowledged writes. Start the node with its previous directory or, if that is lost, run `holdfast cluster replace {node}`",
@@ -85,13 +86,17 @@ fn other_directory(node: u64, cluster: &BootstrapRecord) -> String {
 mod tests {
     use super::*;
     use crate::identity::{Member, UniqueId};
+    use crate::ids::MemberId;
 
     fn cluster(cluster: u128, members: &[(u64, u128)]) -> Option<BootstrapRecord> {
         let member = |data| Member {
             address: "x:1".into(),
             data: UniqueId(data),
         };
-        let members = members.iter().map(|(id, data)| (*id, member(*data))).collect();
+        let members = members
+            .iter()
+            .map(|(id, data)| (MemberId(*id), member(*data)))
+            .collect();
         Some(BootstrapRecord {
             cluster: UniqueId(cluster),
             members,
@@ -138,7 +143,7 @@ mod tests {
             (
                 me.clone(),
                 Hello {
-                    bootstrap_node_id: 2,
+                    bootstrap_node_id: NodeId(2),
                     ..it.clone()
                 },
                 "expects node 2 to bootstrap",
@@ -191,7 +196,7 @@ mod tests {
             (
                 with_record(&me, ours()),
                 Hello {
-                    bootstrap_node_id: 2,
+                    bootstrap_node_id: NodeId(2),
                     ..with_record(&it, ours())
                 },
                 "accepted",

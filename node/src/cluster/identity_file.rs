@@ -13,7 +13,8 @@ use super::{
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::config::GROUPS_DEFAULT;
-use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestoredCluster, UniqueId, node_number};
+use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestoredCluster, UniqueId};
+use crate::ids::{MemberId, NodeId};
 
 /// The name of the file. Every data directory that was ever used has it.
 pub const NAME: &str = "identity";
@@ -35,8 +36,9 @@ pub(super) const JOURNAL: &str = "journal";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Identity {
-    /// Its id as a member: see [`node_number`].
-    pub(super) node_id: u64,
+    /// Its id as a member of the cluster.
+    #[serde(rename = "node_id")]
+    pub(super) member_id: MemberId,
     /// The id of this data directory.
     pub(super) data: UniqueId,
     /// Empty for a single node.
@@ -81,7 +83,7 @@ pub(super) enum Refill {
 #[serde(deny_unknown_fields)]
 pub(crate) struct PendingRecovery {
     /// The directories of the former members, and the numbers of their nodes.
-    pub(crate) former: BTreeMap<UniqueId, u64>,
+    pub(crate) former: BTreeMap<UniqueId, NodeId>,
     /// The generation of the backups that have the history of this directory.
     pub(crate) backup_generation: u64,
 }
@@ -96,9 +98,9 @@ pub enum Mismatch {
     )]
     OtherNode {
         /// The node that it belongs to.
-        found: u64,
+        found: NodeId,
         /// The node in the configuration.
-        configured: u64,
+        configured: NodeId,
     },
     /// It belongs to another cluster.
     #[error(
@@ -186,9 +188,9 @@ impl Identity {
         )
     }
 
-    pub(super) fn unused(node_id: u64, cluster_name: String, groups: u32) -> Self {
+    pub(super) fn unused(node_id: NodeId, cluster_name: String, groups: u32) -> Self {
         Self {
-            node_id,
+            member_id: node_id.initial_member(),
             data: UniqueId::generate(),
             cluster_name,
             groups,
@@ -213,7 +215,7 @@ impl Identity {
     /// What its node says in a handshake, without the log formats.
     pub(super) fn hello(&self, settings: &MembershipSettings) -> Hello {
         Hello {
-            node_id: self.node_id,
+            member_id: self.member_id,
             data: self.data,
             advertise: settings.advertise.clone(),
             cluster_name: self.cluster_name.clone(),
@@ -259,8 +261,8 @@ impl Identity {
     }
 
     /// Checks that the configuration matches.
-    fn check(&self, node_id: u64, cluster_name: &str, groups: Option<u32>) -> Result<(), Mismatch> {
-        let found = node_number(self.node_id);
+    fn check(&self, node_id: NodeId, cluster_name: &str, groups: Option<u32>) -> Result<(), Mismatch> {
+        let found = self.member_id.node();
         if found != node_id {
             return Err(Mismatch::OtherNode {
                 found,
@@ -366,13 +368,13 @@ crc32c 628e713b
             data: UniqueId(data),
         };
         Identity {
-            node_id: 1,
+            member_id: MemberId(1),
             data: UniqueId(0xa1),
             cluster_name: "prod".into(),
             groups: 16,
             bootstrap: Some(BootstrapRecord {
                 cluster: UniqueId(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef),
-                members: [(1, member(1, 0xa1)), (2, member(2, 0xa2))].into(),
+                members: [(MemberId(1), member(1, 0xa1)), (MemberId(2), member(2, 0xa2))].into(),
             }),
             bootstrapped: true,
             restored: None,
@@ -424,18 +426,24 @@ crc32c 628e713b
     #[test]
     fn a_configuration_that_does_not_match_is_refused_with_advice() {
         let table = [
-            (golden().check(1, "prod", Some(16)), None),
-            (golden().check(1, "prod", None), None),
-            (golden().check(2, "prod", Some(16)), Some("set `server.node_id = 1`")),
+            (golden().check(NodeId(1), "prod", Some(16)), None),
+            (golden().check(NodeId(1), "prod", None), None),
             (
-                golden().check(1, "test", Some(16)),
+                golden().check(NodeId(2), "prod", Some(16)),
+                Some("set `server.node_id = 1`"),
+            ),
+            (
+                golden().check(NodeId(1), "test", Some(16)),
                 Some("belongs to cluster `prod`, but the configuration specifies cluster `test`"),
             ),
             (
-                golden().check(1, "", Some(16)),
+                golden().check(NodeId(1), "", Some(16)),
                 Some("the configuration specifies a single node"),
             ),
-            (golden().check(1, "prod", Some(8)), Some("set `cluster.groups = 16`")),
+            (
+                golden().check(NodeId(1), "prod", Some(8)),
+                Some("set `cluster.groups = 16`"),
+            ),
         ];
         for (checked, expected) in table {
             match (checked, expected) {

@@ -16,7 +16,8 @@ use super::{
     rejection::Excluded,
     startup::{Data, Peer, Responses, Step},
 };
-use crate::identity::{BootstrapRecord, Hello, Member, UniqueId, node_number};
+use crate::identity::{BootstrapRecord, Hello, Member, UniqueId};
+use crate::ids::{GroupId, MemberId, NodeId};
 use crate::peer::{HandshakePolicy, Peers};
 
 /// The pause between two rounds of questions.
@@ -34,13 +35,13 @@ pub trait GroupBootstrap: Send + Sync {
     ///
     /// # Errors
     /// What failed; the node cannot go on.
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, GroupError>>;
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, GroupError>>;
 
     /// Gives a group its first members, by node id and address. Never called for one that is initialised.
     ///
     /// # Errors
     /// What failed; the node cannot go on.
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), GroupError>>;
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>>;
 }
 
 /// How a node has joined its cluster.
@@ -77,7 +78,7 @@ pub enum BootstrapError {
     #[error("failed to initialize group {group}: {reason}")]
     Group {
         /// The group.
-        group: u32,
+        group: GroupId,
         /// What failed.
         reason: GroupError,
     },
@@ -101,7 +102,7 @@ impl ClusterMembership {
     }
 
     /// The addresses at which other members of this cluster are running, by node number.
-    pub(crate) async fn running_members(&self) -> BTreeMap<u64, String> {
+    pub(crate) async fn running_members(&self) -> BTreeMap<NodeId, String> {
         let mine = self.hello();
         let mut addresses = self.0.settings.other_routes();
         addresses.extend(
@@ -114,7 +115,7 @@ impl ClusterMembership {
         let peers = responses.filter_map(|(address, response)| Some((response.ok()?.hello, address)));
         let members = peers.filter(|(theirs, _)| cluster(theirs) == cluster(&mine));
         members
-            .map(|(theirs, address)| (node_number(theirs.node_id), address))
+            .map(|(theirs, address)| (theirs.member_id.node(), address))
             .collect()
     }
 
@@ -178,7 +179,7 @@ impl ClusterMembership {
     }
 
     /// Stores the record of a new cluster.
-    async fn create_cluster(&self, members: BTreeMap<u64, Member>) -> io::Result<()> {
+    async fn create_cluster(&self, members: BTreeMap<MemberId, Member>) -> io::Result<()> {
         let record = BootstrapRecord {
             cluster: self
                 .restored()
@@ -219,7 +220,7 @@ impl ClusterMembership {
     }
 
     async fn initialise(&self, groups: &dyn GroupBootstrap, record: &BootstrapRecord) -> Result<(), BootstrapError> {
-        for group in 0..self.groups() {
+        for group in GroupId::all(self.groups()) {
             let failed = |reason| BootstrapError::Group { group, reason };
             if !groups.is_initialised(group).await.map_err(failed)? {
                 groups.initialise(group, record.addresses()).await.map_err(failed)?;
@@ -241,7 +242,7 @@ impl ClusterMembership {
                 }
                 match peers.fetch_hello(&route).await {
                     Ok(them) if matches!(evaluate(&self.hello(), &them), HandshakeResult::Accepted) => {
-                        peers.set_address(them.node_id, &them.advertise);
+                        peers.set_address(them.member_id, &them.advertise);
                     }
                     Ok(_) => {} // another cluster's node, or this one: connections to it log why they are refused
                     Err(_) => unanswered.push(route),

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::identity::{FIRST_FORMAT, LogFormats};
+use crate::ids::MemberId;
 
 /// The first format whose readers support membership changes. No command depends on it: the handshake has no list of capabilities, and
 /// this format came with the same release.
@@ -18,7 +19,7 @@ pub(super) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
 pub(super) struct FormatAgreement {
     mine: LogFormats,
     /// The newest format that each of the others reads.
-    supported: BTreeMap<u64, u8>,
+    supported: BTreeMap<MemberId, u8>,
     /// The agreed format that [`Self::update`] has returned last, or that was stored.
     reported: u8,
 }
@@ -40,21 +41,21 @@ impl FormatAgreement {
     }
 
     /// Notes the formats of another member, and returns whether it reads the agreed one.
-    pub(super) fn note(&mut self, node: u64, theirs: LogFormats) -> bool {
+    pub(super) fn note(&mut self, node: MemberId, theirs: LogFormats) -> bool {
         self.supported.insert(node, theirs.supported);
         self.mine.agreed = self.mine.agreed.max(theirs.agreed);
         theirs.supported >= self.mine.agreed
     }
 
     /// Whether another member is known to read a format.
-    pub(super) fn is_supported(&self, format: u8, member: u64) -> bool {
+    pub(super) fn is_supported(&self, format: u8, member: MemberId) -> bool {
         self.supported
             .get(&member)
             .is_some_and(|supported| *supported >= format)
     }
 
     /// Given the members, of which this node is `me`: the agreed format if it has to be stored, also if another member has told it.
-    pub(super) fn update(&mut self, me: u64, members: impl Iterator<Item = u64>) -> Option<u8> {
+    pub(super) fn update(&mut self, me: MemberId, members: impl Iterator<Item = MemberId>) -> Option<u8> {
         let supported = |node| match node == me {
             true => self.mine.supported,
             false => self.supported.get(&node).copied().unwrap_or(FIRST_FORMAT),
@@ -82,22 +83,29 @@ mod tests {
     fn a_format_is_agreed_on_when_every_member_reads_it() {
         let mut agreement = FormatAgreement::new(4, None);
         assert_eq!(
-            agreement.update(1, [1, 2, 3].into_iter()),
+            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
             None,
             "no other member is known"
         );
-        agreement.note(2, formats(4, 1));
-        assert_eq!(agreement.update(1, [1, 2, 3].into_iter()), None, "node 3 is not known");
-        agreement.note(3, LogFormats::default());
+        agreement.note(MemberId(2), formats(4, 1));
         assert_eq!(
-            agreement.update(1, [1, 2, 3].into_iter()),
+            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
+            None,
+            "node 3 is not known"
+        );
+        agreement.note(MemberId(3), LogFormats::default());
+        assert_eq!(
+            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
             None,
             "node 3 is of an older version"
         );
-        agreement.note(3, formats(3, 1));
-        assert_eq!(agreement.update(1, [1, 2, 3].into_iter()), Some(3));
+        agreement.note(MemberId(3), formats(3, 1));
         assert_eq!(
-            agreement.update(1, [1, 2, 3].into_iter()),
+            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
+            Some(3)
+        );
+        assert_eq!(
+            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
             None,
             "it was agreed on before"
         );
@@ -106,17 +114,24 @@ mod tests {
 
     #[test]
     fn a_single_node_uses_its_newest_format() {
-        assert_eq!(FormatAgreement::new(4, None).update(1, [1].into_iter()), Some(4));
+        assert_eq!(
+            FormatAgreement::new(4, None).update(MemberId(1), [1].map(MemberId).into_iter()),
+            Some(4)
+        );
     }
 
     #[test]
     fn a_restarted_member_learns_the_agreed_format_from_others() {
         let mut agreement = FormatAgreement::new(4, None);
-        assert!(agreement.note(2, formats(4, 4)));
-        assert_eq!(agreement.update(1, [1, 2, 3].into_iter()), Some(4), "it is stored");
+        assert!(agreement.note(MemberId(2), formats(4, 4)));
+        assert_eq!(
+            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
+            Some(4),
+            "it is stored"
+        );
         assert_eq!(agreement.mine().agreed, 4);
         assert!(
-            !agreement.note(3, formats(3, 3)),
+            !agreement.note(MemberId(3), formats(3, 3)),
             "it was downgraded, and cannot read the log"
         );
     }

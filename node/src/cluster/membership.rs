@@ -28,14 +28,15 @@ use super::{
     startup::{Data, Directory, Peer, Responses, Step, decide},
 };
 use crate::config::Config;
-use crate::identity::{BootstrapRecord, Exclusion, Member, Restore, RestoredCluster, UniqueId, epoch, node_number};
+use crate::identity::{BootstrapRecord, Exclusion, Member, Restore, RestoredCluster, UniqueId};
+use crate::ids::{MemberId, NodeId};
 use crate::peer::{PeerOptions, Peers};
 
 /// The membership of a node, as operators see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MembershipStatus {
     /// The node's id.
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// The id of its data directory.
     pub data: UniqueId,
     /// The cluster's name; empty for a single node.
@@ -43,7 +44,7 @@ pub struct MembershipStatus {
     /// The cluster's id, once there is one.
     pub cluster: Option<UniqueId>,
     /// The members' node ids, once there are any.
-    pub members: Vec<u64>,
+    pub members: Vec<NodeId>,
     /// Whether the node's part of the bootstrap is complete.
     #[serde(rename = "founded")]
     pub bootstrapped: bool,
@@ -60,7 +61,7 @@ pub struct ClusterMembership(pub(super) Arc<Inner>);
 pub(super) struct Inner {
     pub(super) settings: MembershipSettings,
     /// Its id and the number of groups as the groups were started with them. A node that joins a cluster gets others.
-    started_with: (u64, u32),
+    started_with: (MemberId, u32),
     pub(super) disk: Arc<dyn Disk>,
     /// The identity file as this start found it; `None` in a new directory.
     stored: Option<Identity>,
@@ -96,7 +97,7 @@ pub(super) struct Observed {
     pub(super) store: Option<StoreName>,
     pub(super) admission: Admission,
     /// The latest warning about each node.
-    pub(super) warnings: BTreeMap<u64, String>,
+    pub(super) warnings: BTreeMap<NodeId, String>,
     /// The first node that showed that the cluster exists, while this one was no member.
     pub(super) witness: Option<Peer>,
     /// The address of each member's last accepted start, by directory.
@@ -129,7 +130,7 @@ impl ClusterMembership {
             disk,
             agreement: Mutex::new(FormatAgreement::new(settings.log_format, identity.log_format)),
             settings,
-            started_with: (identity.node_id, identity.groups),
+            started_with: (identity.member_id, identity.groups),
             stored,
             restore: OnceCell::new_with(identity.restore),
             identity: Mutex::new(identity),
@@ -224,7 +225,7 @@ impl ClusterMembership {
         let ours = observed.store.as_ref()?;
         let mut others = record.members.iter().filter(|(id, _)| **id != me);
         others.find_map(|(id, member)| {
-            let (node, theirs) = (node_number(*id), observed.stores.get(&member.data));
+            let (node, theirs) = (id.node(), observed.stores.get(&member.data));
             (!ours.is_readable_by(theirs, has_objects)).then(|| match theirs {
                 Some(theirs) => {
                     format!("this node uses {ours}, but node {node} uses {theirs}; configure the same object store on all nodes")
@@ -236,7 +237,7 @@ impl ClusterMembership {
 
     /// The latest warning about each other node.
     #[cfg(test)]
-    pub(super) fn warnings(&self) -> BTreeMap<u64, String> {
+    pub(super) fn warnings(&self) -> BTreeMap<NodeId, String> {
         self.observed().warnings.clone()
     }
 
@@ -282,19 +283,19 @@ impl ClusterMembership {
                 return identity;
             };
             let mut members = std::mem::take(&mut record.members);
-            let last_epoch = members.keys().copied().map(epoch).max().unwrap_or(0);
-            members.remove(&identity.node_id);
+            let last_epoch = members.keys().copied().map(MemberId::epoch).max().unwrap_or(0);
+            members.remove(&identity.member_id);
             let mut former = identity
                 .recovery
                 .take()
                 .map(|pending| pending.former)
                 .unwrap_or_default();
-            former.extend(members.iter().map(|(id, member)| (member.data, node_number(*id))));
-            let node_id = (last_epoch + 1) << 32 | node_number(identity.node_id);
+            former.extend(members.iter().map(|(id, member)| (member.data, id.node())));
+            let node_id = MemberId::new(identity.member_id.node(), last_epoch + 1);
             let data = identity.data;
             record.members.insert(node_id, Member { address, data });
             Identity {
-                node_id,
+                member_id: node_id,
                 bootstrapped: false,
                 restored: None,
                 refill: None,
@@ -340,12 +341,12 @@ impl ClusterMembership {
         let identity = self.identity();
         let record = identity.bootstrap.as_ref();
         let members = record.map(|record| {
-            let mut members: Vec<u64> = record.members.keys().copied().map(node_number).collect();
+            let mut members: Vec<NodeId> = record.members.keys().copied().map(MemberId::node).collect();
             members.sort_unstable();
             members
         });
         MembershipStatus {
-            node_id: node_number(identity.node_id),
+            node_id: identity.member_id.node(),
             data: identity.data,
             cluster_name: identity.cluster_name.clone(),
             cluster: record.map(|record| record.cluster),
@@ -357,14 +358,14 @@ impl ClusterMembership {
     }
 
     /// The id of this node as a member of its groups.
-    pub(crate) fn member_id(&self) -> u64 {
+    pub(crate) fn member_id(&self) -> MemberId {
         self.0.started_with.0
     }
 
     /// Whether the groups have to be started again: this node has joined a cluster, under another id or with another number of groups.
     pub(super) fn must_start_again(&self) -> bool {
         let identity = self.identity();
-        self.0.started_with != (identity.node_id, identity.groups)
+        self.0.started_with != (identity.member_id, identity.groups)
     }
 
     /// The newest format of commands that may go into the log: every member reads it, this node included.
@@ -379,7 +380,7 @@ impl ClusterMembership {
     }
 
     /// The other nodes that are not known to support membership changes.
-    pub(crate) fn nodes_without_membership_changes(&self) -> Vec<u64> {
+    pub(crate) fn nodes_without_membership_changes(&self) -> Vec<NodeId> {
         let members = self
             .bootstrap_record()
             .into_iter()
@@ -387,14 +388,14 @@ impl ClusterMembership {
         let me = self.member_id();
         let supports = |member| self.agreement().is_supported(LOG_FORMAT_MEMBERSHIP_CHANGES, member);
         let others = members.filter(|member| *member != me && !supports(*member));
-        others.map(node_number).collect()
+        others.map(MemberId::node).collect()
     }
 
     /// Agrees on a newer log format, if every member reads it by now.
     pub(super) fn update_log_format(&self) {
         let Some(record) = self.bootstrap_record() else { return };
         let members = record.members.into_keys();
-        let me = self.identity().node_id;
+        let me = self.identity().member_id;
         let newer = self.agreement().update(me, members);
         let Some(format) = newer else { return };
         tracing::info!(format, "log format upgraded; all members support it");
@@ -435,7 +436,7 @@ impl ClusterMembership {
         self.replace(
             |identity| match (&identity.bootstrap, record.member_with(identity.data)) {
                 (None, Some(node_id)) => Identity {
-                    node_id,
+                    member_id: node_id,
                     groups: peer.hello.groups,
                     restore: peer.extension.restore,
                     bootstrap: Some(record),

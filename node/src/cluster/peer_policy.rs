@@ -15,7 +15,8 @@ use super::{
     starts::StartCheck,
     startup::Peer,
 };
-use crate::identity::{Exclusion, Hello, node_number};
+use crate::identity::{Exclusion, Hello};
+use crate::ids::NodeId;
 use crate::peer::{self, HandshakePolicy, HandshakeRefusal};
 
 /// Most other nodes to remember something about. A peer may claim any node id.
@@ -40,7 +41,7 @@ impl ClusterMembership {
     }
 
     /// Notes a warning about a node. `false`: it is the same as the latest one, and need not be logged again.
-    fn is_new_warning(&self, node: u64, warning: &str) -> bool {
+    fn is_new_warning(&self, node: NodeId, warning: &str) -> bool {
         let warnings = &mut self.observed().warnings;
         if warnings.get(&node).is_some_and(|latest| latest == warning) {
             return false;
@@ -62,7 +63,8 @@ impl ClusterMembership {
                 .filter(|_| starts.check(data, &shown) == StartCheck::New)?
         };
         let met_at = self.observed().addresses.get(&data).cloned();
-        let address = met_at.or_else(|| Some(self.bootstrap_record()?.members.remove(&peer.hello.node_id)?.address))?;
+        let address =
+            met_at.or_else(|| Some(self.bootstrap_record()?.members.remove(&peer.hello.member_id)?.address))?;
         let there = self.probe(&address).await.ok()?;
         (there.hello.data == data && there.extension.start == Some(last)).then_some(address)
     }
@@ -73,7 +75,7 @@ impl ClusterMembership {
             // A binary of an earlier version.
             return Ok(());
         };
-        let (node, data) = (node_number(peer.hello.node_id), peer.hello.data);
+        let (node, data) = (peer.hello.member_id.node(), peer.hello.data);
         let original = self.running_original(peer).await;
         let mut starts = self.0.starts.lock().await;
         let found = match original {
@@ -121,10 +123,10 @@ impl ClusterMembership {
             stored.map_err(unwritable)?;
         }
         let theirs = &peer.hello;
-        if !self.agreement().note(theirs.node_id, theirs.formats) {
-            let (node, format) = (theirs.node_id, theirs.formats.supported);
+        if !self.agreement().note(theirs.member_id, theirs.formats) {
+            let (node, format) = (theirs.member_id, theirs.formats.supported);
             tracing::warn!(
-                node,
+                node = node.0,
                 format,
                 "a member does not support the log format in use; upgrade it, or raise its `raft.log_format`"
             );
@@ -135,12 +137,12 @@ impl ClusterMembership {
 
     /// Logs the settings in which a member differs from this node.
     fn compare_settings(&self, member: &Hello, settings: &SharedSettings) {
-        let (node, address) = (node_number(member.node_id), &member.advertise);
+        let (node, address) = (member.member_id.node(), &member.advertise);
         let differences = self.observed().shared_settings.differences(settings).join(", ");
         if !differences.is_empty() && self.is_new_warning(node, &differences) {
             tracing::warn!(
                 event = "settings_differ",
-                node,
+                node = node.0,
                 address,
                 differences,
                 "a member's settings differ from this node's; use the same values on all nodes and perform a rolling restart"

@@ -14,7 +14,7 @@ use super::identity_file::{Identity, IdentityError, JOURNAL, NAME, Refill};
 pub use super::startup::Denied;
 use super::startup::{Data, Responses, Step};
 use super::{ClusterMembership, join::refusal, starts};
-use crate::identity::node_number;
+use crate::ids::GroupId;
 use crate::peer::Peers;
 
 /// The request to confirm that a healthy quorum has every group without the sender. It has no payload, and any response but an error
@@ -80,9 +80,9 @@ impl ClusterMembership {
         let ask = |member| {
             Box::pin(async move {
                 let response = peers
-                    .call(member, CONFIRM_QUORUM, 0, Vec::new(), CONFIRM_DEADLINE)
+                    .call(member, CONFIRM_QUORUM, GroupId(0), Vec::new(), CONFIRM_DEADLINE)
                     .await;
-                response.map_err(|error| format!("node {}: {error}", node_number(member)))
+                response.map_err(|error| format!("node {}: {error}", member.node()))
             })
         };
         Ok(select_ok(peers.known().into_keys().map(ask)).await.map(drop))
@@ -120,11 +120,7 @@ pub async fn set_aside(disk: Arc<dyn Disk>) -> io::Result<()> {
     }
     let new = Identity {
         refill: Some(Refill::Replaces(damaged.data)),
-        ..Identity::unused(
-            node_number(damaged.node_id),
-            damaged.cluster_name.clone(),
-            damaged.groups,
-        )
+        ..Identity::unused(damaged.member_id.node(), damaged.cluster_name.clone(), damaged.groups)
     };
     let old = Identity {
         refill: None,
@@ -149,16 +145,17 @@ mod tests {
     use super::*;
     use crate::cluster::MembershipSettings;
     use crate::identity::{BootstrapRecord, Member, UniqueId};
+    use crate::ids::{MemberId, NodeId};
     use crate::peer::PeerOptions;
 
     fn member(members: u64) -> Identity {
         let record = |number| {
             let address = format!("n{number}:1");
             let data = UniqueId(u128::from(number));
-            (number, Member { address, data })
+            (MemberId(number), Member { address, data })
         };
         Identity {
-            node_id: 1,
+            member_id: MemberId(1),
             data: UniqueId(1),
             cluster_name: "prod".into(),
             groups: 4,
@@ -179,7 +176,7 @@ mod tests {
     async fn denial(disk: &Arc<dyn Disk>) -> Denied {
         let settings = MembershipSettings {
             cluster_name: "prod".into(),
-            ..MembershipSettings::alone(1, "n1:1")
+            ..MembershipSettings::alone(NodeId(1), "n1:1")
         };
         let membership = ClusterMembership::open(disk.clone(), settings).await.unwrap();
         let peers = membership.start_peers(PeerOptions::default(), &net::rng::RngSource::from_seed(1));

@@ -1,6 +1,7 @@
 //! Why the cluster does not accept a node with its data directory.
 
 use crate::identity::UniqueId;
+use crate::ids::NodeId;
 
 /// Why a data directory can never be a member of its cluster again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,7 +24,7 @@ pub enum Excluded {
     )]
     OlderCopy {
         /// The node.
-        node: u64,
+        node: NodeId,
     },
     /// The cluster was restored or recovered without it.
     #[error(
@@ -34,7 +35,7 @@ pub enum Excluded {
         /// The id of the directory.
         data: UniqueId,
         /// The node.
-        node: u64,
+        node: NodeId,
     },
 }
 
@@ -48,7 +49,7 @@ pub enum Rejection {
     )]
     AlreadyRunning {
         /// The node.
-        node: u64,
+        node: NodeId,
         /// Where the original responded.
         address: String,
     },
@@ -59,7 +60,7 @@ pub enum Rejection {
     )]
     ClusterExists {
         /// This node.
-        node: u64,
+        node: NodeId,
         /// Where a member responded.
         address: String,
         /// The name of the cluster.
@@ -72,9 +73,9 @@ pub enum Rejection {
     )]
     RestoreByMember {
         /// This node.
-        node: u64,
+        node: NodeId,
         /// The node that responded.
-        peer: u64,
+        peer: NodeId,
         /// Its cluster.
         cluster: UniqueId,
     },

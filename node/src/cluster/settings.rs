@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use crate::config::{ColdBackend, Config};
+use crate::ids::NodeId;
 use crate::stream::LOG_FORMAT;
 
 /// What the configuration says about this node and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipSettings {
     /// This node's id.
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// Where other nodes reach it, `host:port`.
     pub advertise: String,
     /// The number of groups. `None`: as many as the cluster has, or for a new one
@@ -18,7 +19,7 @@ pub struct MembershipSettings {
     /// The cluster's name; empty for a single node.
     pub cluster_name: String,
     /// The node that may bootstrap the cluster.
-    pub bootstrap_node_id: u64,
+    pub bootstrap_node_id: NodeId,
     /// The other nodes, `host:port`; this one may be among them. Empty for a single node.
     pub routes: Vec<String>,
     /// The newest format of commands that this node reads.
@@ -49,7 +50,7 @@ impl MembershipSettings {
     }
 
     /// The settings of a single node.
-    pub fn alone(node_id: u64, advertise: impl Into<String>) -> Self {
+    pub fn alone(node_id: NodeId, advertise: impl Into<String>) -> Self {
         Self {
             node_id,
             advertise: advertise.into(),

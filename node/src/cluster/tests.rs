@@ -26,6 +26,7 @@ use tokio::io::AsyncReadExt;
 use super::roster::{OperationState, Order, Roster};
 use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Joined, MembershipSettings};
 use crate::identity::UniqueId;
+use crate::ids::{GroupId, MemberId, NodeId};
 use crate::peer::{Handler, NotExecuted, PeerOptions, PeerState, Peers, Reply};
 use crate::stream::LOG_FORMAT;
 
@@ -33,14 +34,14 @@ const GROUPS: u32 = 3;
 
 /// Groups that store their first members only. Like a disk, they survive a restart of the node.
 #[derive(Clone, Default)]
-struct Groups(Arc<Mutex<BTreeMap<u32, BTreeMap<u64, String>>>>);
+struct Groups(Arc<Mutex<BTreeMap<GroupId, BTreeMap<MemberId, String>>>>);
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, String>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, String>> {
         async move { Ok(self.0.lock().unwrap().contains_key(&group)) }.boxed()
     }
 
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), String>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), String>> {
         async move {
             let before = self.0.lock().unwrap().insert(group, members);
             assert_eq!(before, None, "group {group} is initialised twice");
@@ -145,7 +146,7 @@ impl File for FailingFile {
 struct NoHandler;
 
 impl Handler for NoHandler {
-    fn handle(&self, _: u64, _: u8, _: u32, _: Bytes) -> Reply {
+    fn handle(&self, _: MemberId, _: u8, _: GroupId, _: Bytes) -> Reply {
         async { Err(NotExecuted("nothing is served here".into())) }.boxed()
     }
 }
@@ -219,7 +220,7 @@ impl Host {
             backoff_max: ms(50),
             ..PeerOptions::default()
         };
-        let peers = membership.start_peers(options, &RngSource::from_seed(self.settings.node_id));
+        let peers = membership.start_peers(options, &RngSource::from_seed(self.settings.node_id.0));
         if self.checks_for_original {
             membership.check_before_opening().await?;
         }
@@ -289,11 +290,11 @@ async fn hosts() -> [Host; 3] {
     drop(held);
     [1, 2, 3].map(|node_id: u64| Host {
         settings: MembershipSettings {
-            node_id,
+            node_id: NodeId(node_id),
             advertise: addresses[node_id as usize - 1].clone(),
             groups: Some(GROUPS),
             cluster_name: "prod".into(),
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             // Some have a route to themselves, too.
             routes: addresses.iter().skip(usize::from(node_id == 1)).cloned().collect(),
             log_format: LOG_FORMAT,
@@ -336,15 +337,18 @@ async fn assert_bootstrapped(hosts: &[Host; 3], nodes: &mut [Node]) {
         let status = node.membership.status();
         assert_eq!(
             (status.cluster, status.members, status.bootstrapped),
-            (cluster, vec![1, 2, 3], true)
+            (cluster, [1, 2, 3].map(NodeId).to_vec(), true)
         );
     }
     let groups = hosts[0].groups.0.lock().unwrap().clone();
-    let members: BTreeMap<u64, String> = hosts
+    let members: BTreeMap<MemberId, String> = hosts
         .iter()
-        .map(|host| (host.settings.node_id, host.settings.advertise.clone()))
+        .map(|host| (host.settings.node_id.initial_member(), host.settings.advertise.clone()))
         .collect();
-    assert_eq!(groups, (0..GROUPS).map(|group| (group, members.clone())).collect());
+    assert_eq!(
+        groups,
+        GroupId::all(GROUPS).map(|group| (group, members.clone())).collect()
+    );
     assert!(
         hosts[1..].iter().all(|host| host.groups.0.lock().unwrap().is_empty()),
         "only the bootstrap node initialises groups"
@@ -496,7 +500,7 @@ fn nodes_that_have_all_moved_find_each_other_through_their_routes() {
 #[test]
 fn a_single_node_keeps_its_cluster_across_restarts() {
     run(async {
-        let settings = MembershipSettings::alone(1, hosts().await[0].settings.advertise.clone());
+        let settings = MembershipSettings::alone(NodeId(1), hosts().await[0].settings.advertise.clone());
         let host = Host {
             settings,
             shared: BTreeMap::new(),
@@ -527,7 +531,7 @@ fn a_directory_of_another_node_cluster_or_size_is_refused() {
         let table = [
             (
                 MembershipSettings {
-                    node_id: 2,
+                    node_id: NodeId(2),
                     ..configured.clone()
                 },
                 "belongs to node 1, but the configuration specifies node 2",
@@ -570,12 +574,15 @@ fn members_with_different_settings_are_reported() {
         assert_bootstrapped(&hosts, &mut nodes).await;
         until("each node has reported the other", || {
             let has = |node: &Node, other| node.membership.warnings().contains_key(&other);
-            has(&nodes[0], 3) && has(&nodes[1], 3) && has(&nodes[2], 1) && has(&nodes[2], 2)
+            has(&nodes[0], NodeId(3))
+                && has(&nodes[1], NodeId(3))
+                && has(&nodes[2], NodeId(1))
+                && has(&nodes[2], NodeId(2))
         })
         .await;
         assert_eq!(
             nodes[0].membership.warnings(),
-            [(3, "raft.heartbeat is 500ms here and 250ms there".to_owned())].into()
+            [(NodeId(3), "raft.heartbeat is 500ms here and 250ms there".to_owned())].into()
         );
     });
 }
@@ -590,11 +597,14 @@ fn a_node_that_the_cluster_does_not_know_asks_to_join_and_becomes_a_member() {
         for node in &mut members {
             assert_eq!(node.joined().await.unwrap(), Joined::Serving);
         }
-        until("it asks", || members[0].membership.applicants().contains_key(&3)).await;
+        until("it asks", || {
+            members[0].membership.applicants().contains_key(&NodeId(3))
+        })
+        .await;
 
         let mut roster = Roster::of_bootstrap(&members[0].membership.bootstrap_record().unwrap());
-        let applicant = members[0].membership.applicants().remove(&3);
-        roster.order(Order::Add { node: 3 }, applicant, 0).unwrap();
+        let applicant = members[0].membership.applicants().remove(&NodeId(3));
+        roster.order(Order::Add { node: NodeId(3) }, applicant, 0).unwrap();
         for node in &members {
             node.membership.follow_roster(&roster, &node.peers).await.unwrap();
         }
@@ -602,7 +612,7 @@ fn a_node_that_the_cluster_does_not_know_asks_to_join_and_becomes_a_member() {
         drop(third_node);
         let mut third_node = third.start().await;
         assert_eq!(third_node.joined().await.unwrap(), Joined::Serving);
-        assert_eq!(third_node.membership.status().members, [1, 2, 3]);
+        assert_eq!(third_node.membership.status().members, [1, 2, 3].map(NodeId));
         until("all are connected", || {
             third_node.connected() == 2 && members.iter().all(|node| node.connected() == 2)
         })
@@ -661,7 +671,7 @@ fn a_clone_of_a_running_node_is_rejected_by_itself_or_by_its_peers() {
         let why = running.membership.wait_for_exclusion().await.to_string();
         assert!(why.contains("another process uses a copy"), "{why}");
         drop(running);
-        assert_eq!(nodes[0].peers.known()[&3], hosts[2].settings.advertise);
+        assert_eq!(nodes[0].peers.known()[&MemberId(3)], hosts[2].settings.advertise);
         // The original still restarts.
         drop(nodes.pop());
         nodes.push(hosts[2].start().await);
@@ -684,7 +694,7 @@ fn a_wiped_bootstrap_node_without_routes_hears_its_members_and_waits() {
         )
         .await;
         assert_eq!(node.cluster(), None);
-        assert!(nodes[0].membership.applicants().contains_key(&1));
+        assert!(nodes[0].membership.applicants().contains_key(&NodeId(1)));
     });
 }
 

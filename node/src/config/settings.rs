@@ -16,9 +16,10 @@ use super::{
     setting::{Field, Section, Setting},
     unit::{GIB, KIB, MIB, TIB, days, hours, mins, ms, secs},
 };
+use crate::ids::NodeId;
 use crate::stream::LOG_FORMAT;
 
-const NODE_ID_MAX: u64 = u32::MAX as u64;
+const NODE_ID_MAX: u64 = NodeId::MAX.0;
 
 /// Defines a struct with defaults for each section, and the table `SETTINGS`.
 macro_rules! settings {
@@ -77,7 +78,7 @@ settings! {
     /// Identity, addresses and data directory of this node.
     server: Server {
         /// Node number, unique in the cluster. The number of a removed node can be reused with an empty data directory.
-        node_id: u64 = 1, Number(1..=NODE_ID_MAX);
+        node_id: NodeId = NodeId(1), Number(1..=NODE_ID_MAX);
         /// Address and port for clients, peers and operators. The default accepts only local connections.
         listen: String = "127.0.0.1:4437".to_owned(), Text;
         /// Host and port advertised to peers. Required with `cluster.routes`.
@@ -99,7 +100,7 @@ settings! {
         name: String = String::new(), Text;
         /// Number of the bootstrap node, the same on every node. It creates the cluster only if no peer already belongs to one.
         /// Required.
-        bootstrap_node_id: u64 = 0, Number(1..=NODE_ID_MAX);
+        bootstrap_node_id: NodeId = NodeId(0), Number(1..=NODE_ID_MAX);
         /// Seed addresses (host and port) of other nodes. The bootstrap node must list all other initial nodes, and waits for
         /// each of them. Every other node must list at least one node. A single-node cluster without routes rejects join
         /// requests.

@@ -1,6 +1,7 @@
 //! Configurations as people write them, and the answers to them.
 
 use super::*;
+use crate::ids::NodeId;
 
 /// A typical member of a cluster.
 const CLUSTER: &str = r#"
@@ -88,7 +89,7 @@ fn the_file_of_a_cluster_member_is_valid() {
     let cluster = config.cluster.as_ref().expect("a value");
     assert_eq!(
         (cluster.name.as_str(), cluster.bootstrap_node_id, cluster.groups),
-        ("prod", 1, Some(16))
+        ("prod", NodeId(1), Some(16))
     );
     assert_eq!(cluster.routes, ["10.0.0.2:4437", "10.0.0.3:4437"]);
     assert_eq!(config.http.max_body, 32 << 20);
@@ -112,7 +113,7 @@ fn variables_override_the_file_and_flags_override_both() {
     let server = config.expect("a valid configuration").server;
     assert_eq!(
         (server.data_dir.as_str(), server.listen.as_str(), server.node_id),
-        ("d", "10.0.0.9:1", 3)
+        ("d", "10.0.0.9:1", NodeId(3))
     );
 }
 
@@ -131,7 +132,8 @@ fn every_flag_overrides_only_its_own_variable_and_line() {
         let advertise = server.advertise.expect("a value");
         (server.node_id, server.listen, advertise, server.data_dir)
     };
-    let found = |id, listen: &str, advertise: &str, data: &str| (id, listen.into(), advertise.into(), data.into());
+    let found =
+        |id, listen: &str, advertise: &str, data: &str| (NodeId(id), listen.into(), advertise.into(), data.into());
 
     let none = Overrides::default();
     assert_eq!(server(Vec::new(), &none), found(1, "127.0.0.1:1", "f:2", "f"));
@@ -304,9 +306,12 @@ fn the_peers_in_a_file_of_ursula_become_the_cluster() {
         .expect("a valid configuration")
         .config;
     let cluster = config.cluster.as_ref().expect("a value");
-    assert_eq!((cluster.bootstrap_node_id, cluster.groups), (1, None));
+    assert_eq!((cluster.bootstrap_node_id, cluster.groups), (NodeId(1), None));
     assert_eq!(cluster.routes, ["10.0.0.1:4437"]);
-    assert_eq!((config.server.node_id, config.advertised()), (2, "10.0.0.2:4437"));
+    assert_eq!(
+        (config.server.node_id, config.advertised()),
+        (NodeId(2), "10.0.0.2:4437")
+    );
     assert_eq!(config.server.data_dir, "/var/lib/streams");
     assert_eq!(config.s3.prefix.as_deref(), Some("prod"));
 

@@ -3,13 +3,14 @@
 use toml::de::DeValue;
 
 use super::{S3Addressing, draft::Draft, format::Input, problem::Location, ursula::Meaning};
+use crate::ids::NodeId;
 
 /// The name of a cluster that a file of Ursula defines, where clusters have none.
 const CLUSTER_NAME: &str = "ursula";
 
 /// A node of the cluster in `raft.peers`.
 pub(super) struct Peer {
-    node_id: u64,
+    node_id: NodeId,
     /// Host and port.
     address: String,
 }
@@ -99,7 +100,7 @@ fn peers(value: &DeValue<'_>) -> Option<Vec<Peer>> {
         let url = peer.get("url")?.get_ref().as_str()?;
         let address = url.trim_start_matches("http://").trim_end_matches('/');
         Some(Peer {
-            node_id: Input::Toml(peer.get("node_id")?.get_ref()).number()?,
+            node_id: NodeId(Input::Toml(peer.get("node_id")?.get_ref()).number()?),
             address: address.to_owned(),
         })
     };

@@ -7,6 +7,7 @@ use super::{
     settings::SETTINGS,
     unit::{KIB, show_size, show_time},
 };
+use crate::ids::NodeId;
 
 /// The most that a journal record holds besides a body.
 const RECORD_OVERHEAD: u64 = 64 * KIB;
@@ -59,7 +60,11 @@ fn bounds(config: &Config, found: &mut Violations) {
                 );
             }
             // `members` says that it is missing.
-            ("cluster.bootstrap_node_id", _) if config.cluster.as_ref().is_some_and(|c| c.bootstrap_node_id == 0) => {}
+            ("cluster.bootstrap_node_id", _)
+                if config
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|c| c.bootstrap_node_id == NodeId(0)) => {}
             (key, Some(violation)) => found.add(key, violation.to_string()),
         }
     }
@@ -102,7 +107,7 @@ fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
             "invalid name {name:?}: use at most {CLUSTER_NAME_LEN_MAX} letters, digits, dots, dashes and underscores"
         )
     });
-    if bootstrap_node_id == 0 {
+    if bootstrap_node_id == NodeId(0) {
         let message = "required in [cluster]: set it to the number of the bootstrap node, the same on every node";
         found.add("cluster.bootstrap_node_id", message);
     }
@@ -120,7 +125,7 @@ fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
         let message = "required with cluster.routes: set the HOST:PORT at which peers reach this node";
         found.add("server.advertise", message);
     }
-    let is_bootstrapped = bootstrap_node_id == 0 || bootstrap_node_id == config.server.node_id;
+    let is_bootstrapped = bootstrap_node_id == NodeId(0) || bootstrap_node_id == config.server.node_id;
     found.add_if(routes.is_empty() && !is_bootstrapped, "cluster.routes", || {
         format!("required except on the bootstrap node (node {bootstrap_node_id}): list at least one other node")
     });

@@ -11,6 +11,7 @@ use std::str;
 
 use bytes::{Buf, Bytes};
 
+use crate::ids::GroupId;
 use crate::stream::{BadFormat, ObjectId, Offset, REGISTRY_GROUP, StreamName, Token};
 
 #[cfg(test)]
@@ -58,7 +59,7 @@ macro_rules! key_layout {
                 $(#[$row_doc])*
                 $row {
                     /// The group.
-                    group: u32,
+                    group: GroupId,
                     /// The generation of the group's rows.
                     generation: u64,
                     $(
@@ -93,7 +94,7 @@ macro_rules! key_layout {
                 let key = match u8::take(&mut rest)? {
                     $( $tag => Self::$key $({ $field: <$type>::take(&mut rest)? })?, )*
                     ROWS => {
-                        let (group, generation) = (u32::take(&mut rest)?, u64::take(&mut rest)?);
+                        let (group, generation) = (GroupId::take(&mut rest)?, u64::take(&mut rest)?);
                         match u8::take(&mut rest)? {
                             $( $row_tag => {
                                 $( let $row_field = key_layout!(@take rest $($wrapper)?); )*
@@ -112,7 +113,7 @@ macro_rules! key_layout {
             $( $(
                 #[doc = concat!("All [`Key::", stringify!($row), "`] of a generation, in their order.")]
                 #[must_use]
-                pub fn $range(group: u32, generation: u64) -> Self {
+                pub fn $range(group: GroupId, generation: u64) -> Self {
                     let mut prefix = Vec::with_capacity(32);
                     put_row_prefix(&mut prefix, group, generation);
                     prefix.push($row_tag);
@@ -129,11 +130,11 @@ key_layout! {
     /// One byte: [`LAYOUT_VERSION`].
     0x00 Version;
     /// An [`Applied`].
-    0x01 Applied { group: u32 };
+    0x01 Applied { group: GroupId };
     /// A [`number`]: the generation whose rows are the group's state. Absent: 0.
-    0x02 Generation { group: u32 };
+    0x02 Generation { group: GroupId };
     /// The last applied Raft membership of the group, as `replication` encodes it.
-    0x03 Membership { group: u32 };
+    0x03 Membership { group: GroupId };
 
     rows:
     /// A [`StreamRow`](crate::stream::StreamRow).
@@ -176,7 +177,7 @@ key_layout! {
 impl<'a> Key<'a> {
     /// The key of a stream's row.
     #[must_use]
-    pub fn stream(group: u32, generation: u64, stream: &'a StreamName) -> Self {
+    pub fn stream(group: GroupId, generation: u64, stream: &'a StreamName) -> Self {
         Self::Stream {
             group,
             generation,
@@ -187,7 +188,7 @@ impl<'a> Key<'a> {
 
     /// The key of a stream in the index of deadlines.
     #[must_use]
-    pub fn deadline(group: u32, generation: u64, deadline_ms: u64, stream: &'a StreamName) -> Self {
+    pub fn deadline(group: GroupId, generation: u64, deadline_ms: u64, stream: &'a StreamName) -> Self {
         Self::Deadline {
             group,
             generation,
@@ -257,13 +258,13 @@ impl KeyField<'_> for u8 {
     }
 }
 
-impl KeyField<'_> for u32 {
+impl KeyField<'_> for GroupId {
     fn put(self, key: &mut Vec<u8>) {
-        key.extend(self.to_be_bytes());
+        key.extend(self.0.to_be_bytes());
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
-        rest.try_get_u32().ok()
+        rest.try_get_u32().ok().map(Self)
     }
 }
 
@@ -308,7 +309,7 @@ impl KeyField<'_> for Token {
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
-        let (group, index) = (u32::take(rest)?, u64::take(rest)?);
+        let (group, index) = (GroupId::take(rest)?, u64::take(rest)?);
         Some(Self { group, index })
     }
 }
@@ -325,7 +326,7 @@ impl KeyField<'_> for ObjectId {
     }
 }
 
-fn put_row_prefix(key: &mut Vec<u8>, group: u32, generation: u64) {
+fn put_row_prefix(key: &mut Vec<u8>, group: GroupId, generation: u64) {
     key.push(ROWS);
     group.put(key);
     generation.put(key);
@@ -349,7 +350,7 @@ impl KeyRange {
 
     /// All rows of all generations of a group.
     #[must_use]
-    pub fn group(group: u32) -> Self {
+    pub fn group(group: GroupId) -> Self {
         let mut prefix = vec![ROWS];
         group.put(&mut prefix);
         Self::of_prefix(prefix.into())
@@ -357,7 +358,7 @@ impl KeyRange {
 
     /// All rows of a generation of a group.
     #[must_use]
-    pub fn generation(group: u32, generation: u64) -> Self {
+    pub fn generation(group: GroupId, generation: u64) -> Self {
         let mut prefix = Vec::new();
         put_row_prefix(&mut prefix, group, generation);
         Self::of_prefix(prefix.into())
@@ -365,7 +366,7 @@ impl KeyRange {
 
     /// All producers of a stream.
     #[must_use]
-    pub fn producers(group: u32, generation: u64, incarnation: u64) -> Self {
+    pub fn producers(group: GroupId, generation: u64, incarnation: u64) -> Self {
         let first = Key::Producer {
             group,
             generation,
@@ -377,7 +378,7 @@ impl KeyRange {
 
     /// All chunks of a stream, by offset.
     #[must_use]
-    pub fn chunks(group: u32, generation: u64, incarnation: u64) -> Self {
+    pub fn chunks(group: GroupId, generation: u64, incarnation: u64) -> Self {
         let first = Key::Chunk {
             group,
             generation,
@@ -391,7 +392,7 @@ impl KeyRange {
 
     /// The chunks of a stream that contain the byte at `offset` or a later one, by offset.
     #[must_use]
-    pub fn chunks_from(group: u32, generation: u64, incarnation: u64, offset: Offset) -> Self {
+    pub fn chunks_from(group: GroupId, generation: u64, incarnation: u64, offset: Offset) -> Self {
         let first = Key::Chunk {
             group,
             generation,
@@ -406,7 +407,7 @@ impl KeyRange {
 
     /// The chunks of a stream that contain only bytes below `offset`, by offset.
     #[must_use]
-    pub fn chunks_below(group: u32, generation: u64, incarnation: u64, offset: Offset) -> Self {
+    pub fn chunks_below(group: GroupId, generation: u64, incarnation: u64, offset: Offset) -> Self {
         Self {
             to: Self::chunks_from(group, generation, incarnation, offset).from,
             ..Self::chunks(group, generation, incarnation)
@@ -415,7 +416,7 @@ impl KeyRange {
 
     /// The deadlines of a generation up to this time, by time.
     #[must_use]
-    pub fn deadlines(group: u32, generation: u64, now_ms: u64) -> Self {
+    pub fn deadlines(group: GroupId, generation: u64, now_ms: u64) -> Self {
         let first_at = |deadline_ms| Key::Deadline {
             group,
             generation,
@@ -431,13 +432,16 @@ impl KeyRange {
 
     /// The references of a generation whose forks are not known to exist.
     #[must_use]
-    pub fn unconfirmed_references(group: u32, generation: u64) -> Self {
+    pub fn unconfirmed_references(group: GroupId, generation: u64) -> Self {
         let first = |confirmed| Key::Reference {
             group,
             generation,
             confirmed,
             incarnation: 0,
-            token: Token { group: 0, index: 0 },
+            token: Token {
+                group: GroupId(0),
+                index: 0,
+            },
         };
         Self {
             from: first(false).encode(),
@@ -447,7 +451,7 @@ impl KeyRange {
 
     /// The streams of a bucket whose names begin with a prefix, by name.
     #[must_use]
-    pub fn streams_of(group: u32, generation: u64, bucket: &str, name_prefix: &str) -> Self {
+    pub fn streams_of(group: GroupId, generation: u64, bucket: &str, name_prefix: &str) -> Self {
         let stream = Key::Stream {
             group,
             generation,

@@ -5,11 +5,12 @@ use proptest::prelude::*;
 use storage::journal::Position;
 
 use super::*;
+use crate::ids::GroupId;
 
 /// Golden: these bytes are on disks.
 #[test]
 fn keys_are_written_as_they_were_by_the_first_release() {
-    let (group, generation, incarnation) = (3, 1, 77);
+    let (group, generation, incarnation) = (GroupId(3), 1, 77);
     let table = [
         (Key::Version, "00"),
         (Key::Applied { group }, "0100000003"),
@@ -82,7 +83,10 @@ fn keys_are_written_as_they_were_by_the_first_release() {
                 generation,
                 confirmed: true,
                 incarnation,
-                token: Token { group: 5, index: 300 },
+                token: Token {
+                    group: GroupId(5),
+                    index: 300,
+                },
             },
             "10000000030000000000000001 09 01 000000000000004d 00000005 000000000000012c",
         ),
@@ -189,7 +193,7 @@ fn values_are_written_as_they_were_by_the_first_release() {
 #[test]
 fn invalid_keys_are_refused() {
     let good = Key::Chunk {
-        group: 0,
+        group: GroupId(0),
         generation: 0,
         incarnation: 1,
         end: Offset(1),
@@ -207,14 +211,14 @@ fn invalid_keys_are_refused() {
 fn the_first_chunk_from_an_offset_contains_it() {
     let key = |end| {
         Key::Chunk {
-            group: 1,
+            group: GroupId(1),
             generation: 0,
             incarnation: 9,
             end: Offset(end),
         }
         .encode()
     };
-    let from = |offset| KeyRange::chunks_from(1, 0, 9, Offset(offset)).from;
+    let from = |offset| KeyRange::chunks_from(GroupId(1), 0, 9, Offset(offset)).from;
     // A chunk of bytes 0..10 ends at 10: it contains byte 9 and not byte 10.
     assert!(from(0) <= key(10) && from(9) <= key(10) && from(10) > key(10));
 }
@@ -223,22 +227,22 @@ fn the_first_chunk_from_an_offset_contains_it() {
 fn a_chunk_is_below_an_offset_when_all_its_bytes_are() {
     let key = |end| {
         Key::Chunk {
-            group: 1,
+            group: GroupId(1),
             generation: 0,
             incarnation: 9,
             end: Offset(end),
         }
         .encode()
     };
-    let below = KeyRange::chunks_below(1, 0, 9, Offset(10));
+    let below = KeyRange::chunks_below(GroupId(1), 0, 9, Offset(10));
     assert!(below.from <= key(1) && key(10) < below.to && below.to <= key(11));
 }
 
 #[test]
 fn deadlines_are_due_at_their_time_or_later() {
     let stream = StreamName::flat("s").expect("legal");
-    let key = |deadline_ms| Key::deadline(1, 0, deadline_ms, &stream).encode();
-    let due = KeyRange::deadlines(1, 0, 500);
+    let key = |deadline_ms| Key::deadline(GroupId(1), 0, deadline_ms, &stream).encode();
+    let due = KeyRange::deadlines(GroupId(1), 0, 500);
     assert!(due.from <= key(0) && key(500) < due.to && due.to <= key(501));
 }
 
@@ -246,15 +250,21 @@ fn deadlines_are_due_at_their_time_or_later() {
 fn unconfirmed_references_are_one_range() {
     let key = |confirmed, incarnation| {
         Key::Reference {
-            group: 1,
+            group: GroupId(1),
             generation: 0,
             confirmed,
             incarnation,
-            token: Token { group: 0, index: 1 },
+            token: Token {
+                group: GroupId(0),
+                index: 1,
+            },
         }
         .encode()
     };
-    let (unconfirmed_references, all) = (KeyRange::unconfirmed_references(1, 0), KeyRange::references(1, 0));
+    let (unconfirmed_references, all) = (
+        KeyRange::unconfirmed_references(GroupId(1), 0),
+        KeyRange::references(GroupId(1), 0),
+    );
     assert!(
         unconfirmed_references.from <= key(false, 0)
             && key(false, u64::MAX) < unconfirmed_references.to
@@ -265,9 +275,9 @@ fn unconfirmed_references_are_one_range() {
 
 #[test]
 fn the_last_generation_of_the_last_group_has_a_range_too() {
-    let range = KeyRange::generation(u32::MAX, u64::MAX);
+    let range = KeyRange::generation(GroupId(u32::MAX), u64::MAX);
     let key = Key::Chunk {
-        group: u32::MAX,
+        group: GroupId(u32::MAX),
         generation: u64::MAX,
         incarnation: u64::MAX,
         end: Offset(u64::MAX),
@@ -289,6 +299,7 @@ fn any_key() -> impl Strategy<Value = (u8, u32, u64, u64, u64, String, String)> 
 
 fn key<'a>(parts: &'a (u8, u32, u64, u64, u64, String, String)) -> Key<'a> {
     let (kind, group, generation, incarnation, offset, ref bucket, ref name) = *parts;
+    let group = GroupId(group);
     match kind {
         0 => Key::Version,
         1 => Key::Applied { group },
@@ -339,7 +350,7 @@ fn key<'a>(parts: &'a (u8, u32, u64, u64, u64, String, String)) -> Key<'a> {
             confirmed: name.len() > 1,
             incarnation,
             token: Token {
-                group: bucket.len() as u32,
+                group: GroupId(bucket.len() as u32),
                 index: offset,
             },
         },
@@ -359,22 +370,22 @@ fn rank<'a>(key: Key<'a>) -> (u8, u64, u64, u8, Key<'a>) {
         Key::Applied { .. } => (1, 0, 0, 0, key),
         Key::Generation { .. } => (2, 0, 0, 0, key),
         Key::Membership { .. } => (3, 0, 0, 0, key),
-        Key::Stream { group, generation, .. } => (5, group.into(), generation, 1, key),
-        Key::Producer { group, generation, .. } => (5, group.into(), generation, 2, key),
-        Key::Chunk { group, generation, .. } => (5, group.into(), generation, 3, key),
-        Key::SegmentLive { group, generation, .. } => (5, group.into(), generation, 4, key),
-        Key::Garbage { group, generation, .. } => (5, group.into(), generation, 5, key),
-        Key::Deadline { group, generation, .. } => (5, group.into(), generation, 6, key),
-        Key::ForkIntent { group, generation, .. } => (5, group.into(), generation, 8, key),
-        Key::Reference { group, generation, .. } => (5, group.into(), generation, 9, key),
-        Key::Bucket { group, generation, .. } => (5, group.into(), generation, 0x20, key),
-        Key::BucketCount { group, generation, .. } => (5, group.into(), generation, 0x21, key),
-        Key::Deleting { group, generation, .. } => (5, group.into(), generation, 0x22, key),
-        Key::Buckets { group, generation } => (5, group.into(), generation, 0x23, key),
-        Key::Sealed { group, generation } => (5, group.into(), generation, 0x24, key),
-        Key::Blob { group, generation, .. } => (5, group.into(), generation, 7, key),
-        Key::Hot { group, generation, .. } => (5, group.into(), generation, 0x0a, key),
-        Key::Object { group, generation, .. } => (5, group.into(), generation, 0x0b, key),
+        Key::Stream { group, generation, .. } => (5, group.0.into(), generation, 1, key),
+        Key::Producer { group, generation, .. } => (5, group.0.into(), generation, 2, key),
+        Key::Chunk { group, generation, .. } => (5, group.0.into(), generation, 3, key),
+        Key::SegmentLive { group, generation, .. } => (5, group.0.into(), generation, 4, key),
+        Key::Garbage { group, generation, .. } => (5, group.0.into(), generation, 5, key),
+        Key::Deadline { group, generation, .. } => (5, group.0.into(), generation, 6, key),
+        Key::ForkIntent { group, generation, .. } => (5, group.0.into(), generation, 8, key),
+        Key::Reference { group, generation, .. } => (5, group.0.into(), generation, 9, key),
+        Key::Bucket { group, generation, .. } => (5, group.0.into(), generation, 0x20, key),
+        Key::BucketCount { group, generation, .. } => (5, group.0.into(), generation, 0x21, key),
+        Key::Deleting { group, generation, .. } => (5, group.0.into(), generation, 0x22, key),
+        Key::Buckets { group, generation } => (5, group.0.into(), generation, 0x23, key),
+        Key::Sealed { group, generation } => (5, group.0.into(), generation, 0x24, key),
+        Key::Blob { group, generation, .. } => (5, group.0.into(), generation, 7, key),
+        Key::Hot { group, generation, .. } => (5, group.0.into(), generation, 0x0a, key),
+        Key::Object { group, generation, .. } => (5, group.0.into(), generation, 0x0b, key),
     }
 }
 
@@ -397,9 +408,9 @@ proptest! {
     #[test]
     fn a_range_holds_the_rows_of_its_stream_and_no_others(row in any_key(), incarnation in 0..3_u64) {
         let row = key(&row);
-        let range = KeyRange::chunks(1, 1, incarnation);
+        let range = KeyRange::chunks(GroupId(1), 1, incarnation);
         let inside = range.from <= row.encode() && row.encode() < range.to;
-        let belongs = matches!(row, Key::Chunk { group: 1, generation: 1, incarnation: i, .. } if i == incarnation);
+        let belongs = matches!(row, Key::Chunk { group: GroupId(1), generation: 1, incarnation: i, .. } if i == incarnation);
         prop_assert_eq!(inside, belongs);
     }
 }

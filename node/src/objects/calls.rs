@@ -11,6 +11,7 @@ use super::envelope::Kind;
 use super::error::StoreError;
 use super::object::{Packed, key_of, object_of, prefix_of};
 use super::store::{ColdReadError, Store, count, retries};
+use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 /// Names listed at once.
@@ -124,7 +125,7 @@ impl Store {
     ///
     /// # Errors
     /// If the object store is unreachable, or rejects the request.
-    pub async fn objects_of(&self, group: u32) -> Result<Vec<ObjectId>, StoreError> {
+    pub async fn objects_of(&self, group: GroupId) -> Result<Vec<ObjectId>, StoreError> {
         let Some(cluster) = self.cluster() else {
             return Ok(Vec::new());
         };
@@ -136,7 +137,7 @@ impl Store {
     ///
     /// # Errors
     /// When it is unknown whether it is deleted.
-    pub async fn delete(&self, group: u32, object: ObjectId) -> Result<(), StoreError> {
+    pub async fn delete(&self, group: GroupId, object: ObjectId) -> Result<(), StoreError> {
         let Some(cluster) = self.cluster() else {
             return Ok(());
         };

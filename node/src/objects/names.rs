@@ -12,6 +12,7 @@ use net::rng::RngStream;
 use net::rt::{Mutex, MutexGuard};
 use rand::Rng;
 
+use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 /// The names that this node has given as the leader of its groups. Clones are the same.
@@ -21,7 +22,7 @@ pub(crate) struct Names(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     rng: RngStream,
-    groups: BTreeMap<u32, TermNames>,
+    groups: BTreeMap<GroupId, TermNames>,
 }
 
 /// The names of one group in one term.
@@ -37,7 +38,7 @@ struct TermNames {
 #[derive(Debug)]
 pub(crate) struct Name {
     names: Names,
-    group: u32,
+    group: GroupId,
     pub(crate) object: ObjectId,
     /// A random number by which the writer recognises the object.
     pub(crate) nonce: u64,
@@ -52,7 +53,7 @@ impl Names {
     }
 
     /// The next name in a group that this node leads in this term; none if it has led in a later one since.
-    pub(crate) fn open(&self, group: u32, term: u64) -> Option<Name> {
+    pub(crate) fn open(&self, group: GroupId, term: u64) -> Option<Name> {
         let mut state = self.state();
         let State { rng, groups } = &mut *state;
         let term_names = groups.entry(group).or_default();
@@ -80,17 +81,17 @@ impl Names {
     }
 
     /// The objects of this term that the log may yet refer to.
-    pub(crate) fn unsettled(&self, group: u32, term: u64) -> BTreeSet<ObjectId> {
+    pub(crate) fn unsettled(&self, group: GroupId, term: u64) -> BTreeSet<ObjectId> {
         self.term_names(group, term, |term_names| &term_names.open | &term_names.doubtful)
     }
 
     /// The objects of this term for which it is unknown whether the log refers to them.
-    pub(crate) fn doubtful(&self, group: u32, term: u64) -> BTreeSet<ObjectId> {
+    pub(crate) fn doubtful(&self, group: GroupId, term: u64) -> BTreeSet<ObjectId> {
         self.term_names(group, term, |term_names| term_names.doubtful.clone())
     }
 
     /// Resolves doubtful names: the commands that refer to them are applied, or never will be.
-    pub(crate) fn resolve(&self, group: u32, doubtful: &BTreeSet<ObjectId>) {
+    pub(crate) fn resolve(&self, group: GroupId, doubtful: &BTreeSet<ObjectId>) {
         if let Some(term_names) = self.state().groups.get_mut(&group) {
             term_names.doubtful.retain(|object| !doubtful.contains(object));
         }
@@ -99,7 +100,7 @@ impl Names {
     /// Some names of this term; none if the group is in another.
     fn term_names(
         &self,
-        group: u32,
+        group: GroupId,
         term: u64,
         first_listed: impl FnOnce(&TermNames) -> BTreeSet<ObjectId>,
     ) -> BTreeSet<ObjectId> {
@@ -151,36 +152,49 @@ mod tests {
         let names = names();
         let given: Vec<ObjectId> = [(3, 7), (3, 7), (4, 7), (3, 8)]
             .iter()
-            .map(|(group, term)| names.open(*group, *term).expect("a name").object)
+            .map(|(group, term)| names.open(GroupId(*group), *term).expect("a name").object)
             .collect();
         assert_eq!(given, [object(7, 0), object(7, 1), object(7, 0), object(8, 0)]);
-        assert!(names.open(3, 7).is_none(), "who led then leads no longer");
+        assert!(names.open(GroupId(3), 7).is_none(), "who led then leads no longer");
     }
 
     #[test]
     fn a_name_is_unsettled_until_it_is_closed_and_doubtful_when_it_is_dropped() {
         let names = names();
-        let (closed, dropped) = (names.open(0, 1).expect("a name"), names.open(0, 1).expect("a name"));
-        assert_eq!(names.unsettled(0, 1), BTreeSet::from([object(1, 0), object(1, 1)]));
-        assert_eq!(names.doubtful(0, 1), BTreeSet::new());
+        let (closed, dropped) = (
+            names.open(GroupId(0), 1).expect("a name"),
+            names.open(GroupId(0), 1).expect("a name"),
+        );
+        assert_eq!(
+            names.unsettled(GroupId(0), 1),
+            BTreeSet::from([object(1, 0), object(1, 1)])
+        );
+        assert_eq!(names.doubtful(GroupId(0), 1), BTreeSet::new());
         closed.close();
         drop(dropped);
-        assert_eq!(names.unsettled(0, 1), BTreeSet::from([object(1, 1)]));
-        let doubtful = names.doubtful(0, 1);
-        let open = names.open(0, 1).expect("a name");
-        drop(names.open(0, 1));
-        names.resolve(0, &doubtful);
-        assert_eq!(names.unsettled(0, 1), BTreeSet::from([object(1, 2), object(1, 3)]));
+        assert_eq!(names.unsettled(GroupId(0), 1), BTreeSet::from([object(1, 1)]));
+        let doubtful = names.doubtful(GroupId(0), 1);
+        let open = names.open(GroupId(0), 1).expect("a name");
+        drop(names.open(GroupId(0), 1));
+        names.resolve(GroupId(0), &doubtful);
+        assert_eq!(
+            names.unsettled(GroupId(0), 1),
+            BTreeSet::from([object(1, 2), object(1, 3)])
+        );
         open.close();
-        assert_eq!(names.unsettled(0, 2), BTreeSet::new(), "that term has no names");
+        assert_eq!(
+            names.unsettled(GroupId(0), 2),
+            BTreeSet::new(),
+            "that term has no names"
+        );
     }
 
     #[test]
     fn what_is_left_of_an_earlier_term_says_nothing_about_this_one() {
         let names = names();
-        let old = names.open(0, 1).expect("a name");
-        let new = names.open(0, 2).expect("a name");
+        let old = names.open(GroupId(0), 1).expect("a name");
+        let new = names.open(GroupId(0), 2).expect("a name");
         drop(old);
-        assert_eq!(names.unsettled(0, 2), BTreeSet::from([new.object]));
+        assert_eq!(names.unsettled(GroupId(0), 2), BTreeSet::from([new.object]));
     }
 }

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::envelope::Kind;
+use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 /// An object.
@@ -24,7 +25,7 @@ pub struct Directory {
     /// The number of the cluster.
     pub cluster: u128,
     /// The group.
-    pub group: u32,
+    pub group: GroupId,
     /// The name of the object in its group.
     pub object: ObjectId,
     /// A random number by which its writer recognises it when the answer to a put was lost.
@@ -93,20 +94,20 @@ impl Packed {
 
 /// The common prefix of a group's objects.
 #[must_use]
-pub fn prefix_of(cluster: u128, group: u32) -> String {
+pub fn prefix_of(cluster: u128, group: GroupId) -> String {
     format!("{cluster:032x}/group-{group:04}/")
 }
 
 /// The name of an object. Names sort by term, then by sequence.
 #[must_use]
-pub fn key_of(cluster: u128, group: u32, object: ObjectId) -> String {
+pub fn key_of(cluster: u128, group: GroupId, object: ObjectId) -> String {
     let ObjectId { term, sequence } = object;
     format!("{}{term:016x}-{sequence:016x}", prefix_of(cluster, group))
 }
 
 /// The cluster, the group and the object with this name; `None` if it is not the name of an object.
 #[must_use]
-pub fn named(key: &str) -> Option<(u128, u32, ObjectId)> {
+pub fn named(key: &str) -> Option<(u128, GroupId, ObjectId)> {
     let (cluster, rest) = key.split_once("/group-")?;
     let (group, object) = rest.split_once('/')?;
     let (term, sequence) = object.split_once('-')?;
@@ -122,7 +123,7 @@ pub fn named(key: &str) -> Option<(u128, u32, ObjectId)> {
 
 /// The object with this name, if it belongs to the group.
 #[must_use]
-pub fn object_of(cluster: u128, group: u32, key: &str) -> Option<ObjectId> {
+pub fn object_of(cluster: u128, group: GroupId, key: &str) -> Option<ObjectId> {
     let (of, whose, object) = named(key)?;
     ((of, whose) == (cluster, group)).then_some(object)
 }
@@ -135,7 +136,7 @@ mod tests {
     fn directory() -> Directory {
         Directory {
             cluster: 0x0102,
-            group: 3,
+            group: GroupId(3),
             object: ObjectId { term: 5, sequence: 7 },
             nonce: 300,
             runs: vec![RunEntry {
@@ -199,16 +200,19 @@ mod tests {
     #[test]
     fn names_sort_by_term_and_sequence_and_are_parsed_back() {
         let object = |term, sequence| ObjectId { term, sequence };
-        let key = |object| key_of(7, 2, object);
+        let key = |object| key_of(7, GroupId(2), object);
         assert!(key(object(1, 0xffff)) < key(object(2, 0)) && key(object(2, 9)) < key(object(2, 10)));
-        assert_eq!(object_of(7, 2, &key(object(2, 10))), Some(object(2, 10)));
-        for named_so in [(u128::MAX, u32::MAX, object(u64::MAX, 0)), (0, 0, object(0, 1))] {
+        assert_eq!(object_of(7, GroupId(2), &key(object(2, 10))), Some(object(2, 10)));
+        for named_so in [
+            (u128::MAX, GroupId(u32::MAX), object(u64::MAX, 0)),
+            (0, GroupId(0), object(0, 1)),
+        ] {
             let (cluster, group, object) = named_so;
             assert_eq!(named(&key_of(cluster, group, object)), Some(named_so));
         }
         for other in [
-            key_of(7, 3, object(1, 1)),
-            key_of(8, 2, object(1, 1)),
+            key_of(7, GroupId(3), object(1, 1)),
+            key_of(8, GroupId(2), object(1, 1)),
             key(object(1, 1)) + "0",
             key(object(1, 0xab)).replace('b', "B"),
             key(object(1, 1)).replace("-0", "-+"),
@@ -217,7 +221,7 @@ mod tests {
             key(object(1, 1)).replacen('0', "", 1),
             "x".into(),
         ] {
-            assert_eq!(object_of(7, 2, &other), None, "{other}");
+            assert_eq!(object_of(7, GroupId(2), &other), None, "{other}");
         }
         storage::cold::check_key(&key(object(1, 1))).expect("a valid key");
     }

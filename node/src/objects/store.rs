@@ -30,6 +30,7 @@ use super::owner::OwnershipClaim;
 use super::refetch::Refetch;
 use crate::config;
 use crate::identity::UniqueId;
+use crate::ids::GroupId;
 use crate::keys::ObjectLocation;
 
 /// Blocks for which a large call gets more time before it is hedged.
@@ -191,7 +192,7 @@ pub(crate) struct State {
     /// Blocks that are being fetched.
     pub(super) in_flight: BTreeMap<BlockId, InFlight>,
     /// The garbage reports of the groups that this node leads.
-    report: BTreeMap<u32, GarbageReport>,
+    report: BTreeMap<GroupId, GarbageReport>,
 }
 
 /// The pauses between attempts at a call that failed.
@@ -284,18 +285,18 @@ impl Store {
     }
 
     /// Updates the garbage report of a group that this node leads.
-    pub(crate) fn update_report(&self, group: u32, change: impl FnOnce(&mut GarbageReport)) {
+    pub(crate) fn update_report(&self, group: GroupId, change: impl FnOnce(&mut GarbageReport)) {
         change(self.state().report.entry(group).or_default());
     }
 
     /// Removes the garbage report of a group that this node no longer leads.
-    pub(crate) fn remove_report(&self, group: u32) {
+    pub(crate) fn remove_report(&self, group: GroupId) {
         self.state().report.remove(&group);
     }
 
     /// The first entry of a group that is not in the backup, as far as this node has seen as its leader.
     #[must_use]
-    pub fn recorded(&self, group: u32) -> u64 {
+    pub fn recorded(&self, group: GroupId) -> u64 {
         let state = self.state();
         let report = state.report.get(&group);
         report.map_or(0, |report| report.recorded_entries)
@@ -303,7 +304,7 @@ impl Store {
 
     /// The garbage report of a group, if this node leads it.
     #[must_use]
-    pub fn report(&self, group: u32) -> Option<GarbageReport> {
+    pub fn report(&self, group: GroupId) -> Option<GarbageReport> {
         self.state().report.get(&group).cloned()
     }
 
@@ -323,7 +324,7 @@ impl Store {
     /// When it cannot be had; see [`ColdReadError`].
     pub async fn read(
         self: &Arc<Self>,
-        group: u32,
+        group: GroupId,
         location: ObjectLocation,
         len: u32,
         crc32c: u32,

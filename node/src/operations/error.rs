@@ -1,6 +1,7 @@
 //! Why an operation is rejected.
 
 use crate::cluster::roster::{OrderError, list};
+use crate::ids::{GroupId, NodeId};
 
 /// Why an operation is not started or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,52 +27,52 @@ pub enum Infeasible {
     #[error(
         "node {0} is running with its current data directory; to replace that, stop the node and start it with an empty one"
     )]
-    ReplaceRunning(u64),
+    ReplaceRunning(NodeId),
     /// The node that is declared lost is running.
     #[error("node {0} is running; remove it without --lost, so that it transfers leadership first")]
-    LostButRunning(u64),
+    LostButRunning(NodeId),
     /// The node to be removed is unreachable, and not declared lost.
     #[error("node {0} is unreachable; start it, or remove it with --lost if it is permanently lost")]
-    RemoveUnreachable(u64),
+    RemoveUnreachable(NodeId),
     /// A rolling restart needs all nodes.
     #[error("node {0} is unreachable, and a rolling restart requires all nodes; start, replace or remove it first")]
-    RestartUnreachable(u64),
+    RestartUnreachable(NodeId),
     /// There is no such group.
     #[error("group {group} not found; the cluster has groups 0 to {}", groups - 1)]
     NoSuchGroup {
         /// The group.
-        group: u32,
+        group: GroupId,
         /// The number of groups.
         groups: u32,
     },
     /// The new leader is drained or leaving.
     #[error("node {0} is not active and cannot be a leader; activate it first")]
-    Inactive(u64),
+    Inactive(NodeId),
     /// The new leader is a learner.
     #[error("node {node} is a learner of group {group}, and only a voter can lead; choose one of {}", list(.voters))]
     Learner {
         /// The node.
-        node: u64,
+        node: NodeId,
         /// The group.
-        group: u32,
+        group: GroupId,
         /// The voters of the group.
-        voters: Vec<u64>,
+        voters: Vec<NodeId>,
     },
     /// A node that would get a new duty is unreachable.
     #[error("node {0} would have to {1}, but is unreachable; start it first")]
-    Unreachable(u64, Duty),
+    Unreachable(NodeId, Duty),
     /// A node that would get a new duty has no free space.
     #[error("node {0} would have to {1}, but its disk is nearly full; free disk space first")]
-    DiskFull(u64, Duty),
+    DiskFull(NodeId, Duty),
     /// No node could vote.
     #[error("no active node would remain; activate or add another node first")]
     NoActiveNode,
     /// No reachable node is a voter both before and after the change. Has the current voters.
     #[error("no voter would remain to take over leadership (voters: {}); add or activate nodes until there are three voters", list(.0))]
-    NoSuccessor(Vec<u64>),
+    NoSuccessor(Vec<NodeId>),
     /// These voters would remain, and no quorum of them is reachable.
     #[error("the remaining voters ({}) would have no quorum; start the unreachable ones first", list(.0))]
-    NoQuorumOfVoters(Vec<u64>),
+    NoQuorumOfVoters(Vec<NodeId>),
     /// No majority of the remaining active nodes is reachable.
     #[error(
         "only {reachable} of the {remaining} remaining nodes are reachable, which is not a quorum; start the others first"
@@ -87,7 +88,7 @@ pub enum Infeasible {
         "node {0} has not reported a version that supports membership changes; upgrade all nodes first. If its disk is lost, start it \
          with an empty data directory, or remove it with --lost"
     )]
-    Unsupported(u64),
+    Unsupported(NodeId),
 }
 
 /// What an operation requires of a node.
@@ -136,7 +137,7 @@ pub(crate) enum QuorumError {
     )]
     TooFewIntact {
         group: usize,
-        node: u64,
+        node: NodeId,
         intact: usize,
         voters: usize,
     },

@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 
 use super::error::{Duty, Infeasible};
+use crate::ids::{MemberId, NodeId};
 use crate::{
     cluster::roster::{
         Order, Roster,
         quorum::{has_quorum, tolerated_failures},
     },
-    identity::node_number,
     replication::WantedMembers,
 };
 
@@ -18,11 +18,11 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(super) struct Conditions {
     /// The voters of each group. Empty where this node does not know them.
-    pub(super) voters: Vec<BTreeSet<u64>>,
+    pub(super) voters: Vec<BTreeSet<MemberId>>,
     /// The members that this node reaches, itself among them.
-    pub(super) reachable: BTreeSet<u64>,
+    pub(super) reachable: BTreeSet<MemberId>,
     /// The members whose disks are nearly full.
-    pub(super) full: BTreeSet<u64>,
+    pub(super) full: BTreeSet<MemberId>,
 }
 
 /// Returns the warnings about an order. `roster` and `wanted` are as they would be once it is accepted.
@@ -35,14 +35,14 @@ pub(super) fn assess(
     wanted: &WantedMembers,
     conditions: &Conditions,
 ) -> Result<Vec<String>, Infeasible> {
-    let member_of = |node: &u64| roster.nodes.get(node).map(|node| node.member);
+    let member_of = |node: &NodeId| roster.nodes.get(node).map(|node| node.member);
     let mut warnings = Vec::new();
     match order {
         Order::Transfer { group, node } => {
             let Some(member) = member_of(node) else {
                 return Ok(warnings);
             };
-            let voters = &conditions.voters[*group as usize];
+            let voters = &conditions.voters[group.index()];
             if !voters.is_empty() && !voters.contains(&member) {
                 return Err(Infeasible::Learner {
                     node: *node,
@@ -58,7 +58,7 @@ pub(super) fn assess(
                 return Err(Infeasible::RestartUnreachable(*node));
             }
             let with_space = &conditions.reachable - &conditions.full;
-            let is_at_risk = |voters: &BTreeSet<u64>| voters.len() > 1 && tolerance(voters, &with_space) == 0;
+            let is_at_risk = |voters: &BTreeSet<MemberId>| voters.len() > 1 && tolerance(voters, &with_space) == 0;
             if conditions.voters.iter().any(is_at_risk) {
                 warnings.push("the cluster tolerates no failure: writes are unavailable while a voter restarts".into());
             }
@@ -83,8 +83,8 @@ pub(super) fn assess(
 
 impl Conditions {
     /// Checks that a member can take on a duty.
-    fn check_available(&self, member: u64, duty: Duty) -> Result<(), Infeasible> {
-        let node = node_number(member);
+    fn check_available(&self, member: MemberId, duty: Duty) -> Result<(), Infeasible> {
+        let node = member.node();
         if !self.reachable.contains(&member) {
             return Err(Infeasible::Unreachable(node, duty));
         }
@@ -95,7 +95,7 @@ impl Conditions {
     }
 
     /// Checks that a group can get from one set of voters to another.
-    fn check_change(&self, voters: &BTreeSet<u64>, target: &BTreeSet<u64>) -> Result<(), Infeasible> {
+    fn check_change(&self, voters: &BTreeSet<MemberId>, target: &BTreeSet<MemberId>) -> Result<(), Infeasible> {
         if voters == target {
             return Ok(());
         }
@@ -113,12 +113,12 @@ impl Conditions {
     }
 }
 
-fn tolerance(voters: &BTreeSet<u64>, available: &BTreeSet<u64>) -> usize {
+fn tolerance(voters: &BTreeSet<MemberId>, available: &BTreeSet<MemberId>) -> usize {
     tolerated_failures(std::slice::from_ref(voters), available).unwrap_or_default()
 }
 
 /// The warning about a change of voters that lowers fault tolerance, or leaves fewer copies in a cluster that has none.
-fn reduced_tolerance(order: &Order, voters: &BTreeSet<u64>, target: &BTreeSet<u64>) -> Option<String> {
+fn reduced_tolerance(order: &Order, voters: &BTreeSet<MemberId>, target: &BTreeSet<MemberId>) -> Option<String> {
     let before = tolerance(voters, voters);
     let after = tolerance(target, target);
     let consequence = match after {
@@ -135,31 +135,32 @@ fn reduced_tolerance(order: &Order, voters: &BTreeSet<u64>, target: &BTreeSet<u6
     ))
 }
 
-fn nodes_of(members: &BTreeSet<u64>) -> Vec<u64> {
-    members.iter().copied().map(node_number).collect()
+fn nodes_of(members: &BTreeSet<MemberId>) -> Vec<NodeId> {
+    members.iter().copied().map(MemberId::node).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::roster::{Role, tests::roster};
+    use crate::ids::GroupId;
 
     /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is
     /// unreachable, or by `!` if its disk is full.
     fn assess_in(cluster: &str, order: &Order) -> Result<Vec<String>, Infeasible> {
         let nodes: Vec<(u64, &str)> = (1..).zip(cluster.split(' ')).collect();
-        let having = |mark: char| -> BTreeSet<u64> {
+        let having = |mark: char| -> BTreeSet<MemberId> {
             let marked = nodes.iter().filter(|(_, marks)| marks.contains(mark));
-            marked.map(|(node, _)| *node).collect()
+            marked.map(|(node, _)| MemberId(*node)).collect()
         };
         let mut roster = roster(nodes.len() as u64);
         roster.voters = having('v').len().max(3);
         for node in having('d') {
-            roster.nodes.get_mut(&node).unwrap().role = Role::Drained;
+            roster.nodes.get_mut(&node.node()).unwrap().role = Role::Drained;
         }
         let conditions = Conditions {
             voters: vec![having('v'); 2],
-            reachable: &roster.nodes.keys().copied().collect::<BTreeSet<u64>>() - &having('-'),
+            reachable: &roster.nodes.values().map(|node| node.member).collect::<BTreeSet<_>>() - &having('-'),
             full: having('!'),
         };
         roster.order(order.clone(), None, 1).unwrap();
@@ -173,11 +174,17 @@ mod tests {
     };
 
     fn remove(node: u64, lost: bool) -> Order {
-        Order::Remove { node, lost }
+        Order::Remove {
+            node: NodeId(node),
+            lost,
+        }
     }
 
     fn transfer(node: u64) -> Order {
-        Order::Transfer { group: 1, node }
+        Order::Transfer {
+            group: GroupId(1),
+            node: NodeId(node),
+        }
     }
 
     #[test]
@@ -189,18 +196,22 @@ mod tests {
             ("v v v l-", RESTART, "node 4 is unreachable"),
             ("v d", remove(1, false), "no active node would remain"),
             ("v l", remove(1, false), "no voter would remain"),
-            ("v l", Order::Drain { node: 1 }, "no voter would remain"),
+            ("v l", Order::Drain { node: NodeId(1) }, "no voter would remain"),
             (
                 "v v v l!",
-                Order::Drain { node: 1 },
+                Order::Drain { node: NodeId(1) },
                 "node 4 would have to become a voter",
             ),
             (
                 "v v d-",
-                Order::Activate { node: 3 },
+                Order::Activate { node: NodeId(3) },
                 "become a voter, but is unreachable",
             ),
-            ("v v- v", Order::Drain { node: 3 }, "(1, 2) would have no quorum"),
+            (
+                "v v- v",
+                Order::Drain { node: NodeId(3) },
+                "(1, 2) would have no quorum",
+            ),
         ];
         for (cluster, order, expected) in table {
             let error = assess_in(cluster, &order).expect_err(cluster).to_string();
@@ -213,21 +224,21 @@ mod tests {
         let table = [
             (
                 "v v v",
-                Order::Drain { node: 3 },
+                Order::Drain { node: NodeId(3) },
                 Some("from 3 to 2, so the cluster will tolerate no failure"),
             ),
             ("v v v", remove(3, false), Some("from 3 to 2")),
             ("v v v-", remove(3, true), Some("from 3 to 2")),
             ("v v v l-", remove(3, false), Some("from 3 to 2")),
             ("v v d", remove(2, false), Some("from 2 to 1")),
-            ("v v v v v", Order::Drain { node: 5 }, Some("falls from 2 to 1")),
+            ("v v v v v", Order::Drain { node: NodeId(5) }, Some("falls from 2 to 1")),
             ("v v d", RESTART, Some("writes are unavailable while a voter restarts")),
             ("v v v!", RESTART, Some("writes are unavailable while a voter restarts")),
-            ("v v v l", Order::Drain { node: 3 }, None),
+            ("v v v l", Order::Drain { node: NodeId(3) }, None),
             ("v v v l", remove(4, false), None),
             ("v v v v", remove(4, false), None),
             ("v v d", remove(3, false), None),
-            ("v v d", Order::Activate { node: 3 }, None),
+            ("v v d", Order::Activate { node: NodeId(3) }, None),
             ("v v v", transfer(3), None),
             ("v v v", RESTART, None),
             ("v", RESTART, None),

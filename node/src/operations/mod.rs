@@ -38,9 +38,9 @@ pub use restarts::{RestartCheck, RestartCheckError};
 use store::RosterStore;
 pub(crate) use store::replacement_of;
 
+use crate::ids::{GroupId, MemberId, NodeId};
 use crate::{
     cluster::roster::{Applicant, Roster},
-    identity::node_number,
     replication::{Leader, MembersStatus, WantedMembers},
     service::Service,
 };
@@ -54,7 +54,7 @@ pub(crate) struct Operations {
     clock: Arc<dyn Clock>,
     store: RosterStore,
     /// What the groups wait for that this node leads.
-    waiting: Mutex<BTreeMap<u32, String>>,
+    waiting: Mutex<BTreeMap<GroupId, String>>,
     /// The operation that is not finished, as far as this node knows.
     open: Mutex<Option<OpenOperation>>,
     /// Tells this process from those before and after it.
@@ -142,7 +142,7 @@ impl Operations {
         }
         // Until they are stored, as after a full disk, this node checks handshakes against the former members.
         let now = now.filter(|_| followed.is_ok());
-        for group in 0..self.service.groups.count() {
+        for group in self.service.groups.ids() {
             let leader = newest.leaders.get(&group).and_then(|number| newest.nodes.get(number));
             self.service.groups.prefer_leader(group, leader.map(|node| node.member));
         }
@@ -167,7 +167,7 @@ impl Operations {
             let wanted = self.wanted(roster, group, &reachable);
             (group, groups.change_members(group, &wanted).await)
         };
-        let steps = join_all((0..groups.count()).map(step)).await.into_iter();
+        let steps = join_all(groups.ids().map(step)).await.into_iter();
         let waiting = steps.filter_map(|(group, status)| match status {
             Some(MembersStatus::Changing(why)) => Some((group, why)),
             _ => None,
@@ -190,7 +190,7 @@ impl Operations {
             _ => {}
         }
         let (deadline, reachable) = (self.deadline(), self.reachable());
-        for group in 0..groups.count() {
+        for group in groups.ids() {
             let wanted = self.wanted(roster, group, &reachable);
             // This node may be behind in a group that another one leads.
             if !groups.are_members_as_wanted(group, &wanted)
@@ -241,8 +241,8 @@ impl Operations {
     }
 
     /// Adds a node that has asked to join, if no operation is open.
-    async fn add_applicants(&self, roster: Option<&Roster>, applicants: BTreeMap<u64, Applicant>) {
-        let is_new = |number: &u64| match roster {
+    async fn add_applicants(&self, roster: Option<&Roster>, applicants: BTreeMap<NodeId, Applicant>) {
+        let is_new = |number: &NodeId| match roster {
             Some(roster) => !roster.nodes.contains_key(number) && roster.open().is_none(),
             None => !self.service.membership.status().members.contains(number),
         };
@@ -261,19 +261,21 @@ impl Operations {
             Ok(number) => tracing::info!(
                 event = "node_added",
                 number,
-                node,
+                node = node.0,
                 "join request accepted; adding the node"
             ),
-            Err(error) => tracing::debug!(node, %error, "failed to add a node that requested to join; retrying"),
+            Err(error) => {
+                tracing::debug!(node = node.0, %error, "failed to add a node that requested to join; retrying")
+            }
         }
     }
 
     /// Lets a node that has set damaged data aside take its old place.
-    async fn refill_damaged(&self, roster: Option<&Roster>, applicants: &BTreeMap<u64, Applicant>) {
+    async fn refill_damaged(&self, roster: Option<&Roster>, applicants: &BTreeMap<NodeId, Applicant>) {
         let Some(record) = self.service.membership.bootstrap_record() else {
             return;
         };
-        let asks = |(number, applicant): &(&u64, &Applicant)| {
+        let asks = |(number, applicant): &(&NodeId, &Applicant)| {
             let place = record.member_of(**number).map(|member| member.data);
             place.is_some() && applicant.replaces == place
         };
@@ -287,7 +289,7 @@ impl Operations {
                 tracing::warn!(
                     event = "restart_cancelled",
                     number,
-                    node,
+                    node = node.0,
                     "rolling restart cancelled: a node restarted with corrupt data and must be rebuilt"
                 );
             }
@@ -297,7 +299,7 @@ impl Operations {
             return;
         }
         if let Err(error) = self.order(Order::Replace { node }).await {
-            tracing::debug!(node, %error, "failed to start rebuilding a node with corrupt data; retrying");
+            tracing::debug!(node = node.0, %error, "failed to start rebuilding a node with corrupt data; retrying");
         }
     }
 
@@ -320,22 +322,22 @@ impl Operations {
     }
 
     /// The number of the node that leads a group, as far as this one knows.
-    fn leader_of(&self, group: u32) -> Option<u64> {
+    fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         let member = match self.service.groups.leader(group) {
             Leader::ThisNode => self.service.membership.member_id(),
             Leader::Other { node } => node,
             Leader::Unknown => return None,
         };
-        Some(node_number(member))
+        Some(member.node())
     }
 
     /// The members that this node reaches, itself among them.
-    fn reachable(&self) -> BTreeSet<u64> {
+    fn reachable(&self) -> BTreeSet<MemberId> {
         self.service.leaders.reachable()
     }
 
     /// The members that a group is to have.
-    fn wanted(&self, roster: &Roster, group: u32, reachable: &BTreeSet<u64>) -> WantedMembers {
+    fn wanted(&self, roster: &Roster, group: GroupId, reachable: &BTreeSet<MemberId>) -> WantedMembers {
         wanted_members(roster, group == self.store.group(), reachable)
     }
 
@@ -345,13 +347,13 @@ impl Operations {
 }
 
 /// The members that a group is to have. `has_roster`: it is the group that stores the roster.
-fn wanted_members(roster: &Roster, has_roster: bool, reachable: &BTreeSet<u64>) -> WantedMembers {
+fn wanted_members(roster: &Roster, has_roster: bool, reachable: &BTreeSet<MemberId>) -> WantedMembers {
     let (may_vote, all) = roster.wanted(has_roster);
     let open = roster.open();
     let is_paused = open.is_some_and(|(_, operation)| operation.state == OperationState::Paused);
     // An operation waits for its own node.
     let joins = open.and_then(|(_, operation)| operation.order.node());
-    let is_absent = |member: &&u64| !reachable.contains(member) && Some(node_number(**member)) != joins;
+    let is_absent = |member: &&MemberId| !reachable.contains(member) && Some(member.node()) != joins;
     WantedMembers {
         absent: may_vote.iter().filter(is_absent).copied().collect(),
         all,

@@ -12,10 +12,10 @@ use super::{
     feasibility::{Conditions, assess},
     wanted_members,
 };
+use crate::ids::{MemberId, NodeId};
 use crate::{
     admin_api::{Accepted, Operation, OperationList},
     cluster::roster::{Applicant, OperationState, Order, OrderError, Role, Roster},
-    identity::node_number,
 };
 
 /// How long an order waits for this node to learn the current voters. After that it is judged by the last known ones.
@@ -77,7 +77,7 @@ impl Operations {
     async fn conditions(&self) -> Conditions {
         let service = &self.service;
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-        let voters = (0..service.groups.count()).map(async |group| {
+        let voters = service.groups.ids().map(async |group| {
             let _caught_up = service.leaders.barrier(group, deadline).await;
             service.groups.voter_sets(group).pop().unwrap_or_default()
         });
@@ -114,7 +114,7 @@ impl Operations {
     ///
     /// # Errors
     /// When the roster cannot be read.
-    pub(crate) async fn is_settled(&self, member: u64) -> Result<bool, RosterError> {
+    pub(crate) async fn is_settled(&self, member: MemberId) -> Result<bool, RosterError> {
         let roster = self.store.read(false, self.deadline()).await?;
         let is_active = roster
             .nodes
@@ -138,7 +138,7 @@ impl Operations {
                 return Err(Infeasible::RemoveUnreachable(node));
             }
             Order::Add { .. } => return Err(Infeasible::ManualAdd),
-            Order::Transfer { group, .. } if *group >= self.service.groups.count() => {
+            Order::Transfer { group, .. } if group.0 >= self.service.groups.count() => {
                 return Err(Infeasible::NoSuchGroup {
                     group: *group,
                     groups: self.service.groups.count(),
@@ -157,7 +157,7 @@ impl Operations {
             );
             other.role == Role::Active && !(leaves && **number == node)
         });
-        let stays: Vec<u64> = stays.map(|(_, other)| other.member).collect();
+        let stays: Vec<MemberId> = stays.map(|(_, other)| other.member).collect();
         let up = stays.iter().filter(|member| reachable.contains(member)).count();
         if !stays.is_empty() && up <= stays.len() / 2 {
             return Err(Infeasible::NoQuorumOfNodes {
@@ -169,7 +169,7 @@ impl Operations {
     }
 
     /// Refuses an order while a node may run a version that can't change members.
-    fn check_versions(&self, roster: &Roster, order: &Order, reachable: &BTreeSet<u64>) -> Result<(), Infeasible> {
+    fn check_versions(&self, roster: &Roster, order: &Order, reachable: &BTreeSet<MemberId>) -> Result<(), Infeasible> {
         let membership = &self.service.membership;
         if membership.supports_membership_changes() {
             return Ok(());
@@ -193,14 +193,14 @@ impl Operations {
     }
 
     /// The directory that a node has now, if it is not the one on the roster.
-    async fn new_directory(&self, roster: &Roster, node: u64) -> Option<Applicant> {
+    async fn new_directory(&self, roster: &Roster, node: NodeId) -> Option<Applicant> {
         if let Some(applicant) = self.service.membership.applicants().remove(&node) {
             return Some(applicant);
         }
         // It may have asked other nodes only.
         let known = roster.nodes.get(&node)?;
         let hello = self.service.peers.fetch_hello(&known.address).await.ok()?;
-        let is_new = hello.bootstrap.is_none() && hello.data != known.data && node_number(hello.node_id) == node;
+        let is_new = hello.bootstrap.is_none() && hello.data != known.data && hello.member_id.node() == node;
         is_new.then_some(Applicant {
             data: hello.data,
             address: hello.advertise,

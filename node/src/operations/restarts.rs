@@ -93,7 +93,7 @@ impl Operations {
     /// Whether this node has everything that is committed now.
     async fn has_caught_up(&self) -> bool {
         let deadline = self.deadline();
-        for group in 0..self.service.groups.count() {
+        for group in self.service.groups.ids() {
             if self.service.leaders.barrier(group, deadline).await.is_err() {
                 return false;
             }

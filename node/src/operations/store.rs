@@ -9,6 +9,7 @@ use bytes::Bytes;
 use net::rt::Instant;
 
 use super::error::RosterError;
+use crate::ids::GroupId;
 use crate::{
     cluster::roster::Roster,
     service::{Query, ReadError, Service, WriteError, buckets::Missing},
@@ -70,7 +71,7 @@ impl RosterStore {
     }
 
     /// The group whose leader carries out operations.
-    pub(super) fn group(&self) -> u32 {
+    pub(super) fn group(&self) -> GroupId {
         group_of(&self.stream, self.service.groups.count())
     }
 

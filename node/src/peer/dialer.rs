@@ -14,7 +14,6 @@ use super::{
     link::Link,
     outbound::OutboundConnection,
 };
-use crate::identity::node_number;
 
 impl Link {
     /// Keeps a connection open, until the link is closed.
@@ -28,7 +27,7 @@ impl Link {
                 Ok(frames) => {
                     let since = Instant::now();
                     self.set_phase(PeerState::Connected, None);
-                    tracing::info!(peer = node_number(self.to), address, "connected to peer");
+                    tracing::info!(peer = self.to.node().0, address, "connected to peer");
                     let reason = OutboundConnection::new(&self, frames, &self.options).await;
                     // A connection that breaks at once counts as a failed attempt.
                     if since.elapsed() > self.options.backoff_max {
@@ -49,7 +48,7 @@ impl Link {
             }
             // A repeated reason is logged once; the status always shows it.
             if logged.as_ref() != Some(&reason) {
-                tracing::warn!(peer = node_number(self.to), address, reason, "peer is unreachable");
+                tracing::warn!(peer = self.to.node().0, address, reason, "peer is unreachable");
                 logged = Some(reason.clone());
             }
             self.set_phase(PeerState::Unreachable, Some(reason));
@@ -72,7 +71,7 @@ impl Link {
         if let Some(refusal) = welcome.refusal {
             return Err(ConnectError::Rejected(refusal));
         }
-        let node = welcome.hello.node_id;
+        let node = welcome.hello.member_id;
         if node != self.to {
             return Err(ConnectError::WrongNode {
                 address: address.to_owned(),

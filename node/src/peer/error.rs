@@ -1,5 +1,6 @@
 //! Errors of connections and calls to peers.
 
+use crate::ids::MemberId;
 use std::{fmt, io};
 
 /// Marks the rejection of an unknown kind. Rejections carry no code, and every version sends and looks for these words, so they are
@@ -54,9 +55,9 @@ pub enum ConnectError {
         /// The address.
         address: String,
         /// The member that was expected.
-        expected: u64,
+        expected: MemberId,
         /// The member that responded.
-        found: u64,
+        found: MemberId,
     },
 }
 

@@ -7,6 +7,7 @@
 //! ones are slices of the read buffer, and sent ones are passed to the socket as they are, many frames in one vectored
 //! write.
 
+use crate::ids::GroupId;
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
@@ -71,7 +72,7 @@ pub(super) struct FrameHeader {
     /// The kind of request, which the handler knows; zero in other frames.
     pub(super) kind: u8,
     /// The Raft group that the request concerns.
-    pub(super) group: u32,
+    pub(super) group: GroupId,
     /// Identifies the request; its answer has the same.
     pub(super) id: u64,
 }
@@ -82,7 +83,7 @@ impl FrameHeader {
         FrameHeader {
             frame_type,
             kind: 0,
-            group: 0,
+            group: GroupId(0),
             id: 0,
         }
     }
@@ -113,7 +114,7 @@ pub(super) fn decode(mut frame: BytesMut) -> Result<(FrameHeader, Bytes), Invali
     let header = FrameHeader {
         frame_type,
         kind: frame.get_u8(),
-        group: frame.get_u32(),
+        group: GroupId(frame.get_u32()),
         id: frame.get_u64(),
     };
     Ok((header, frame.freeze()))
@@ -137,7 +138,7 @@ impl Batch {
         self.scratch.put_u32(length);
         self.scratch.put_u8(header.frame_type as u8);
         self.scratch.put_u8(header.kind);
-        self.scratch.put_u32(header.group);
+        self.scratch.put_u32(header.group.0);
         self.scratch.put_u64(header.id);
         for part in parts {
             if part.len() <= COPY_UP_TO_BYTES {
@@ -267,7 +268,7 @@ mod tests {
         (types, any::<u8>(), any::<u32>(), any::<u64>()).prop_map(|(frame_type, kind, group, id)| FrameHeader {
             frame_type,
             kind,
-            group,
+            group: GroupId(group),
             id,
         })
     }
@@ -327,7 +328,7 @@ mod tests {
         let header = FrameHeader {
             frame_type: FrameType::Request,
             kind: 7,
-            group: 0x0102_0304,
+            group: GroupId(0x0102_0304),
             id: 0x0506_0708_090a_0b0c,
         };
         batch.push(header, vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")]);

@@ -22,6 +22,7 @@ use super::{
     frame::{FrameHeader, FrameType},
     handshake::FrameReader,
 };
+use crate::ids::{GroupId, MemberId};
 
 /// While more bytes of answers than this wait for the socket, no further requests are read or run.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
@@ -36,7 +37,7 @@ pub trait Handler: Send + Sync + 'static {
     /// This is called in the order in which the peer sent the requests of one class (see [`BULK`]), and the returned
     /// futures are first polled in that order. One task drives all futures of a connection, so none may compute for
     /// long. The payload keeps up to 64 KiB of neighbouring frames in memory.
-    fn handle(&self, from: u64, kind: u8, group: u32, payload: Bytes) -> Reply;
+    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply;
 }
 
 /// Ends an inbound connection from outside.
@@ -58,7 +59,7 @@ impl InboundHandle {
 /// Drives a connection. Resolves to the reason why it has ended.
 pub(super) struct InboundConnection<'a, IO> {
     connection: Connection<IO>,
-    from: u64,
+    from: MemberId,
     handler: Arc<dyn Handler>,
     handle: &'a InboundHandle,
     options: &'a PeerOptions,
@@ -73,7 +74,7 @@ pub(super) struct InboundConnection<'a, IO> {
 impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
     pub(super) fn new(
         frames: FrameReader<IO>,
-        from: u64,
+        from: MemberId,
         handler: Arc<dyn Handler>,
         handle: &'a InboundHandle,
         options: &'a PeerOptions,

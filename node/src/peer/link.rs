@@ -19,10 +19,11 @@ use super::{
     BULK, HandshakePolicy, PeerError, PeerErrorKind, PeerOptions, PeerState, PeerStatus,
     frame::{Batch, FrameHeader, FrameType},
 };
+use crate::ids::{GroupId, MemberId};
 
 /// Calls to one node.
 pub(super) struct Link {
-    pub(super) to: u64,
+    pub(super) to: MemberId,
     pub(super) options: PeerOptions,
     pub(super) policy: Arc<dyn HandshakePolicy>,
     state: Mutex<LinkState>,
@@ -85,7 +86,7 @@ fn saturated(number: u128) -> u64 {
 }
 
 impl Link {
-    pub(super) fn new(to: u64, address: String, options: PeerOptions, policy: Arc<dyn HandshakePolicy>) -> Link {
+    pub(super) fn new(to: MemberId, address: String, options: PeerOptions, policy: Arc<dyn HandshakePolicy>) -> Link {
         let state = LinkState {
             phase: PeerState::Connecting,
             address,
@@ -115,7 +116,7 @@ impl Link {
     pub(super) async fn call(
         &self,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
         is_urgent: bool,
@@ -148,7 +149,7 @@ impl Link {
     fn enqueue(
         &self,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         answer: oneshot::Sender<Result<Bytes, PeerError>>,
         class: usize,
@@ -355,7 +356,7 @@ impl Link {
     pub(super) fn status(&self, calls_us: bool) -> PeerStatus {
         let state = self.state();
         PeerStatus {
-            node_id: self.to,
+            member_id: self.to,
             address: state.address.clone(),
             state: state.phase,
             calls_us,

@@ -21,6 +21,7 @@ use super::{
     link::Link,
 };
 use crate::identity::Hello;
+use crate::ids::{GroupId, MemberId};
 
 /// The other nodes, and the connections to and from them. Clones share them; dropping the last one closes them.
 #[derive(Clone)]
@@ -28,7 +29,7 @@ pub struct Peers(Arc<Inner>);
 
 struct Inner {
     options: PeerOptions,
-    me: u64,
+    me: MemberId,
     policy: Arc<dyn HandshakePolicy>,
     rng: RngSource,
     connections: Mutex<Connections>,
@@ -36,8 +37,8 @@ struct Inner {
 
 #[derive(Default)]
 struct Connections {
-    links: BTreeMap<u64, Arc<Link>>,
-    inbound: BTreeMap<u64, Arc<InboundHandle>>,
+    links: BTreeMap<MemberId, Arc<Link>>,
+    inbound: BTreeMap<MemberId, Arc<InboundHandle>>,
     closed: bool,
 }
 
@@ -46,7 +47,7 @@ impl Peers {
     pub fn start(policy: Arc<dyn HandshakePolicy>, options: PeerOptions, rng: &RngSource) -> Peers {
         Peers(Arc::new(Inner {
             options,
-            me: policy.hello().node_id,
+            me: policy.hello().member_id,
             policy,
             rng: rng.clone(),
             connections: Mutex::default(),
@@ -63,9 +64,9 @@ impl Peers {
     /// As [`Peers::call`].
     pub async fn request(
         &self,
-        to: u64,
+        to: MemberId,
         message: Message,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, PeerError> {
@@ -84,9 +85,9 @@ impl Peers {
     /// When there is no answer. [`PeerError::sent`] says whether the peer may have executed the request.
     pub async fn call(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, PeerError> {
@@ -100,16 +101,16 @@ impl Peers {
     /// As [`Peers::call`].
     pub async fn call_urgent(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, PeerError> {
         self.link(to)?.call(kind, group, parts, deadline, true).await
     }
 
-    fn link(&self, to: u64) -> Result<Arc<Link>, PeerError> {
+    fn link(&self, to: MemberId) -> Result<Arc<Link>, PeerError> {
         let connections = self.connections();
         connections.links.get(&to).cloned().ok_or_else(|| {
             PeerError::unsent(match connections.closed {
@@ -129,7 +130,7 @@ impl Peers {
     }
 
     /// Sets the address of a node, and keeps a connection to it from now on.
-    pub fn set_address(&self, id: u64, address: &str) {
+    pub fn set_address(&self, id: MemberId, address: &str) {
         let mut connections = self.connections();
         if connections.closed || id == self.0.me {
             return;
@@ -145,10 +146,10 @@ impl Peers {
     }
 
     /// Closes the connections to and from all other nodes than these.
-    pub fn keep_only(&self, ids: BTreeSet<u64>) {
+    pub fn keep_only(&self, ids: BTreeSet<MemberId>) {
         let mut connections = self.connections();
         let Connections { links, inbound, .. } = &mut *connections;
-        let gone = |id: &u64| !ids.contains(id);
+        let gone = |id: &MemberId| !ids.contains(id);
         let links: Vec<_> = links.extract_if(.., |id, _| gone(id)).collect();
         let inbound: Vec<_> = inbound.extract_if(.., |id, _| gone(id)).collect();
         drop(connections);
@@ -157,7 +158,7 @@ impl Peers {
     }
 
     /// The nodes that this one keeps connections to, and their addresses.
-    pub fn known(&self) -> BTreeMap<u64, String> {
+    pub fn known(&self) -> BTreeMap<MemberId, String> {
         let connections = self.connections();
         let links = connections.links.iter();
         links.map(|(id, link)| (*id, link.address())).collect()
@@ -170,7 +171,7 @@ impl Peers {
 
     /// When an attempt to connect to a node was last refused by its operating system, so that its process must have
     /// ended.
-    pub fn refused_at(&self, id: u64) -> Option<Instant> {
+    pub fn refused_at(&self, id: MemberId) -> Option<Instant> {
         self.connections().links.get(&id)?.refused_at()
     }
 
@@ -237,7 +238,7 @@ impl Peers {
         }
         handshake::allow_payloads(&mut frames, options.payload_bytes_max);
 
-        let from = theirs.node_id;
+        let from = theirs.member_id;
         let handle = Arc::new(InboundHandle::default());
         {
             let mut connections = self.connections();
@@ -259,7 +260,7 @@ impl Peers {
             link.reconnect_now();
         }
         let reason = InboundConnection::new(frames, from, handler, &handle, options).await;
-        tracing::debug!(peer = from, %reason, "inbound peer connection closed");
+        tracing::debug!(peer = from.0, %reason, "inbound peer connection closed");
     }
 
     /// Whether [`Peers::shutdown`] was called.
@@ -299,7 +300,7 @@ impl Drop for Inner {
 /// Removes an inbound connection from the list when it ends or its task is dropped, unless a newer one has replaced it.
 struct Registration<'a> {
     peers: &'a Peers,
-    from: u64,
+    from: MemberId,
     handle: &'a Arc<InboundHandle>,
 }
 

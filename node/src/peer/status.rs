@@ -3,13 +3,14 @@
 use serde::Serialize;
 
 use crate::identity::numbers;
+use crate::ids::MemberId;
 
 /// One peer, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PeerStatus {
     /// The peer's id as a member; people are shown its number.
-    #[serde(serialize_with = "numbers::one")]
-    pub node_id: u64,
+    #[serde(rename = "node_id", serialize_with = "numbers::one")]
+    pub member_id: MemberId,
     /// The address that this node connects to.
     pub address: String,
     /// The connection by which this node sends it requests.

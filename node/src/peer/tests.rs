@@ -27,6 +27,7 @@ use super::{
     handshake::{self, Purpose, Welcome},
 };
 use crate::identity::{Hello, LogFormats, UniqueId};
+use crate::ids::{GroupId, MemberId, NodeId};
 
 const LONG: Duration = Duration::from_secs(10);
 
@@ -36,12 +37,12 @@ struct Open(Hello);
 impl Open {
     fn new(node_id: u64, advertise: &str, cluster_name: &str) -> Arc<Open> {
         Arc::new(Open(Hello {
-            node_id,
+            member_id: MemberId(node_id),
             data: UniqueId(u128::from(node_id)),
             advertise: advertise.into(),
             cluster_name: cluster_name.into(),
             groups: 1,
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             bootstrap: None,
             formats: LogFormats::default(),
         }))
@@ -88,7 +89,7 @@ impl Drop for Hanging {
 }
 
 impl Handler for TestHandler {
-    fn handle(&self, from: u64, kind: u8, group: u32, payload: Bytes) -> Reply {
+    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
         match kind {
             ECHO => async move { Ok(vec![Bytes::from(format!("{from} {group} ")), payload]) }.boxed(),
             NOTE => {
@@ -105,7 +106,7 @@ impl Handler for TestHandler {
                 .boxed()
             }
             SLOW_ECHO => async move {
-                rt::sleep(Duration::from_millis(u64::from(group))).await;
+                rt::sleep(Duration::from_millis(u64::from(group.0))).await;
                 Ok(vec![payload])
             }
             .boxed(),
@@ -192,7 +193,7 @@ async fn node(node_id: u64) -> TestNode {
 /// Two nodes, of which the first connects to the second.
 async fn pair() -> (TestNode, TestNode) {
     let (one, two) = (node(1).await, node(2).await);
-    one.peers.set_address(2, &two.address);
+    one.peers.set_address(MemberId(2), &two.address);
     (one, two)
 }
 
@@ -219,7 +220,7 @@ fn state(node: &TestNode, of: u64) -> PeerState {
     node.peers
         .status()
         .into_iter()
-        .find(|peer| peer.node_id == of)
+        .find(|peer| peer.member_id == MemberId(of))
         .unwrap()
         .state
 }
@@ -232,12 +233,22 @@ fn text(text: &str) -> Vec<Bytes> {
 fn a_call_is_answered_and_its_handler_knows_the_caller() {
     run(async {
         let (one, two) = pair().await;
-        let answer = one.peers.call(2, ECHO, 7, text("hello"), LONG).await.unwrap();
+        let answer = one
+            .peers
+            .call(MemberId(2), ECHO, GroupId(7), text("hello"), LONG)
+            .await
+            .unwrap();
         assert_eq!(answer, "1 7 hello");
         // A node that is connected to learns the address of the other one, and connects back.
-        until("node 2 knows node 1", || two.peers.known().contains_key(&1)).await;
-        assert_eq!(two.peers.call(1, ECHO, 0, text("you"), LONG).await.unwrap(), "2 0 you");
-        assert_eq!(two.peers.known()[&1], one.address);
+        until("node 2 knows node 1", || two.peers.known().contains_key(&MemberId(1))).await;
+        assert_eq!(
+            two.peers
+                .call(MemberId(1), ECHO, GroupId(0), text("you"), LONG)
+                .await
+                .unwrap(),
+            "2 0 you"
+        );
+        assert_eq!(two.peers.known()[&MemberId(1)], one.address);
     });
 }
 
@@ -247,10 +258,16 @@ fn the_status_shows_the_last_answer_and_the_round_trip_time_of_urgent_calls() {
         let (one, _two) = pair().await;
         let status = || one.peers.status().remove(0);
         assert_eq!((status().round_trip_us, status().last_answer_ms), (None, None));
-        one.peers.call(2, SLOW_ECHO, 0, text("slow"), LONG).await.unwrap();
+        one.peers
+            .call(MemberId(2), SLOW_ECHO, GroupId(0), text("slow"), LONG)
+            .await
+            .unwrap();
         assert_eq!(status().round_trip_us, None, "it may have waited for a disk");
         assert!(status().last_answer_ms.is_some());
-        one.peers.call_urgent(2, ECHO, 0, text("quick"), LONG).await.unwrap();
+        one.peers
+            .call_urgent(MemberId(2), ECHO, GroupId(0), text("quick"), LONG)
+            .await
+            .unwrap();
         assert!(status().round_trip_us.is_some());
         until("the last answer grows old", || status().last_answer_ms > Some(5)).await;
     });
@@ -266,7 +283,10 @@ fn calls_of_all_sizes_share_the_connection_and_are_answered_in_any_order() {
                 let size = [0, 1, 255, 256, 257, 4096, 70_000, 300_000][at as usize % 8];
                 let parts = vec![Bytes::from(vec![at as u8; size]), Bytes::from_static(b"end")];
                 let kind = if at % 2 == 0 { ECHO } else { SLOW_ECHO };
-                let answer = peers.call(2, kind, at % 20, parts, LONG).await.unwrap();
+                let answer = peers
+                    .call(MemberId(2), kind, GroupId(at % 20), parts, LONG)
+                    .await
+                    .unwrap();
                 assert!(answer.ends_with(b"end"));
                 let body = &answer[answer.len() - 3 - size..answer.len() - 3];
                 assert!(body.iter().all(|byte| *byte == at as u8));
@@ -286,7 +306,7 @@ fn requests_of_a_class_reach_the_handler_in_order() {
         join_all(
             notes
                 .iter()
-                .map(|note| one.peers.call(2, NOTE, 0, vec![note.clone()], LONG)),
+                .map(|note| one.peers.call(MemberId(2), NOTE, GroupId(0), vec![note.clone()], LONG)),
         )
         .await;
         assert_eq!(*two.handler.noted.lock().unwrap(), notes);
@@ -303,9 +323,9 @@ fn urgent_calls_are_sent_before_waiting_ones_and_keep_their_order() {
             let (peers, parts, is_heartbeat) = (&one.peers, vec![note.clone()], note.ends_with(b"heartbeat"));
             async move {
                 if is_heartbeat {
-                    peers.call_urgent(2, NOTE, 0, parts, LONG).await
+                    peers.call_urgent(MemberId(2), NOTE, GroupId(0), parts, LONG).await
                 } else {
-                    peers.call(2, NOTE, 0, parts, LONG).await
+                    peers.call(MemberId(2), NOTE, GroupId(0), parts, LONG).await
                 }
             }
         });
@@ -322,7 +342,7 @@ fn after_a_deadline_the_request_may_have_been_executed() {
         let (one, two) = pair().await;
         let error = one
             .peers
-            .call(2, HANG, 0, text("x"), Duration::from_millis(200))
+            .call(MemberId(2), HANG, GroupId(0), text("x"), Duration::from_millis(200))
             .await
             .unwrap_err();
         assert_eq!((error.sent, error.kind), (true, PeerErrorKind::Deadline));
@@ -335,7 +355,11 @@ fn after_a_deadline_the_request_may_have_been_executed() {
 fn a_request_that_the_handler_refuses_was_not_executed() {
     run(async {
         let (one, _two) = pair().await;
-        let error = one.peers.call(2, REFUSE, 0, text("x"), LONG).await.unwrap_err();
+        let error = one
+            .peers
+            .call(MemberId(2), REFUSE, GroupId(0), text("x"), LONG)
+            .await
+            .unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
             (false, PeerErrorKind::NotExecuted("unknown request".into()))
@@ -348,7 +372,9 @@ fn a_lost_connection_fails_its_calls_at_once_and_is_opened_again() {
     run(async {
         let (one, two) = pair().await;
         let calls = one.peers.clone();
-        let hanging = rt::spawn("call", async move { calls.call(2, HANG, 0, text("x"), LONG).await });
+        let hanging = rt::spawn("call", async move {
+            calls.call(MemberId(2), HANG, GroupId(0), text("x"), LONG).await
+        });
         until("the call arrives", || two.handler.hanging.load(Ordering::SeqCst) == 1).await;
         let address = two.address.clone();
         let handler = two.handler.clone();
@@ -363,7 +389,13 @@ fn a_lost_connection_fails_its_calls_at_once_and_is_opened_again() {
         until("the loss is noticed", || state(&one, 2) == PeerState::Unreachable).await;
         let again = start_node("prod", 2, &address, quick()).await;
         until("it is connected again", || state(&one, 2) == PeerState::Connected).await;
-        assert_eq!(one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap(), "1 0 x");
+        assert_eq!(
+            one.peers
+                .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
+                .await
+                .unwrap(),
+            "1 0 x"
+        );
         drop(again);
     });
 }
@@ -372,13 +404,16 @@ fn a_lost_connection_fails_its_calls_at_once_and_is_opened_again() {
 fn a_peer_that_moves_is_followed() {
     run(async {
         let (one, two) = pair().await;
-        one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap();
+        one.peers
+            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
+            .await
+            .unwrap();
         drop(two);
         // At another port, which node 1 learns only from node 2 itself.
         let moved = node(2).await;
-        moved.peers.set_address(1, &one.address);
+        moved.peers.set_address(MemberId(1), &one.address);
         until("node 1 connects to the new address", || {
-            one.peers.known()[&2] == moved.address && state(&one, 2) == PeerState::Connected
+            one.peers.known()[&MemberId(2)] == moved.address && state(&one, 2) == PeerState::Connected
         })
         .await;
     });
@@ -389,9 +424,13 @@ fn nodes_of_other_clusters_are_refused_by_either_side_and_the_status_says_why() 
     run(async {
         let one = node(1).await;
         let other = start_node("test", 2, "127.0.0.1:0", quick()).await;
-        one.peers.set_address(2, &other.address);
+        one.peers.set_address(MemberId(2), &other.address);
         until("it is refused", || state(&one, 2) == PeerState::Unreachable).await;
-        let error = one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap_err();
+        let error = one
+            .peers
+            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
+            .await
+            .unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
             (false, PeerErrorKind::NotConnected("of another cluster".into()))
@@ -399,10 +438,14 @@ fn nodes_of_other_clusters_are_refused_by_either_side_and_the_status_says_why() 
         assert_eq!(one.peers.status()[0].reason.as_deref(), Some("of another cluster"));
 
         let four = node(4).await;
-        one.peers.set_address(3, &four.address);
+        one.peers.set_address(MemberId(3), &four.address);
         let reason = || one.peers.status()[1].reason.clone().unwrap_or_default();
         until("the wrong node answers", || reason().contains("but found node 4")).await;
-        let error = one.peers.call(9, ECHO, 0, text("x"), LONG).await.unwrap_err();
+        let error = one
+            .peers
+            .call(MemberId(9), ECHO, GroupId(0), text("x"), LONG)
+            .await
+            .unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::NoAddress));
     });
 }
@@ -414,8 +457,8 @@ fn any_node_may_ask_for_a_hello() {
         let other = start_node("test", 2, "127.0.0.1:0", quick()).await;
         let hello = one.peers.fetch_hello(&other.address).await.unwrap();
         assert_eq!(
-            (hello.node_id, &hello.advertise, &*hello.cluster_name),
-            (2, &other.address, "test")
+            (hello.member_id, &hello.advertise, &*hello.cluster_name),
+            (MemberId(2), &other.address, "test")
         );
         assert!(other.peers.known().is_empty());
         assert!(one.peers.fetch_hello("127.0.0.1:1").await.is_err());
@@ -459,7 +502,7 @@ fn a_peer_that_does_not_read_holds_no_more_memory_than_the_bound() {
             ..quick()
         };
         let one = start_node("prod", 1, "127.0.0.1:0", options).await;
-        one.peers.set_address(2, &address);
+        one.peers.set_address(MemberId(2), &address);
         until("connected", || state(&one, 2) == PeerState::Connected).await;
         let body = Bytes::from(vec![0; 100_000]);
         // Slowly enough for the socket to take what it can, and enough to fill all buffers of the operating system.
@@ -468,7 +511,7 @@ fn a_peer_that_does_not_read_holds_no_more_memory_than_the_bound() {
             let (peers, body) = (one.peers.clone(), body.clone());
             let call = async move {
                 peers
-                    .call(2, ECHO, 0, vec![body], Duration::from_secs(2))
+                    .call(MemberId(2), ECHO, GroupId(0), vec![body], Duration::from_secs(2))
                     .await
                     .unwrap_err()
             };
@@ -508,9 +551,13 @@ fn a_connection_to_a_silent_peer_is_given_up() {
         })
         .await;
         let one = node(1).await;
-        one.peers.set_address(2, &address);
+        one.peers.set_address(MemberId(2), &address);
         until("connected", || state(&one, 2) == PeerState::Connected).await;
-        let error = one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap_err();
+        let error = one
+            .peers
+            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
+            .await
+            .unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
             (true, PeerErrorKind::Lost("keepalive timed out".into()))
@@ -528,7 +575,13 @@ fn an_idle_connection_stays_open() {
         .await;
         until("connected", || state(&one, 2) == PeerState::Connected).await;
         rt::sleep(quick().ping_every * 20).await;
-        assert_eq!(one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap(), "1 0 x");
+        assert_eq!(
+            one.peers
+                .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
+                .await
+                .unwrap(),
+            "1 0 x"
+        );
         assert!(one.peers.status()[0].calls_us);
     });
 }
@@ -557,7 +610,7 @@ fn invalid_answers_end_the_connection() {
                 },
             )
             .await;
-            one.peers.set_address(2, &address);
+            one.peers.set_address(MemberId(2), &address);
             until("given up", || one.peers.status()[0].reason.is_some()).await;
         }
     });
@@ -577,16 +630,22 @@ fn too_many_requests_of_one_peer_are_refused() {
             },
         )
         .await;
-        one.peers.set_address(2, &two.address);
+        one.peers.set_address(MemberId(2), &two.address);
         let wait = Duration::from_millis(300);
-        let answers = join_all((0..5).map(|_| one.peers.call(2, HANG, 0, text("x"), wait))).await;
+        let answers = join_all((0..5).map(|_| one.peers.call(MemberId(2), HANG, GroupId(0), text("x"), wait))).await;
         let undone = answers
             .iter()
             .filter(|answer| !answer.as_ref().unwrap_err().sent)
             .count();
         assert_eq!(undone, 2, "{answers:?}");
         // Bulk requests have bounds of their own.
-        assert_eq!(one.peers.call(2, SLOW_ECHO, 0, text("x"), LONG).await.unwrap(), "x");
+        assert_eq!(
+            one.peers
+                .call(MemberId(2), SLOW_ECHO, GroupId(0), text("x"), LONG)
+                .await
+                .unwrap(),
+            "x"
+        );
     });
 }
 
@@ -600,19 +659,28 @@ fn short_requests_are_served_while_long_ones_reach_their_bound() {
             ..quick()
         };
         let two = start_node("prod", 2, "127.0.0.1:0", options).await;
-        one.peers.set_address(2, &two.address);
+        one.peers.set_address(MemberId(2), &two.address);
         let long = || vec![Bytes::from(vec![0; 2 * serving_bytes_max])];
         // A single request that exceeds the bound is served.
-        let hangs = one.peers.call(2, HANG, 0, long(), Duration::from_millis(500));
+        let hangs = one
+            .peers
+            .call(MemberId(2), HANG, GroupId(0), long(), Duration::from_millis(500));
         let others = async {
             until("the long request is running", || {
                 two.handler.hanging.load(Ordering::SeqCst) == 1
             })
             .await;
-            let refused = one.peers.call(2, ECHO, 0, long(), LONG).await.unwrap_err();
+            let refused = one
+                .peers
+                .call(MemberId(2), ECHO, GroupId(0), long(), LONG)
+                .await
+                .unwrap_err();
             assert!(!refused.sent, "{refused}");
             assert_eq!(
-                one.peers.call(2, ECHO, 0, text("heartbeat"), LONG).await.unwrap(),
+                one.peers
+                    .call(MemberId(2), ECHO, GroupId(0), text("heartbeat"), LONG)
+                    .await
+                    .unwrap(),
                 "1 0 heartbeat"
             );
         };
@@ -635,9 +703,9 @@ fn calls_beyond_the_bound_are_not_sent() {
             },
         )
         .await;
-        one.peers.set_address(2, &two.address);
+        one.peers.set_address(MemberId(2), &two.address);
         let wait = Duration::from_millis(300);
-        let answers = join_all((0..5).map(|_| one.peers.call(2, HANG, 0, text("x"), wait))).await;
+        let answers = join_all((0..5).map(|_| one.peers.call(MemberId(2), HANG, GroupId(0), text("x"), wait))).await;
         let overloaded = answers
             .iter()
             .filter(|answer| answer.as_ref().unwrap_err().kind == PeerErrorKind::Overloaded)
@@ -645,7 +713,7 @@ fn calls_beyond_the_bound_are_not_sent() {
         assert_eq!(overloaded, 2);
         let error = one
             .peers
-            .call(2, ECHO, 0, vec![Bytes::from(vec![0; 9 << 20])], LONG)
+            .call(MemberId(2), ECHO, GroupId(0), vec![Bytes::from(vec![0; 9 << 20])], LONG)
             .await
             .unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::TooLarge(9 << 20)));
@@ -680,12 +748,18 @@ fn a_shutdown_ends_all_connections_at_once() {
     run(async {
         let (one, two) = pair().await;
         let calls = one.peers.clone();
-        let hanging = rt::spawn("call", async move { calls.call(2, HANG, 0, text("x"), LONG).await });
+        let hanging = rt::spawn("call", async move {
+            calls.call(MemberId(2), HANG, GroupId(0), text("x"), LONG).await
+        });
         until("the call arrives", || two.handler.hanging.load(Ordering::SeqCst) == 1).await;
         one.peers.shutdown();
         let error = hanging.await.unwrap().unwrap_err();
         assert_eq!((error.sent, error.kind), (true, PeerErrorKind::Closed));
-        let error = one.peers.call(2, ECHO, 0, text("x"), LONG).await.unwrap_err();
+        let error = one
+            .peers
+            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
+            .await
+            .unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::Closed));
         until("the other side sees it", || {
             two.handler.hanging.load(Ordering::SeqCst) == 0

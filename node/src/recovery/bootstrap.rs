@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
 use super::{backup_of, is_ahead};
+use crate::ids::{GroupId, MemberId};
 use crate::{
     backup::restore::{BackupReader, FilledGroups, last_object_term, reconcile_and_report, replay_in_term},
     cluster::{ClusterMembership, GroupBootstrap, PendingRecovery, roster::Roster},
@@ -32,11 +33,11 @@ pub(crate) struct RecoveringBootstrap {
 }
 
 impl GroupBootstrap for RecoveringBootstrap {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, String>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, String>> {
         Box::pin(std::future::ready(Ok(self.groups.is_only_member(group))))
     }
 
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), String>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
@@ -54,9 +55,9 @@ impl RecoveringBootstrap {
     async fn commit_all(&self) -> Result<FilledGroups, String> {
         let (groups, backup) = (&self.groups, self.backup().await?);
         let mut filled = FilledGroups::new();
-        for group in (0..groups.count()).filter(|group| !groups.is_only_member(*group)) {
+        for group in groups.ids().filter(|group| !groups.is_only_member(*group)) {
             let restoration = self.commit(group, backup.as_ref()).await?;
-            tracing::info!(group, of = groups.count(), last = ?restoration.restored(), "group recovered");
+            tracing::info!(group = group.0, of = groups.count(), last = ?restoration.restored(), "group recovered");
             filled.insert(group, restoration);
         }
         // If a group has its member, this was done before.
@@ -85,7 +86,7 @@ impl RecoveringBootstrap {
     }
 
     /// Commits the log of a group, or its backup if that is more recent.
-    async fn commit(&self, group: u32, backup: Option<&Arc<BackupReader>>) -> Result<Restoration, String> {
+    async fn commit(&self, group: GroupId, backup: Option<&Arc<BackupReader>>) -> Result<Restoration, String> {
         let groups = &self.groups;
         let mut term = groups.highest_term(group) + 1;
         if let Some((store, backup)) = self.store.as_ref().zip(backup) {

@@ -16,11 +16,12 @@ use std::sync::Arc;
 use net::{encryption::Encryption, rng::RngSource};
 use storage::{cold::ColdStore, disk::Disk};
 
+use crate::ids::{GroupId, MemberId, NodeId};
 use crate::{
     backup::restore::{BackupReader, GroupFound, Progress, RestoreError, wait_for_silence},
     cluster::{ClusterMembership, IdentityError, MembershipSettings},
     config::Config,
-    identity::{Restore, UniqueId, node_number},
+    identity::{Restore, UniqueId},
     objects::{Options, Owner, Store, is_taken_over},
     peer::PeerOptions,
     replication::{self, EntryId, survey_logs},
@@ -64,7 +65,7 @@ pub enum RecoveryError {
     )]
     MemberRunning {
         /// The node.
-        node: u64,
+        node: NodeId,
         /// Where it responded.
         address: String,
     },
@@ -145,11 +146,11 @@ pub async fn prepare(
         cluster,
         cluster_name: status.cluster_name.clone(),
         node: status.node_id,
-        fenced: others.copied().map(node_number).collect(),
+        fenced: others.copied().map(MemberId::node).collect(),
         running: running.keys().copied().collect(),
         restores: count,
         corrupt_records: survey.corrupt_records,
-        groups: (0..membership.groups()).map(group_report).collect(),
+        groups: GroupId::all(membership.groups()).map(group_report).collect(),
     };
     if dry_run {
         return Ok(report);
@@ -196,7 +197,7 @@ fn own_generation(membership: &ClusterMembership, bucket: Option<&Bucket>) -> u6
 }
 
 /// The end of a group's backup, if that is of this generation.
-async fn backup_of(backup: &BackupReader, group: u32, generation: u64) -> Result<Option<GroupFound>, String> {
+async fn backup_of(backup: &BackupReader, group: GroupId, generation: u64) -> Result<Option<GroupFound>, String> {
     match backup.generation(group) == Some(generation) {
         true => backup.end(group).await,
         false => Ok(None),
@@ -231,7 +232,7 @@ impl Bucket {
             .await
             .map_err(RestoreError::Store)?;
         let mut ends = Vec::new();
-        for group in 0..groups {
+        for group in GroupId::all(groups) {
             if let Some(later) = backup.generation(group).filter(|generation| *generation > own) {
                 return Err(RecoveryError::Superseded { own, later });
             }

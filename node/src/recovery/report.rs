@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::is_ahead;
+use crate::ids::{GroupId, NodeId};
 use crate::{
     backup::restore::{GroupFound, timestamp},
     identity::UniqueId,
@@ -21,11 +22,11 @@ pub struct Report {
     /// Its name.
     pub cluster_name: String,
     /// The surviving node.
-    pub node: u64,
+    pub node: NodeId,
     /// The nodes whose directories are no longer members.
-    pub fenced: Vec<u64>,
+    pub fenced: Vec<NodeId>,
     /// Members that are running, and must be stopped first.
-    pub running: Vec<u64>,
+    pub running: Vec<NodeId>,
     /// The restore counter afterwards.
     pub restores: u64,
     /// Corrupt records in the survivor's journal, whether or not a stream needs them.
@@ -38,7 +39,7 @@ pub struct Report {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupReport {
     /// The group.
-    pub group: u32,
+    pub group: GroupId,
     /// Where it is recovered from.
     pub source: Source,
     /// The last entry that is kept. Whatever the lost members acknowledged after it is lost.
@@ -62,7 +63,7 @@ pub enum Source {
 }
 
 impl GroupReport {
-    pub(super) fn new(group: u32, log: Option<LogEnd>, backup: Option<&GroupFound>) -> Self {
+    pub(super) fn new(group: GroupId, log: Option<LogEnd>, backup: Option<&GroupFound>) -> Self {
         let last = log.map(|log| log.last);
         match backup.filter(|backup| is_ahead(backup, last)) {
             Some(&GroupFound { term, index, at_ms, .. }) => Self {
@@ -106,7 +107,7 @@ impl fmt::Display for Report {
             let as_of = group.as_of_ms.map_or("unknown".into(), timestamp);
             let EntryId { term, index } = group.last.unwrap_or(EntryId { term: 0, index: 0 });
             let [number, index, term, unconfirmed] =
-                [group.group.into(), index, term, group.unconfirmed].map(|it| it.to_string());
+                [group.group.0.into(), index, term, group.unconfirmed].map(|it| it.to_string());
             row([&number, source, &as_of, &index, &term, &unconfirmed])?;
         }
         write!(
@@ -122,7 +123,7 @@ impl fmt::Display for Report {
                 self.corrupt_records
             )?;
         }
-        let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+        let list = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
         if !self.fenced.is_empty() {
             write!(f, "\nFenced: the data directories of nodes {}.", list(&self.fenced))?;
         }
@@ -149,7 +150,7 @@ mod tests {
             written_ms: Some(1),
         };
         let backup = |term, index| GroupFound {
-            group: 0,
+            group: GroupId(0),
             index,
             term,
             at_ms: 9,
@@ -164,7 +165,7 @@ mod tests {
             (None, None, Source::Nothing, None),
         ];
         for (log, backup, source, index) in table {
-            let report = GroupReport::new(0, log, backup.as_ref());
+            let report = GroupReport::new(GroupId(0), log, backup.as_ref());
             assert_eq!(
                 (report.source, report.last.map(|last| last.index)),
                 (source, index),

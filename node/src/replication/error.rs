@@ -4,6 +4,7 @@ use std::io;
 
 use storage::journal::JournalError;
 
+use crate::ids::GroupId;
 use crate::keys::LAYOUT_VERSION;
 use crate::peer::{Message, NotExecuted};
 use crate::stream::BadFormat;
@@ -52,7 +53,7 @@ pub(crate) enum ReceiveError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("group {0} does not exist on this node")]
-    NoSuchGroup(u32),
+    NoSuchGroup(GroupId),
     #[error("{0:?} is not a Raft message")]
     NotRaft(Message),
     #[error(transparent)]
@@ -130,7 +131,7 @@ pub enum StartError {
     )]
     IndexLost {
         /// The group.
-        group: u32,
+        group: GroupId,
         /// The first entry that the index lacks.
         next: u64,
         /// The first entry that the journal still has.
@@ -149,7 +150,7 @@ pub enum StartError {
     #[error("failed to start group {group}: {because}")]
     Group {
         /// The group.
-        group: u32,
+        group: GroupId,
         /// The reason.
         because: String,
     },

@@ -10,6 +10,7 @@ use openraft::network::{Backoff, RPCOption};
 use openraft::raft::SnapshotResponse;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 
+use crate::ids::MemberId;
 use crate::peer::Message;
 use crate::replication::{
     adapter::{
@@ -29,7 +30,7 @@ use crate::replication::{
 impl RaftNetworkFactory<Types> for Network {
     type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, _node: &Member) -> PeerClient {
+    async fn new_client(&mut self, target: MemberId, _node: &Member) -> PeerClient {
         PeerClient {
             network: self.clone(),
             target,
@@ -39,7 +40,7 @@ impl RaftNetworkFactory<Types> for Network {
 
     /// Heartbeats of quiet groups must not wait behind the entries of busy ones, or the quiet groups lose their leaders. They may overtake:
     /// a heartbeat ends at an entry that the follower is known to have.
-    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> PeerClient {
+    async fn new_heartbeat_client(&mut self, target: MemberId, node: &Member) -> PeerClient {
         PeerClient {
             is_urgent: true,
             ..self.new_client(target, node).await

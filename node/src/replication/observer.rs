@@ -1,12 +1,13 @@
 //! Observer: how the rest of the node learns of applied changes.
 
+use crate::ids::GroupId;
 use crate::stream::{StreamName, StreamRow};
 
 /// Notified of changes in the groups, after they can be read. Called while entries are applied: it must be quick and must not wait.
 pub trait Observer: Send + Sync + 'static {
     /// A stream was created, appended to, closed or trimmed; or deleted (no row). Not called for the time of its last use.
-    fn changed(&self, group: u32, stream: &StreamName, row: Option<&StreamRow>);
+    fn changed(&self, group: GroupId, stream: &StreamName, row: Option<&StreamRow>);
 
     /// A snapshot has replaced all rows of a group: any stream may have changed.
-    fn replaced(&self, group: u32);
+    fn replaced(&self, group: GroupId);
 }

@@ -18,6 +18,7 @@ use openraft::storage::RaftLogStorage;
 use storage::disk::Disk;
 use storage::journal::{RecordKind, RecoveredRecord};
 
+use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::replication::{
     log::{
@@ -39,7 +40,7 @@ const RETIRED_MAX: u32 = 100;
 
 /// The index of the last entry of each group that refers to an object.
 #[derive(Default)]
-pub(super) struct ObjectReferences(BTreeMap<u32, u64>);
+pub(super) struct ObjectReferences(BTreeMap<GroupId, u64>);
 
 impl ObjectReferences {
     /// Takes the next record of the journal.
@@ -48,7 +49,7 @@ impl ObjectReferences {
             && let Some(command) = decode_command(&record.payload)
             && (command.external_body.is_some() || matches!(command.op, Op::Tiered(_)))
         {
-            let last = self.0.entry(record.group).or_default();
+            let last = self.0.entry(GroupId(record.group)).or_default();
             *last = record.index.max(*last);
         }
     }
@@ -70,7 +71,7 @@ pub(super) async fn leave_cold_store(
     logs: &[GroupLog],
     references: &ObjectReferences,
     former: Option<&Arc<Store>>,
-    has_cold_bytes: impl Fn(u32) -> io::Result<bool>,
+    has_cold_bytes: impl Fn(GroupId) -> io::Result<bool>,
     open: impl Fn(&GroupLog) -> io::Result<StateMachine>,
     disk: &Arc<dyn Disk>,
 ) -> io::Result<()> {
@@ -108,7 +109,7 @@ pub(super) async fn leave_cold_store(
             let group = machine.group;
             tracing::info!(
                 event = "old_bytes_recalled",
-                group,
+                group = group.0,
                 bytes,
                 "cold data copied back into the journal"
             );
@@ -123,7 +124,7 @@ pub(super) async fn leave_cold_store(
     Ok(())
 }
 
-fn needs_store(group: u32) -> io::Error {
+fn needs_store(group: GroupId) -> io::Error {
     let text = format!(
         "the log of group {group} has unapplied entries that refer to the object store; start the node once with \
          its previous `cold.backend`, then stop it with SIGTERM. In a cluster that grew from a single node, copy \

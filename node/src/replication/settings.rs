@@ -1,12 +1,13 @@
 //! Settings of the groups of a node.
 
 use crate::config;
+use crate::ids::MemberId;
 
 /// Settings of the groups of a node.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// This node.
-    pub node_id: u64,
+    pub member_id: MemberId,
     /// How many groups there are.
     pub groups: u32,
     /// The id of the data directory. The journal of another one is refused.

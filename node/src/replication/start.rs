@@ -11,6 +11,7 @@ use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, JournalError, MonotonicClock, Opened};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
+use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{
@@ -269,7 +270,7 @@ async fn recover_logs(
     let (opened, mut recovery, references) = open_journal(disk.clone(), settings, began, cold.is_none()).await?;
     let suspects = Arc::new(report_corruptions(&recovery)?);
     let mut uncertain = Vec::new();
-    for group in 0..count {
+    for group in GroupId::all(count) {
         let applied = AppliedPosition::load(&**index, group)?.applied;
         uncertain.push(recovery.purge_uncertain(group, applied)?);
     }
@@ -289,10 +290,10 @@ async fn recover_logs(
 
     let cache_bytes = (bytes(settings.cache.tail) / count as usize).clamp(256 << 10, 4 << 20);
     let mut logs = Vec::with_capacity(count as usize);
-    for group in 0..count {
+    for group in GroupId::all(count) {
         let state = recovered.remove(&group).unwrap_or_default();
         let log = GroupLog::new(group, journal.clone(), cache_bytes, state).reporting_to(suspects.clone());
-        if let Some(upto) = uncertain[group as usize] {
+        if let Some(upto) = uncertain[group.index()] {
             log.purge_flushed(upto);
         }
         logs.push(log);
@@ -349,7 +350,7 @@ async fn open_machines(
         left.map_err(StartError::Recall)?;
     }
     let mut machines = Vec::with_capacity(logs.len());
-    for (group, log) in (0..).zip(logs) {
+    for (group, log) in (0..).map(GroupId).zip(logs) {
         let machine = Arc::new(open(log, cold)?);
         let next = next_index(machine.flush_point().applied);
         let first = next_index(machine.log.state().purged);

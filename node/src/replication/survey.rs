@@ -8,6 +8,7 @@ use net::rt;
 use storage::disk::Disk;
 use storage::journal::{self, Corruption, CorruptionKind, Journal, RecordKind, Scanned};
 
+use crate::ids::GroupId;
 use crate::replication::{
     error::StartError,
     group::status::{EntryId, entry_id},
@@ -31,7 +32,7 @@ pub(crate) struct LogEnd {
 /// What a journal holds.
 pub(crate) struct LogSurvey {
     /// The ends of the logs, by group. Groups without an entry are left out.
-    pub(crate) ends: BTreeMap<u32, LogEnd>,
+    pub(crate) ends: BTreeMap<GroupId, LogEnd>,
     /// Corrupt records that the node cannot correct by itself. Without the index it is unknown whether they are needed.
     pub(crate) corrupt_records: u64,
 }
@@ -54,7 +55,7 @@ pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Resu
                 && record.kind == RecordKind::Entry
                 && let Some(command) = decode_command(&record.payload).filter(|command| command.now_ms > 0)
             {
-                written_ms.insert(record.group, command.now_ms);
+                written_ms.insert(GroupId(record.group), command.now_ms);
             }
         };
         let replayed = Journal::replay_for_repair(&disk, "journal", &options, &mut visit).await;

@@ -8,6 +8,7 @@ use net::rt::{self, Instant, Mutex, MutexGuard};
 use storage::journal::{Corruption, CorruptionKind, Extent, Position, RecordKind, RecordLocation};
 use tokio::sync::Notify;
 
+use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 
 /// The most suspects that are tracked. Further ones are dropped, and found again by the next read or scrub.
@@ -42,13 +43,13 @@ pub struct IntegrityStatus {
 pub(crate) struct Suspect {
     pub(crate) extent: Extent,
     /// The only group that can refer to it, if that is known.
-    pub(crate) group: Option<u32>,
+    pub(crate) group: Option<GroupId>,
     /// The entry that it holds, if that is known. The log may have purged it.
     pub(crate) entry: Option<(LogId, RecordLocation)>,
 }
 
 impl Suspect {
-    pub(crate) fn entry(group: u32, id: LogId, location: RecordLocation) -> Self {
+    pub(crate) fn entry(group: GroupId, id: LogId, location: RecordLocation) -> Self {
         Self {
             extent: location.extent(),
             group: Some(group),
@@ -56,7 +57,7 @@ impl Suspect {
         }
     }
 
-    pub(crate) fn bytes(group: Option<u32>, extent: Extent) -> Self {
+    pub(crate) fn bytes(group: Option<GroupId>, extent: Extent) -> Self {
         let entry = None;
         Self { extent, group, entry }
     }
@@ -99,7 +100,7 @@ struct State {
     /// Where corruption begins that was counted, and may remain on the disk because nothing refers to it.
     counted: BTreeSet<Position>,
     /// Groups whose followers need something that this node cannot read; with the entry, if it is one.
-    unreadable: BTreeMap<u32, Option<u64>>,
+    unreadable: BTreeMap<GroupId, Option<u64>>,
     counters: IntegrityStatus,
     last_pass: Option<Instant>,
 }
@@ -128,10 +129,12 @@ impl Suspects {
                 note_repaired(counters, extent);
                 return None;
             }
-            CorruptionKind::Payload(record) if record.kind == RecordKind::Entry => {
-                Suspect::entry(record.group, log_id(record.term, record.index), record.location)
-            }
-            CorruptionKind::Payload(record) => Suspect::bytes(Some(record.group), extent),
+            CorruptionKind::Payload(record) if record.kind == RecordKind::Entry => Suspect::entry(
+                GroupId(record.group),
+                log_id(record.term, record.index),
+                record.location,
+            ),
+            CorruptionKind::Payload(record) => Suspect::bytes(Some(GroupId(record.group)), extent),
             CorruptionKind::Gap | CorruptionKind::SegmentHeader => Suspect::bytes(None, extent),
         };
         self.report(suspect, finder)
@@ -238,14 +241,14 @@ impl Suspects {
     }
 
     /// Reports that followers of a group need something that this node cannot read.
-    pub(crate) fn report_unreadable(&self, group: u32, entry: Option<u64>) {
+    pub(crate) fn report_unreadable(&self, group: GroupId, entry: Option<u64>) {
         let mut state = self.state();
         let known = state.unreadable.entry(group).or_default();
         *known = entry.max(*known);
         self.reported.notify_one();
     }
 
-    pub(crate) fn take_unreadable(&self) -> BTreeMap<u32, Option<u64>> {
+    pub(crate) fn take_unreadable(&self) -> BTreeMap<GroupId, Option<u64>> {
         std::mem::take(&mut self.state().unreadable)
     }
 

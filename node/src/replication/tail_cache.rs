@@ -3,6 +3,7 @@
 //! Bounded by bytes, first in, first out: each append adds an entry, and a queue costs it less than an order by use. Entries share their
 //! bytes with the log's cache and with the readers.
 
+use crate::ids::GroupId;
 use std::collections::VecDeque;
 use std::sync::PoisonError;
 
@@ -14,7 +15,7 @@ use rustc_hash::FxHashMap;
 const OVERHEAD: usize = 128;
 
 /// Group and incarnation.
-type StreamKey = (u32, u64);
+type StreamKey = (GroupId, u64);
 
 /// Recent bytes of streams.
 pub struct TailCache {
@@ -41,7 +42,7 @@ impl TailCache {
     }
 
     /// Adds bytes of a stream from an offset on.
-    pub fn put(&self, group: u32, incarnation: u64, offset: u64, bytes: Bytes) {
+    pub fn put(&self, group: GroupId, incarnation: u64, offset: u64, bytes: Bytes) {
         let size = bytes.len() + OVERHEAD;
         if size > self.bytes_max {
             return;
@@ -73,7 +74,7 @@ impl TailCache {
     }
 
     /// The bytes from `offset` to the end of their entry, if there is one.
-    pub fn get(&self, group: u32, incarnation: u64, offset: u64) -> Option<Bytes> {
+    pub fn get(&self, group: GroupId, incarnation: u64, offset: u64) -> Option<Bytes> {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         let entries = inner.streams.get(&(group, incarnation))?;
         let after = entries.partition_point(|(first, _)| *first <= offset);
@@ -118,31 +119,31 @@ mod tests {
     #[test]
     fn an_entry_is_found_by_any_of_its_offsets() {
         let cache = TailCache::new(10_000);
-        cache.put(1, 7, 100, Bytes::from_static(b"hello"));
-        assert_eq!(cache.get(1, 7, 100).unwrap(), "hello");
-        assert_eq!(cache.get(1, 7, 104).unwrap(), "o");
-        assert_eq!(cache.get(1, 7, 105), None);
-        assert_eq!(cache.get(1, 7, 99), None);
-        assert_eq!(cache.get(1, 8, 100), None);
-        assert_eq!(cache.get(2, 7, 100), None);
+        cache.put(GroupId(1), 7, 100, Bytes::from_static(b"hello"));
+        assert_eq!(cache.get(GroupId(1), 7, 100).unwrap(), "hello");
+        assert_eq!(cache.get(GroupId(1), 7, 104).unwrap(), "o");
+        assert_eq!(cache.get(GroupId(1), 7, 105), None);
+        assert_eq!(cache.get(GroupId(1), 7, 99), None);
+        assert_eq!(cache.get(GroupId(1), 8, 100), None);
+        assert_eq!(cache.get(GroupId(2), 7, 100), None);
     }
 
     #[test]
     fn entries_out_of_order_are_found_replaced_and_evicted() {
         let cache = TailCache::new(3 * (10 + OVERHEAD));
         for (offset, byte) in [(20, 2), (0, 0), (10, 1), (0, 7)] {
-            cache.put(1, 1, offset, vec![byte; 10].into());
+            cache.put(GroupId(1), 1, offset, vec![byte; 10].into());
         }
-        let first = |offset| cache.get(1, 1, offset).map(|bytes| bytes[0]);
+        let first = |offset| cache.get(GroupId(1), 1, offset).map(|bytes| bytes[0]);
         assert_eq!([first(0), first(10), first(20)], [Some(7), Some(1), Some(2)]);
-        cache.put(1, 1, 30, vec![3; 10].into());
+        cache.put(GroupId(1), 1, 30, vec![3; 10].into());
         assert_eq!(
             [first(0), first(10), first(20), first(30)],
             [Some(7), Some(1), None, Some(3)]
         );
-        cache.put(1, 2, 0, vec![8; 10].into());
-        cache.put(1, 3, 0, vec![9; 10].into());
-        cache.put(1, 4, 0, vec![10; 10].into());
+        cache.put(GroupId(1), 2, 0, vec![8; 10].into());
+        cache.put(GroupId(1), 3, 0, vec![9; 10].into());
+        cache.put(GroupId(1), 4, 0, vec![10; 10].into());
         assert_eq!([first(0), first(10), first(30)], [None; 3]);
         assert_eq!(cache.bytes(), 3 * (10 + OVERHEAD));
     }
@@ -151,12 +152,12 @@ mod tests {
     fn the_oldest_entries_are_evicted_first() {
         let cache = TailCache::new(3 * (10 + OVERHEAD));
         for offset in 0..10 {
-            cache.put(1, 1, offset * 10, vec![offset as u8; 10].into());
+            cache.put(GroupId(1), 1, offset * 10, vec![offset as u8; 10].into());
             assert!(cache.bytes() <= 3 * (10 + OVERHEAD));
         }
-        assert_eq!(cache.get(1, 1, 69), None);
-        assert_eq!(cache.get(1, 1, 70).unwrap()[0], 7);
-        cache.put(1, 1, 1000, vec![0; 10_000].into());
-        assert_eq!(cache.get(1, 1, 1000), None);
+        assert_eq!(cache.get(GroupId(1), 1, 69), None);
+        assert_eq!(cache.get(GroupId(1), 1, 70).unwrap()[0], 7);
+        cache.put(GroupId(1), 1, 1000, vec![0; 10_000].into());
+        assert_eq!(cache.get(GroupId(1), 1, 1000), None);
     }
 }

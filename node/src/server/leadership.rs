@@ -89,8 +89,10 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
         if state == DiskState::Stalled {
             service.groups.give_up_leadership(&unavailable);
         } else if is_full {
-            let led_here =
-                (0..service.groups.count()).filter(|group| service.groups.leader(*group) == Leader::ThisNode);
+            let led_here = service
+                .groups
+                .ids()
+                .filter(|group| service.groups.leader(*group) == Leader::ThisNode);
             // Without a quorum that has space, another leader would reject appends as well.
             for group in led_here.filter(|group| !service.leaders.quorum_lacks_space(*group)) {
                 service.groups.transfer_to_free_space(group, &unavailable);

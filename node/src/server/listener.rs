@@ -24,6 +24,7 @@ use net::{
 use tokio::sync::OnceCell;
 
 use super::peer_requests::PeerRequests;
+use crate::ids::{GroupId, MemberId};
 use crate::{
     admin::connections::ConnectionCounts,
     config,
@@ -145,7 +146,7 @@ impl StagedHandler {
 }
 
 impl Handler for StagedHandler {
-    fn handle(&self, from: u64, kind: u8, group: u32, payload: Bytes) -> Reply {
+    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
         if RepairSource::handles(kind) {
             let repairs = self.repairs.clone();
             return Box::pin(async move { repairs.handle(group, payload).await.map_err(NotExecuted) });

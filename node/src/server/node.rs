@@ -11,6 +11,7 @@ use super::{
     listener::Listener,
     shutdown::{fatal, shutdown},
 };
+use crate::ids::MemberId;
 use crate::{
     access::Access,
     admin::{ProcessFigures, ProcessSource},
@@ -99,7 +100,7 @@ impl Node {
     ///
     /// # Errors
     /// When the roster cannot be read now.
-    pub fn is_settled(&self, member: u64) -> BoxFuture<'_, Result<bool, RosterError>> {
+    pub fn is_settled(&self, member: MemberId) -> BoxFuture<'_, Result<bool, RosterError>> {
         Box::pin(self.operations.is_settled(member))
     }
 
@@ -109,9 +110,9 @@ impl Node {
         self.operations.open_operation()
     }
 
-    /// The id of this node as a member of its groups: see [`node_number`](crate::identity::node_number).
+    /// The id of this node as a member of its groups.
     #[must_use]
-    pub fn member_id(&self) -> u64 {
+    pub fn member_id(&self) -> MemberId {
         self.service.membership.member_id()
     }
 

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{Instant, Mutex, MutexGuard};
 
+use crate::ids::{GroupId, MemberId};
 use crate::peer::{NotExecuted, PeerState, Peers};
 use crate::replication::{DiskState, Unavailable};
 
@@ -48,11 +49,11 @@ const ANSWER: Duration = Duration::from_millis(300);
 #[derive(Default)]
 pub(crate) struct Notices {
     own: AtomicU8,
-    theirs: Mutex<BTreeMap<u64, (u8, Instant)>>,
+    theirs: Mutex<BTreeMap<MemberId, (u8, Instant)>>,
 }
 
 impl Notices {
-    fn theirs(&self) -> MutexGuard<'_, BTreeMap<u64, (u8, Instant)>> {
+    fn theirs(&self) -> MutexGuard<'_, BTreeMap<MemberId, (u8, Instant)>> {
         self.theirs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -84,7 +85,7 @@ impl Notices {
         self.own.load(Ordering::Relaxed) != 0
     }
 
-    fn note(&self, from: u64, flags: u8) {
+    fn note(&self, from: MemberId, flags: u8) {
         let mut theirs = self.theirs();
         if flags == 0 {
             theirs.remove(&from);
@@ -97,7 +98,7 @@ impl Notices {
     ///
     /// # Errors
     /// If it is of an unknown version.
-    pub(crate) fn answer(&self, from: u64, notice: &Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+    pub(crate) fn answer(&self, from: MemberId, notice: &Bytes) -> Result<Vec<Bytes>, NotExecuted> {
         self.note(from, decode(notice)?);
         Ok(self.encode())
     }
@@ -109,7 +110,7 @@ impl Notices {
     /// Sends this node's notice to all others, and notes their answers.
     pub(crate) async fn send(&self, peers: &Peers) {
         let telling = peers.known().into_keys().map(|node| async move {
-            let answer = peers.call_urgent(node, NOTICE, 0, self.encode(), ANSWER).await;
+            let answer = peers.call_urgent(node, NOTICE, GroupId(0), self.encode(), ANSWER).await;
             // A node that doesn't answer is unreachable, or of an earlier version.
             if let Some(flags) = answer.ok().and_then(|answer| decode(&answer).ok()) {
                 self.note(node, flags);
@@ -119,11 +120,11 @@ impl Notices {
     }
 
     /// The nodes with one of these flags in a notice that still holds.
-    fn with(&self, these: u8) -> BTreeSet<u64> {
+    fn with(&self, these: u8) -> BTreeSet<MemberId> {
         self.with_at(these, Instant::now())
     }
 
-    fn with_at(&self, these: u8, now: Instant) -> BTreeSet<u64> {
+    fn with_at(&self, these: u8, now: Instant) -> BTreeSet<MemberId> {
         let mut theirs = self.theirs();
         theirs.retain(|_, (_, received_at)| now.saturating_duration_since(*received_at) < HOLDS);
         let with = theirs.iter().filter(|(_, (flags, _))| flags & these != 0);
@@ -147,11 +148,11 @@ impl Notices {
 }
 
 /// The nodes that this one is connected to.
-pub(crate) fn connected_nodes(peers: &Peers) -> BTreeSet<u64> {
+pub(crate) fn connected_nodes(peers: &Peers) -> BTreeSet<MemberId> {
     let peers = peers.status().into_iter();
     peers
         .filter(|peer| peer.state == PeerState::Connected)
-        .map(|peer| peer.node_id)
+        .map(|peer| peer.member_id)
         .collect()
 }
 
@@ -175,26 +176,31 @@ mod tests {
         two.disk(DiskState::Stalled, true);
         assert_eq!(two.encode().concat(), [1, 28]);
         two.disk(DiskState::Recovering, false);
-        let answer = two.answer(1, &one.encode().concat().into()).expect("a notice");
+        let answer = two
+            .answer(MemberId(1), &one.encode().concat().into())
+            .expect("a notice");
         assert_eq!((one.encode().concat(), answer.concat()), (vec![1, 3], vec![1, 8]));
-        assert_eq!(two.unavailable().gone, [1].into());
-        one.note(2, decode(&answer.concat()).expect("a notice"));
+        assert_eq!(two.unavailable().gone, [1].map(MemberId).into());
+        one.note(MemberId(2), decode(&answer.concat()).expect("a notice"));
         assert_eq!(
             (one.unavailable().gone, one.unavailable().recovering),
-            ([].into(), [2].into())
+            ([].into(), [2].map(MemberId).into())
         );
-        assert!(two.answer(1, &Bytes::from_static(&[2, 1])).is_err());
-        assert!(two.answer(1, &Bytes::from_static(&[1])).is_err());
+        assert!(two.answer(MemberId(1), &Bytes::from_static(&[2, 1])).is_err());
+        assert!(two.answer(MemberId(1), &Bytes::from_static(&[1])).is_err());
     }
 
     #[test]
     fn a_notice_holds_until_it_is_taken_back_or_expires() {
         let notices = Notices::default();
-        notices.note(2, LEAVING);
-        notices.note(2, 0);
+        notices.note(MemberId(2), LEAVING);
+        notices.note(MemberId(2), 0);
         assert_eq!(notices.with(LEAVING), [].into());
-        notices.note(3, LEAVING | DRAINED);
-        assert_eq!((notices.with(LEAVING), notices.with(STALLED)), ([3].into(), [].into()));
+        notices.note(MemberId(3), LEAVING | DRAINED);
+        assert_eq!(
+            (notices.with(LEAVING), notices.with(STALLED)),
+            ([3].map(MemberId).into(), [].into())
+        );
         assert_eq!(notices.with_at(LEAVING, Instant::now() + HOLDS), [].into());
     }
 }

@@ -9,6 +9,7 @@ use super::{
     notices::NOTICE,
     usage_exchange::{self, USAGE},
 };
+use crate::ids::{GroupId, MemberId};
 use crate::{
     admin::clocks::CLOCK,
     cluster::refill::CONFIRM_QUORUM,
@@ -26,11 +27,11 @@ pub(super) struct PeerRequests {
 }
 
 impl Handler for PeerRequests {
-    fn handle(&self, from: u64, kind: u8, group: u32, payload: Bytes) -> Reply {
+    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
         let (service, lifecycle) = (self.service.clone(), self.lifecycle.clone());
         let operations = self.operations.clone();
         Box::pin(async move {
-            if group >= service.groups.count() {
+            if group.0 >= service.groups.count() {
                 return Err(NotExecuted(format!("group {group} not found on this node")));
             }
             match kind {
@@ -49,7 +50,7 @@ impl Handler for PeerRequests {
                 }
                 raft if is_raft(raft) => service.groups.handle(raft, group, payload).await.map_err(NotExecuted),
                 unknown => {
-                    tracing::debug!(from, kind = unknown, "a peer asked for something unknown");
+                    tracing::debug!(from = from.0, kind = unknown, "a peer asked for something unknown");
                     Err(NotExecuted(format!(
                         "requests of kind {unknown} {UNKNOWN_KIND}: run the same version everywhere"
                     )))

@@ -128,7 +128,7 @@ async fn open_groups(
 ) -> Result<(OpenedGroups, Option<Arc<Store>>), StartError> {
     let (config, membership) = (&checked.config, &checked.membership);
     let settings = replication::Settings {
-        node_id: membership.member_id(),
+        member_id: membership.member_id(),
         groups: membership.groups(),
         identity: membership.status().data.0.to_be_bytes(),
         raft: config.raft.clone(),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
 
+use crate::ids::{GroupId, MemberId};
 use crate::{
     access::{Account, Usage},
     peer::NotExecuted,
@@ -32,7 +33,7 @@ const ANSWER: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If the message is of an unknown version.
-pub(super) fn answer(service: &Service, from: u64, message: &Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+pub(super) fn answer(service: &Service, from: MemberId, message: &Bytes) -> Result<Vec<Bytes>, NotExecuted> {
     let usage = match message.split_first() {
         Some((&VERSION, usage)) => postcard::from_bytes::<Vec<(Account, Usage)>>(usage).ok(),
         _ => None,
@@ -63,7 +64,7 @@ pub(super) async fn tell(service: Arc<Service>) {
         let telling = peers.known().into_keys().map(|node| {
             let message = message.to_vec();
             // A node that doesn't answer allows too much for a while.
-            async move { drop(peers.call_urgent(node, USAGE, 0, message, ANSWER).await) }
+            async move { drop(peers.call_urgent(node, USAGE, GroupId(0), message, ANSWER).await) }
         });
         join_all(telling).await;
     }

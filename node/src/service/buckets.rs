@@ -15,6 +15,7 @@ use super::{
     leftovers::Leftovers,
     write::Writer,
 };
+use crate::ids::GroupId;
 use crate::{
     config::WriteRouting,
     replication::Leader,
@@ -185,7 +186,7 @@ impl Buckets {
             let streams = groups.view(group).streams_in(bucket);
             streams.map_err(|error| ReadError::from(Broken::of(error)))
         };
-        let counts = join_all((0..groups.count()).map(count)).await;
+        let counts = join_all(groups.ids().map(count)).await;
         let streams: Result<u64, ReadError> = counts.into_iter().sum();
         Ok(Some((streams?, row.retention)))
     }
@@ -238,7 +239,7 @@ impl Buckets {
             self.in_group(group, bucket, op, deadline)
         };
         let mut held = 0;
-        for sealed in join_all((0..self.leaders.groups.count()).map(seal)).await {
+        for sealed in join_all(self.leaders.groups.ids().map(seal)).await {
             match sealed.map_err(|error| unknown(error.to_string()))? {
                 BucketOutcome::Sealed => {}
                 BucketOutcome::NotEmpty { streams } => held += streams,
@@ -279,7 +280,13 @@ impl Buckets {
     }
 
     /// A command on a bucket in one group, repeated until its outcome is known.
-    async fn in_group(&self, group: u32, bucket: &str, op: Op, deadline: Instant) -> Result<BucketOutcome, WriteError> {
+    async fn in_group(
+        &self,
+        group: GroupId,
+        bucket: &str,
+        op: Op,
+        deadline: Instant,
+    ) -> Result<BucketOutcome, WriteError> {
         let command = Command::new(StreamName::of_bucket(bucket), op, Bytes::new());
         outcome(self.writer.repeat_in(group, command, deadline).await.0)
     }

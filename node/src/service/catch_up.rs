@@ -21,6 +21,7 @@ use super::{
     error::ReadError,
     leaders::{LeaderError, Leaders},
 };
+use crate::ids::GroupId;
 use crate::replication::{GroupError, Leader};
 
 /// The lag beyond which a replica is behind.
@@ -59,26 +60,26 @@ impl CatchUp {
         Self((0..groups).map(|_| AtomicU8::new(STARTING)).collect())
     }
 
-    fn state(&self, group: u32) -> u8 {
-        self.0[group as usize].load(Ordering::Relaxed)
+    fn state(&self, group: GroupId) -> u8 {
+        self.0[group.index()].load(Ordering::Relaxed)
     }
 
     /// Records that a replica has applied a read index.
-    pub(super) fn caught_up(&self, group: u32) {
-        if self.state(group) != CURRENT && self.0[group as usize].swap(CURRENT, Ordering::Relaxed) == BEHIND {
+    pub(super) fn caught_up(&self, group: GroupId) {
+        if self.state(group) != CURRENT && self.0[group.index()].swap(CURRENT, Ordering::Relaxed) == BEHIND {
             tracing::info!(
                 event = "replica_caught_up",
-                group,
+                group = group.0,
                 "replica has caught up with the leader"
             );
         }
     }
 
-    fn fell_behind(&self, group: u32) {
-        if self.0[group as usize].swap(BEHIND, Ordering::Relaxed) != BEHIND {
+    fn fell_behind(&self, group: GroupId) {
+        if self.0[group.index()].swap(BEHIND, Ordering::Relaxed) != BEHIND {
             tracing::warn!(
                 event = "replica_behind",
-                group,
+                group = group.0,
                 "replica lags far behind the leader; rejecting reads"
             );
         }
@@ -106,7 +107,7 @@ impl Leaders {
     /// Waits until this node has applied an entry, as long as a request that came at `began` may wait.
     pub(super) async fn wait_applied(
         &self,
-        group: u32,
+        group: GroupId,
         index: u64,
         began: Instant,
         deadline: Instant,
@@ -138,7 +139,7 @@ impl Leaders {
     ///
     /// # Errors
     /// Which of the two failed.
-    pub(crate) async fn confirm_current(&self, group: u32, deadline: Instant) -> Result<(), CatchUpError> {
+    pub(crate) async fn confirm_current(&self, group: GroupId, deadline: Instant) -> Result<(), CatchUpError> {
         let index = self.read_index(group, deadline).await?.index;
         if self.catch_up.state(group) == CURRENT {
             return Ok(());
@@ -146,7 +147,7 @@ impl Leaders {
         self.catch_up_to(group, index, deadline).await
     }
 
-    async fn catch_up_to(&self, group: u32, index: u64, deadline: Instant) -> Result<(), CatchUpError> {
+    async fn catch_up_to(&self, group: GroupId, index: u64, deadline: Instant) -> Result<(), CatchUpError> {
         self.note_reached(group);
         let applied = rt::timeout_at(deadline, self.groups.wait_applied(group, index)).await;
         applied.map_err(|rt::Elapsed| CatchUpError::Lagging)??;
@@ -155,7 +156,7 @@ impl Leaders {
     }
 
     /// Whether the replica here has caught up since the start, and has not fallen behind.
-    pub(crate) fn is_caught_up(&self, group: u32) -> bool {
+    pub(crate) fn is_caught_up(&self, group: GroupId) -> bool {
         self.catch_up.state(group) == CURRENT
     }
 
@@ -166,14 +167,14 @@ impl Leaders {
             BEHIND => Some(format!("group {group}: this node is far behind the leader")),
             _ => None,
         };
-        (0..self.groups.count()).filter_map(reason).collect()
+        self.groups.ids().filter_map(reason).collect()
     }
 
     /// Monitors the lag of all replicas until it is dropped.
     pub(super) async fn monitor_lag(&self) {
-        let mut timers: Vec<LagTimer> = (0..self.groups.count()).map(|_| LagTimer::default()).collect();
+        let mut timers: Vec<LagTimer> = self.groups.ids().map(|_| LagTimer::default()).collect();
         loop {
-            for (group, timer) in (0..).zip(&mut timers) {
+            for (group, timer) in (0..).map(GroupId).zip(&mut timers) {
                 let committed = self.groups.committed_entries(group);
                 let applied = self.groups.view(group).applied_next();
                 if timer.observe(Instant::now(), committed, applied) >= LAG_MAX {
@@ -181,7 +182,7 @@ impl Leaders {
                 }
             }
             let deadline = Instant::now() + PROBE_TIMEOUT;
-            let lagging = (0..self.groups.count()).filter(|group| !self.is_caught_up(*group));
+            let lagging = self.groups.ids().filter(|group| !self.is_caught_up(*group));
             join_all(lagging.map(async |group| {
                 let index = self.commit_index(group, deadline).await?;
                 self.catch_up_to(group, index, deadline).await

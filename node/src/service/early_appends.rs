@@ -13,6 +13,7 @@ use lru::LruCache;
 use net::rt::{self, Instant, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use crate::ids::GroupId;
 use crate::{
     replication::{Groups, Leader, ProposeError},
     stream::{Command, LogPosition, Outcome, Refusal, StateRead, StreamName, apply},
@@ -202,7 +203,7 @@ impl EarlyAppends {
     pub(crate) async fn in_order(
         &self,
         groups: &Groups,
-        group: u32,
+        group: GroupId,
         command: &Command,
         deadline: Instant,
     ) -> Option<Numbered<'_>> {
@@ -217,7 +218,7 @@ impl EarlyAppends {
 
 impl Place<'_> {
     /// Waits until the predecessor has been handed to the log, or for as long as it may.
-    async fn predecessor(mut self, groups: &Groups, group: u32, command: &Command, deadline: Instant) {
+    async fn predecessor(mut self, groups: &Groups, group: GroupId, command: &Command, deadline: Instant) {
         let now = Instant::now();
         // The log needs some of the time, too.
         let until = now + WAIT_MAX.min(deadline.saturating_duration_since(now) / 2);
@@ -232,7 +233,7 @@ impl Place<'_> {
 }
 
 /// Whether this node leads the group, and the state machine would refuse the append now for want of its predecessor.
-fn lacks_predecessor(groups: &Groups, group: u32, command: &Command) -> bool {
+fn lacks_predecessor(groups: &Groups, group: GroupId, command: &Command) -> bool {
     if groups.leader(group) != Leader::ThisNode {
         return false;
     }

@@ -16,6 +16,7 @@ use std::{
 use net::rt::{self, Instant, Mutex};
 
 use super::leaders::Leaders;
+use crate::ids::{GroupId, MemberId};
 use crate::{
     cluster::roster::quorum::has_quorum,
     replication::{Leader, ProposeError},
@@ -31,27 +32,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The peers whose disks are nearly full, by their notices.
 #[derive(Default)]
 pub(super) struct FullPeers {
-    members: Mutex<BTreeSet<u64>>,
+    members: Mutex<BTreeSet<MemberId>>,
     /// Whether there is one: mostly not, which costs appends no lock.
     any: AtomicBool,
 }
 
 /// Whether full disks are what keeps a group from committing appends. If too few voters are connected, the cause is another.
-fn lacks_space(voters: &[BTreeSet<u64>], connected: &BTreeSet<u64>, full: &BTreeSet<u64>) -> bool {
-    let all: BTreeSet<u64> = voters.iter().flatten().copied().collect();
+fn lacks_space(voters: &[BTreeSet<MemberId>], connected: &BTreeSet<MemberId>, full: &BTreeSet<MemberId>) -> bool {
+    let all: BTreeSet<MemberId> = voters.iter().flatten().copied().collect();
     let available = if has_quorum(voters, connected) { connected } else { &all };
     !has_quorum(voters, &(available - full))
 }
 
 impl Leaders {
     /// Sets the peers whose disks are nearly full.
-    pub(crate) fn set_full_peers(&self, members: BTreeSet<u64>) {
+    pub(crate) fn set_full_peers(&self, members: BTreeSet<MemberId>) {
         self.full_peers.any.store(!members.is_empty(), Ordering::Relaxed);
         *self.full_peers.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
     }
 
     /// The members whose disks are nearly full, including this node.
-    pub(crate) fn full_members(&self) -> BTreeSet<u64> {
+    pub(crate) fn full_members(&self) -> BTreeSet<MemberId> {
         let peers = self.full_peers.members.lock().unwrap_or_else(PoisonError::into_inner);
         let mut full = peers.clone();
         drop(peers);
@@ -62,7 +63,7 @@ impl Leaders {
     }
 
     /// Whether too few voters of a group have free space to commit an append.
-    pub(crate) fn quorum_lacks_space(&self, group: u32) -> bool {
+    pub(crate) fn quorum_lacks_space(&self, group: GroupId) -> bool {
         lacks_space(&self.groups.voter_sets(group), &self.reachable(), &self.full_members())
     }
 
@@ -72,7 +73,7 @@ impl Leaders {
     /// [`ProposeError::DiskFull`], or [`ProposeError::NotLeader`] after the transfer.
     pub(super) async fn check_space(
         &self,
-        group: u32,
+        group: GroupId,
         command: &Command,
         deadline: Instant,
     ) -> Result<(), ProposeError> {
@@ -115,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_group_lacks_space_if_every_quorum_includes_a_full_disk() {
-        let set = |members: &[u64]| members.iter().copied().collect::<BTreeSet<u64>>();
+        let set = |members: &[u64]| members.iter().copied().map(MemberId).collect::<BTreeSet<_>>();
         let three = || vec![set(&[1, 2, 3])];
         let table = [
             // voters, connected, full, whether the group lacks space

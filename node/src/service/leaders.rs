@@ -10,9 +10,9 @@ use net::rt::{self, Backoff, Instant};
 use tokio::sync::Semaphore;
 
 use super::{catch_up::CatchUp, error::ReadError, free_space::FullPeers, reachability::Outages};
+use crate::ids::{GroupId, NodeId};
 use crate::{
     config::Config,
-    identity::node_number,
     peer::{Message, NotExecuted, PeerError, Peers},
     replication::{Groups, Leader, ReadIndexError},
 };
@@ -47,9 +47,9 @@ pub(crate) enum LeaderError {
     #[error(transparent)]
     Unconfirmed(#[from] ReadIndexError),
     #[error("node {node}: {error}")]
-    Peer { node: u64, error: PeerError },
+    Peer { node: NodeId, error: PeerError },
     #[error("malformed read index from node {node}")]
-    Malformed { node: u64 },
+    Malformed { node: NodeId },
 }
 
 /// The leaders of all groups, on this node or elsewhere.
@@ -87,7 +87,7 @@ impl Leaders {
     }
 
     /// Waits until this node has applied whatever was committed before this call, and returns the leader's time.
-    pub(crate) async fn barrier(&self, group: u32, deadline: Instant) -> Result<u64, ReadError> {
+    pub(crate) async fn barrier(&self, group: GroupId, deadline: Instant) -> Result<u64, ReadError> {
         let began = Instant::now();
         let (mut backoff, mut attempt_began) = (Self::backoff(deadline), began);
         loop {
@@ -115,7 +115,7 @@ impl Leaders {
 
     /// Waits until this node can answer a read, and returns the leader's time. For a `local` read that is 0 at once, except on a new
     /// member that has yet to catch up.
-    pub(super) async fn prepare_read(&self, group: u32, local: bool, deadline: Instant) -> Result<u64, ReadError> {
+    pub(super) async fn prepare_read(&self, group: GroupId, local: bool, deadline: Instant) -> Result<u64, ReadError> {
         if local && self.groups.serves_local_reads(group) {
             return Ok(0);
         }
@@ -123,7 +123,7 @@ impl Leaders {
     }
 
     /// The read index of a group. Waits for a leader until the deadline.
-    pub(crate) async fn commit_index(&self, group: u32, deadline: Instant) -> Result<u64, LeaderError> {
+    pub(crate) async fn commit_index(&self, group: GroupId, deadline: Instant) -> Result<u64, LeaderError> {
         let mut backoff = Self::backoff(deadline);
         loop {
             match self.read_index(group, deadline).await {
@@ -135,7 +135,7 @@ impl Leaders {
     }
 
     /// The read index of a group, from its leader, once a majority has confirmed that it leads.
-    pub(crate) async fn read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, LeaderError> {
+    pub(crate) async fn read_index(&self, group: GroupId, deadline: Instant) -> Result<ReadIndex, LeaderError> {
         match self.groups.leader(group) {
             Leader::ThisNode => self.own_read_index(group, deadline).await,
             Leader::Other { node } => {
@@ -152,12 +152,10 @@ impl Leaders {
                 {
                     Ok(mut answer) => match (answer.try_get_u64(), answer.try_get_u64()) {
                         (Ok(index), Ok(now_ms)) => Ok(ReadIndex { index, now_ms }),
-                        _ => Err(LeaderError::Malformed {
-                            node: node_number(node),
-                        }),
+                        _ => Err(LeaderError::Malformed { node: node.node() }),
                     },
                     Err(error) => Err(LeaderError::Peer {
-                        node: node_number(node),
+                        node: node.node(),
                         error,
                     }),
                 }
@@ -167,14 +165,14 @@ impl Leaders {
     }
 
     /// Handles [`Message::ReadIndex`]. The response is the index and the time in Unix milliseconds, each a big-endian `u64`.
-    pub(crate) async fn answer_read_index(&self, group: u32) -> Result<Vec<Bytes>, NotExecuted> {
+    pub(crate) async fn answer_read_index(&self, group: GroupId) -> Result<Vec<Bytes>, NotExecuted> {
         let deadline = Instant::now() + self.config.raft.rpc_deadline;
         let confirmed = self.own_read_index(group, deadline).await;
         let ReadIndex { index, now_ms } = confirmed.map_err(|error| NotExecuted(error.to_string()))?;
         Ok(vec![Bytes::from([index.to_be_bytes(), now_ms.to_be_bytes()].concat())])
     }
 
-    async fn own_read_index(&self, group: u32, deadline: Instant) -> Result<ReadIndex, LeaderError> {
+    async fn own_read_index(&self, group: GroupId, deadline: Instant) -> Result<ReadIndex, LeaderError> {
         let index = self.groups.read_index(group, deadline).await?;
         let now_ms = self.groups.now_ms(group);
         Ok(ReadIndex { index, now_ms })

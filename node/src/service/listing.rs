@@ -69,7 +69,7 @@ impl Buckets {
             let now_ms = leaders_ms.max(view.now_ms());
             Ok::<_, ReadError>((view, now_ms))
         };
-        let views = join_all((0..self.leaders.groups.count()).map(ready)).await;
+        let views = join_all(self.leaders.groups.ids().map(ready)).await;
         let views: Vec<(GroupView, u64)> = views.into_iter().collect::<Result<_, _>>()?;
         let bucket: Arc<str> = bucket.into();
         let gathered = rt::blocking(move || gather(&views, &bucket, &listing)).await;
@@ -92,10 +92,10 @@ impl Buckets {
             self.leaders.prepare_read(group, listing.local, deadline).await?;
             Ok::<_, ReadError>(self.leaders.groups.view(group))
         };
-        let views = join_all((0..self.leaders.groups.count()).map(ready)).await;
+        let views = join_all(self.leaders.groups.ids().map(ready)).await;
         let views: Vec<GroupView> = views.into_iter().collect::<Result<_, _>>()?;
         let counting = rt::blocking(move || {
-            let registry = &views[REGISTRY_GROUP as usize];
+            let registry = &views[REGISTRY_GROUP.index()];
             let (prefix, after, most) = (&listing.prefix, listing.after.as_deref(), listing.limit + 1);
             let mut names = match &listing.only {
                 None => registry.buckets(prefix, after, most)?,

@@ -20,6 +20,7 @@ use futures_util::future::{join, join_all};
 use net::rt::{self, Instant, Mutex, MutexGuard};
 
 use super::leaders::{LeaderError, Leaders};
+use crate::ids::{GroupId, MemberId};
 use crate::{
     cluster::roster::quorum::has_quorum,
     peer::PeerState,
@@ -49,7 +50,7 @@ pub(crate) const RECOVERY_HINT: &str = "Start or reconnect the missing nodes. If
 /// The groups that are unreachable.
 #[derive(Default)]
 pub(super) struct Outages {
-    by_group: Mutex<BTreeMap<u32, Outage>>,
+    by_group: Mutex<BTreeMap<GroupId, Outage>>,
     /// How many there are: mostly none, which costs requests no lock.
     count: AtomicUsize,
 }
@@ -75,18 +76,18 @@ impl Outage {
 }
 
 impl Outages {
-    fn by_group(&self) -> MutexGuard<'_, BTreeMap<u32, Outage>> {
+    fn by_group(&self) -> MutexGuard<'_, BTreeMap<GroupId, Outage>> {
         self.by_group.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn of(&self, group: u32) -> Option<Outage> {
+    fn of(&self, group: GroupId) -> Option<Outage> {
         if self.count.load(Ordering::Relaxed) == 0 {
             return None;
         }
         self.by_group().get(&group).cloned()
     }
 
-    fn begin(&self, group: u32, outage: Outage) {
+    fn begin(&self, group: GroupId, outage: Outage) {
         let mut outages = self.by_group();
         match outages.get_mut(&group) {
             // What went wrong last says most.
@@ -96,7 +97,7 @@ impl Outages {
         self.count.store(outages.len(), Ordering::Relaxed);
     }
 
-    fn end(&self, group: u32) -> Option<Outage> {
+    fn end(&self, group: GroupId) -> Option<Outage> {
         if self.count.load(Ordering::Relaxed) == 0 {
             return None;
         }
@@ -114,7 +115,7 @@ impl Leaders {
     }
 
     /// Whether a group has been unreachable for longer than elections take.
-    pub(super) fn is_out_of_reach(&self, group: u32) -> bool {
+    pub(super) fn is_out_of_reach(&self, group: GroupId) -> bool {
         let outage = self.outages.of(group);
         outage.is_some_and(|outage| outage.since.elapsed() >= self.outage_min())
     }
@@ -128,7 +129,7 @@ impl Leaders {
     }
 
     /// Until when a request that came at `began` may wait for a group, at most until its deadline.
-    pub(crate) fn may_wait(&self, group: u32, began: Instant, deadline: Instant) -> Instant {
+    pub(crate) fn may_wait(&self, group: GroupId, began: Instant, deadline: Instant) -> Instant {
         match self.outages.of(group) {
             Some(outage) => deadline.min((outage.since + self.outage_min()).max(began + ATTEMPT)),
             None => deadline,
@@ -141,7 +142,7 @@ impl Leaders {
     /// When it took too long.
     pub(crate) async fn while_reachable<T>(
         &self,
-        group: u32,
+        group: GroupId,
         began: Instant,
         deadline: Instant,
         future: impl Future<Output = T>,
@@ -159,17 +160,22 @@ impl Leaders {
     }
 
     /// Notes that a group was reached.
-    pub(crate) fn note_reached(&self, group: u32) {
+    pub(crate) fn note_reached(&self, group: GroupId) {
         if let Some(outage) = self.outages.end(group)
             && outage.is_logged
         {
             let lasted = outage.since.elapsed();
-            tracing::info!(event = "group_reached", group, ?lasted, "group is reachable again");
+            tracing::info!(
+                event = "group_reached",
+                group = group.0,
+                ?lasted,
+                "group is reachable again"
+            );
         }
     }
 
     /// Notes that an attempt to reach a group by this leader, begun at `since`, has failed.
-    pub(crate) fn note_missed(&self, group: u32, by: Leader, since: Instant, because: &str) {
+    pub(crate) fn note_missed(&self, group: GroupId, by: Leader, since: Instant, because: &str) {
         // Nothing is known of a leader elected since.
         if self.groups.leader(group) == by {
             self.outages.begin(group, Outage::new(since, because));
@@ -183,7 +189,7 @@ impl Leaders {
     /// When it is not.
     pub(crate) async fn confirm_reachable(
         &self,
-        group: u32,
+        group: GroupId,
         began: Instant,
         deadline: Instant,
     ) -> Result<(), LeaderError> {
@@ -202,12 +208,12 @@ impl Leaders {
             return Vec::new();
         }
         let is_in_majority = 2 * (self.connected().len() + 1) > self.peers.known().len() + 1;
-        let is_cut_off = |(group, outage): &(u32, Outage)| {
+        let is_cut_off = |(group, outage): &(GroupId, Outage)| {
             // Where a majority is connected and has no leader, no other node could do better.
             let is_own = !is_in_majority || self.groups.leader(*group) != Leader::Unknown;
             outage.is_first || is_own && outage.since.elapsed() >= self.outage_min()
         };
-        let reason = |(group, Outage { since, because, .. }): (u32, Outage)| {
+        let reason = |(group, Outage { since, because, .. }): (GroupId, Outage)| {
             let seconds = since.elapsed().as_secs();
             format!("group {group} has been unreachable for {seconds} s: {because}")
         };
@@ -215,7 +221,7 @@ impl Leaders {
     }
 
     /// Adds the remedy to the reason for a failure, if this node reaches no quorum of the group.
-    pub(super) fn explain(&self, group: u32, because: String) -> String {
+    pub(super) fn explain(&self, group: GroupId, because: String) -> String {
         let voters = self.groups.voter_sets(group);
         if voters.is_empty() || has_quorum(&voters, &self.reachable()) {
             return because;
@@ -224,21 +230,21 @@ impl Leaders {
     }
 
     /// The members that this node is connected to, and itself.
-    pub(crate) fn reachable(&self) -> BTreeSet<u64> {
+    pub(crate) fn reachable(&self) -> BTreeSet<MemberId> {
         let mut members = self.connected();
         members.insert(self.groups.member_id());
         members
     }
 
     /// The nodes that this one is connected to.
-    fn connected(&self) -> BTreeSet<u64> {
+    fn connected(&self) -> BTreeSet<MemberId> {
         let peers = self.peers.status().into_iter();
         let connected = peers.filter(|peer| peer.state == PeerState::Connected);
-        connected.map(|peer| peer.node_id).collect()
+        connected.map(|peer| peer.member_id).collect()
     }
 
     /// Probes a group if there is a sign that it is unreachable.
-    async fn probe(&self, group: u32, connected: &BTreeSet<u64>) {
+    async fn probe(&self, group: GroupId, connected: &BTreeSet<MemberId>) {
         let began = Instant::now();
         let leader = self.groups.leader(group);
         let silence = self.groups.time_since_quorum(group);
@@ -264,7 +270,7 @@ impl Leaders {
             let because = &outage.because;
             tracing::warn!(
                 event = "group_out_of_reach",
-                group,
+                group = group.0,
                 because,
                 "group is unreachable; rejecting its requests"
             );
@@ -279,14 +285,14 @@ pub(crate) async fn watch(leaders: Arc<Leaders>) {
 
 async fn probe_groups(leaders: &Leaders) {
     let since = Instant::now();
-    for group in 0..leaders.groups.count() {
+    for group in leaders.groups.ids() {
         let mut outage = Outage::new(since, "this node has just started");
         outage.is_first = true;
         leaders.outages.begin(group, outage);
     }
     loop {
         let connected = leaders.connected();
-        join_all((0..leaders.groups.count()).map(|group| leaders.probe(group, &connected))).await;
+        join_all(leaders.groups.ids().map(|group| leaders.probe(group, &connected))).await;
         leaders.groups.ticks().wait(PROBE_EVERY).await;
     }
 }

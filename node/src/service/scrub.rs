@@ -12,9 +12,9 @@ use net::{
     serve::Shutdown,
 };
 
+use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::{NodeScrub, ScrubState},
-    identity::node_number,
     peer::{Message, NotExecuted, Peers},
     replication::{Groups, ScrubReport},
 };
@@ -59,9 +59,9 @@ impl Scrubs {
         let peers = self.peers.known().into_keys();
         let mut states = join_all(peers.map(async |member| (member, self.of_peer(member, start).await))).await;
         states.push(own);
-        states.sort_by_key(|(member, _)| node_number(*member));
-        let node_scrub = |(member, state)| NodeScrub {
-            node: node_number(member),
+        states.sort_by_key(|(member, _)| member.node());
+        let node_scrub = |(member, state): (MemberId, _)| NodeScrub {
+            node: member.node(),
             state,
         };
         states.into_iter().map(node_scrub).collect()
@@ -74,11 +74,11 @@ impl Scrubs {
         Ok(vec![state.into()])
     }
 
-    async fn of_peer(&self, member: u64, start: bool) -> ScrubState {
+    async fn of_peer(&self, member: MemberId, start: bool) -> ScrubState {
         let payload = vec![Bytes::copy_from_slice(&[u8::from(start)])];
         match self
             .peers
-            .request(member, Message::Scrub, 0, payload, RESPONSE_TIMEOUT)
+            .request(member, Message::Scrub, GroupId(0), payload, RESPONSE_TIMEOUT)
             .await
         {
             Ok(state) => serde_json::from_slice(&state).unwrap_or_else(|error| ScrubState::Failed {

@@ -74,7 +74,7 @@ impl Reader {
         loop {
             rt::sleep(timeout / CHECKS).await;
             leftovers.next_round();
-            for group in (0..groups.count()).filter(|group| groups.leader(*group) == Leader::ThisNode) {
+            for group in groups.ids().filter(|group| groups.leader(*group) == Leader::ThisNode) {
                 for (blob, upload) in groups.view(group).uploads() {
                     if leftovers.age((group, blob, upload.len)) >= timeout {
                         self.drop_upload(blob, upload).await;

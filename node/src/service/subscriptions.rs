@@ -25,6 +25,7 @@ use net::rt::{Mutex, MutexGuard};
 pub(crate) use shared::{Event, EventPlace};
 pub(crate) use topic::StreamChange;
 
+use crate::ids::GroupId;
 use crate::{
     replication::Observer,
     stream::{StreamName, StreamRow, group_of},
@@ -98,7 +99,7 @@ impl Subscriptions {
 
     /// Adds a reader of a stream. It reads the stream after this, or it could wait for a change that has happened
     /// already.
-    pub(crate) fn wait(self: &Arc<Self>, group: u32, stream: &StreamName) -> Result<Waiter, TooMany> {
+    pub(crate) fn wait(self: &Arc<Self>, group: GroupId, stream: &StreamName) -> Result<Waiter, TooMany> {
         if self.waiters.fetch_add(1, Ordering::Relaxed) >= self.waiters_max {
             self.waiters.fetch_sub(1, Ordering::Relaxed);
             return Err(TooMany);
@@ -138,7 +139,7 @@ impl Subscriptions {
     }
 
     fn shard(&self, stream: &StreamName) -> MutexGuard<'_, BTreeMap<StreamName, Watched>> {
-        let shard = &self.shards[group_of(stream, SHARDS) as usize];
+        let shard = &self.shards[group_of(stream, SHARDS).index()];
         shard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -156,14 +157,14 @@ impl Subscriptions {
 }
 
 impl Observer for Subscriptions {
-    fn changed(&self, _group: u32, stream: &StreamName, row: Option<&StreamRow>) {
+    fn changed(&self, _group: GroupId, stream: &StreamName, row: Option<&StreamRow>) {
         let topic = self.shard(stream).get(stream).map(|watched| watched.topic.clone());
         if let Some(topic) = topic {
             topic.notify(Some(row.map(StreamRow::position)));
         }
     }
 
-    fn replaced(&self, group: u32) {
+    fn replaced(&self, group: GroupId) {
         self.each(|topic| {
             if topic.group == group {
                 topic.notify(None);

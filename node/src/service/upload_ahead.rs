@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::rt::{Instant, Mutex, MutexGuard};
 
+use crate::ids::GroupId;
 use crate::{
     cluster::ClusterMembership,
     config::Config,
@@ -74,7 +75,7 @@ impl Uploads {
     pub(crate) async fn send_ahead(
         &self,
         groups: &Groups,
-        group: u32,
+        group: GroupId,
         command: &Command,
         deadline: Instant,
     ) -> Option<Ahead> {
@@ -153,7 +154,7 @@ fn pieces(body: &[u8]) -> Vec<(u32, u32)> {
 
 /// What the object says of itself. An append may end up further behind than where the stream ends now.
 fn directory(
-    (cluster, group): (u128, u32),
+    (cluster, group): (u128, GroupId),
     name: &Name,
     (incarnation, mut start): (u64, u64),
     pieces: &[(u32, u32)],

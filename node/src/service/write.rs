@@ -16,10 +16,10 @@ use bytes::Bytes;
 use net::rt::{self, Instant};
 
 use super::{early_appends::EarlyAppends, error::WriteError, leaders::Leaders, upload_ahead::Uploads};
+use crate::ids::{GroupId, MemberId};
 use crate::{
     cluster::ClusterMembership,
     config::WriteRouting,
-    identity::node_number,
     peer::NotExecuted,
     replication::{Leader, ProposeError},
     stream::{Command, EvictProducer, LOG_FORMAT_SEQUENCED, Op, Outcome, Refusal, group_of},
@@ -116,7 +116,7 @@ impl Writer {
     /// When there is no outcome; see [`WriteError`].
     pub(crate) async fn write_to(
         &self,
-        group: u32,
+        group: GroupId,
         command: Command,
         routing: WriteRouting,
         deadline: Instant,
@@ -138,7 +138,7 @@ impl Writer {
     /// Makes attempts until one ends the write.
     async fn retry(
         &self,
-        group: u32,
+        group: GroupId,
         mut command: Command,
         routing: WriteRouting,
         deadline: Instant,
@@ -176,11 +176,11 @@ impl Writer {
         }
     }
 
-    fn redirect(&self, node: u64) -> WriteError {
+    fn redirect(&self, node: MemberId) -> WriteError {
         match self.leaders.peers.known().remove(&node) {
             Some(leader) => WriteError::Redirect { leader },
             None => WriteError::NoLeader {
-                because: format!("the address of node {} is unknown", node_number(node)),
+                because: format!("the address of node {} is unknown", node.node()),
             },
         }
     }
@@ -188,7 +188,7 @@ impl Writer {
     async fn attempt(
         &self,
         leader: Leader,
-        group: u32,
+        group: GroupId,
         command: &Command,
         began: Instant,
         deadline: Instant,
@@ -205,7 +205,7 @@ impl Writer {
         }
     }
 
-    async fn propose(&self, group: u32, command: Command, deadline: Instant) -> Result<Outcome, AttemptError> {
+    async fn propose(&self, group: GroupId, command: Command, deadline: Instant) -> Result<Outcome, AttemptError> {
         let groups = &self.leaders.groups;
         let numbered = self.early.in_order(groups, group, &command, deadline).await;
         let ahead = match &self.uploads {
@@ -245,7 +245,7 @@ impl Writer {
     }
 
     /// Handles a forwarded command: proposes it once, on this node only.
-    pub(crate) async fn answer_forward(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+    pub(crate) async fn answer_forward(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
         let leaders = &self.leaders;
         let command = forward::decode_request(leaders.config.raft.log_format_max(), payload)?;
         if !command.belongs_to(group, leaders.groups.count()) {
@@ -257,7 +257,7 @@ impl Writer {
         reachable.map_err(|error| NotExecuted(error.to_string()))?;
         let attempt = Box::pin(self.propose(group, command, deadline)).await;
         if let Err(AttemptError::Failed(WriteError::Unknown { because })) = &attempt {
-            tracing::debug!(group, because, "outcome of forwarded write is unknown");
+            tracing::debug!(group = group.0, because, "outcome of forwarded write is unknown");
         }
         forward::encode_response(attempt)
     }
@@ -272,7 +272,7 @@ impl Writer {
     /// The same for a command of a certain group.
     pub(crate) async fn repeat_in(
         &self,
-        group: u32,
+        group: GroupId,
         command: Command,
         deadline: Instant,
     ) -> (Result<Outcome, WriteError>, bool) {

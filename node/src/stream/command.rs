@@ -18,6 +18,7 @@ use super::retention::Retention;
 use super::snapshot::{Publish, SnapshotOp};
 use super::tiered::{ObjectId, Tiered};
 use super::versioned::{self, BadFormat};
+use crate::ids::GroupId;
 
 /// Version byte of a meta: the command.
 const VERSION: u8 = 1;
@@ -48,7 +49,7 @@ pub const LOG_FORMAT_SEQUENCED: u8 = VERSION_SEQUENCED;
 pub const LOG_FORMAT: u8 = VERSION_SEQUENCED;
 
 /// The group that holds the registry of buckets.
-pub const REGISTRY_GROUP: u32 = 0;
+pub const REGISTRY_GROUP: GroupId = GroupId(0);
 
 /// A command for one stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -347,7 +348,7 @@ impl Command {
     /// Whether the command may go into the log of this group, of so many: the group of its stream, except for commands
     /// that concern several groups.
     #[must_use]
-    pub fn belongs_to(&self, group: u32, groups: u32) -> bool {
+    pub fn belongs_to(&self, group: GroupId, groups: u32) -> bool {
         match self.op {
             Op::Create(_)
             | Op::Append(_)
@@ -359,7 +360,7 @@ impl Command {
             | Op::Fork(_)
             | Op::SequencedCreate(_)
             | Op::EvictProducer(_) => group == group_of(&self.stream, groups),
-            Op::Bucket(BucketOp::Seal { .. }) | Op::Tiered(_) => group < groups,
+            Op::Bucket(BucketOp::Seal { .. }) | Op::Tiered(_) => group.0 < groups,
             Op::Bucket(_) => group == REGISTRY_GROUP,
         }
     }

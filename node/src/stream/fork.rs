@@ -25,12 +25,13 @@ use super::offset::Offset;
 use super::outcome::Refusal;
 use super::retention::Retention;
 use super::versioned::stored;
+use crate::ids::GroupId;
 
 /// Identifies a fork, or an attempt to create one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Token {
     /// The fork's group.
-    pub group: u32,
+    pub group: GroupId,
     /// Log index of the entry that stored its intent there.
     pub index: u64,
 }

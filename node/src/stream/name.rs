@@ -7,6 +7,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{NAME_BYTES_MAX, NAME_IN_BUCKET_BYTES_MAX};
+use crate::ids::GroupId;
 
 /// The bucket of a stream whose flat path has one segment.
 const DEFAULT_BUCKET: &str = "_default";
@@ -151,11 +152,11 @@ impl fmt::Display for StreamName {
 /// FNV-1a over `bucket NUL name`, its halves folded, modulo `groups`. It must never change, or existing streams would
 /// not be found.
 #[must_use]
-pub fn group_of(stream: &StreamName, groups: u32) -> u32 {
+pub fn group_of(stream: &StreamName, groups: u32) -> GroupId {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for byte in stream.bucket.bytes().chain([0]).chain(stream.name.bytes()) {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     }
     let folded = hash ^ (hash >> 32);
-    (folded % u64::from(groups.max(1))) as u32
+    GroupId((folded % u64::from(groups.max(1))) as u32)
 }

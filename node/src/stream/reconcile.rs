@@ -30,6 +30,7 @@ use super::name::{StreamName, group_of};
 use super::offset::Offset;
 use super::retention::Retention;
 use super::row::StreamRow;
+use crate::ids::GroupId;
 
 /// What a group knows of other groups, or they of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub struct Reconciliation {
     /// For each group, the log index that must be reached first.
     pub reach: Vec<u64>,
     /// Commands, and the group for each.
-    pub commands: Vec<(u32, Command)>,
+    pub commands: Vec<(GroupId, Command)>,
     /// Bytes that cannot be restored.
     pub lost: Vec<LostRange>,
 }
@@ -111,7 +112,7 @@ pub fn reconcile(groups: &[CrossGroupState]) -> Reconciliation {
 }
 
 impl Reconciliation {
-    fn add_command(&mut self, group: u32, stream: StreamName, op: Op) {
+    fn add_command(&mut self, group: GroupId, stream: StreamName, op: Op) {
         self.commands.push((group, Command::new(stream, op, Bytes::new())));
     }
 }
@@ -121,15 +122,15 @@ impl Reconciliation {
 struct Groups<'a>(&'a [CrossGroupState]);
 
 impl Groups<'_> {
-    fn group_of(&self, stream: &StreamName) -> u32 {
+    fn group_of(&self, stream: &StreamName) -> GroupId {
         group_of(stream, u32::try_from(self.0.len()).unwrap_or(u32::MAX))
     }
 
     /// For each group, the highest index of its log that any group knows.
     fn highest_known_indexes(&self) -> Vec<u64> {
         let mut highest = vec![0; self.0.len()];
-        let mut note = |group: u32, index: u64| {
-            if let Some(highest) = highest.get_mut(group as usize) {
+        let mut note = |group: GroupId, index: u64| {
+            if let Some(highest) = highest.get_mut(group.index()) {
                 *highest = index.max(*highest);
             }
         };
@@ -156,14 +157,14 @@ impl Groups<'_> {
     }
 
     fn reference(&self, fork: &StreamName, base: &ForkBase) -> Option<&Reference> {
-        let source = self.0.get(self.group_of(&base.source) as usize)?;
+        let source = self.0.get(self.group_of(&base.source).index())?;
         source.references.get(&(base.incarnation, self.token(fork, base)))
     }
 
     /// The first inherited byte that a fork can still read from its source; `None` if the source is lost or ends too
     /// early.
     fn first_readable(&self, fork: &StreamName, base: &ForkBase) -> Option<Offset> {
-        let group = self.0.get(self.group_of(&base.source) as usize)?;
+        let group = self.0.get(self.group_of(&base.source).index())?;
         let source = group.streams.get(&base.source)?;
         if source.incarnation != base.incarnation || source.tail < base.offset {
             return None;
@@ -220,7 +221,7 @@ impl Groups<'_> {
 
     /// Whether a fork exists that needs this reference.
     fn is_needed(&self, incarnation: u64, token: Token, reference: &Reference) -> bool {
-        let group = self.0.get(token.group as usize);
+        let group = self.0.get(token.group.index());
         let row = group.and_then(|group| group.streams.get(&reference.fork));
         let base = row.and_then(|row| row.base.as_deref());
         base.is_some_and(|base| {

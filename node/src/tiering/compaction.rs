@@ -55,7 +55,7 @@ impl GroupRound<'_> {
             let before = builder.bytes();
             if let Err(because) = self.collect_live(&view, cluster, (object, row), &mut builder).await {
                 tracing::warn!(
-                    group = self.group,
+                    group = self.group.0,
                     ?object,
                     because = because.to_string(),
                     "failed to compact an object; will retry"
@@ -87,7 +87,7 @@ impl GroupRound<'_> {
         let directory = match self.store.directory(&key).await {
             Ok(directory) => directory,
             Err(error) if error.is_for_good() => {
-                tracing::warn!(group = self.group, %error, "cannot compact a missing or corrupt object");
+                tracing::warn!(group = self.group.0, %error, "cannot compact a missing or corrupt object");
                 return Ok(());
             }
             Err(error) => return Err(error.into()),
@@ -137,7 +137,7 @@ impl GroupRound<'_> {
                         Ok(bytes) => builder.add(incarnation, run_chunks, bytes),
                         // It was deleted meanwhile, or can't be read: it stays where it is.
                         Err(error) => {
-                            tracing::debug!(group = self.group, ?object, %error, "skipping data that cannot be read for compaction")
+                            tracing::debug!(group = self.group.0, ?object, %error, "skipping data that cannot be read for compaction")
                         }
                     }
                 }

@@ -18,6 +18,7 @@ use storage::disk::Space;
 
 use super::error::TieringError;
 use super::local_space::GarbageTiming;
+use crate::ids::GroupId;
 use crate::objects::Store;
 use crate::objects::key_of;
 use crate::objects::{ToDelete, first_listed};
@@ -69,7 +70,7 @@ impl GarbageCollector {
         &mut self,
         service: &Arc<Service>,
         store: &Arc<Store>,
-        group: u32,
+        group: GroupId,
         term: u64,
         turn: Duration,
     ) {
@@ -82,7 +83,7 @@ impl GarbageCollector {
     }
 
     /// Lists the objects, and finds those to delete.
-    async fn find(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, term: u64) {
+    async fn find(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, term: u64) {
         // Entries before this one are in the backup.
         let written = service.config.cold.has_backup().then(|| store.recorded(group));
         let grace = self.timing(service).grace;
@@ -90,7 +91,7 @@ impl GarbageCollector {
             Ok(()) => self.listed_at = Some(Instant::now()),
             Err(because) => {
                 return tracing::debug!(
-                    group,
+                    group = group.0,
                     because = because.to_string(),
                     "failed to list unreferenced objects; will retry"
                 );
@@ -115,7 +116,7 @@ impl GarbageCollector {
     }
 
     /// Deletes objects, as long as the turn lasts.
-    async fn delete(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: u32, turn: Duration) {
+    async fn delete(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, turn: Duration) {
         // A cluster that was given up for lost may find its bucket again, and the restored one may need what is garbage
         // here.
         if let Some(cluster) = store.cluster()
@@ -124,7 +125,7 @@ impl GarbageCollector {
                 .await
         {
             return tracing::warn!(
-                group,
+                group = group.0,
                 because = because.to_string(),
                 "garbage collection postponed: cannot confirm ownership of the objects"
             );
@@ -135,12 +136,12 @@ impl GarbageCollector {
             let deleting = objects.map(|object| async move { (object, store.delete(group, object).await) });
             for (object, deleted) in join_all(deleting).await {
                 let Err(because) = deleted else {
-                    tracing::debug!(group, ?object, "deleted an unreferenced object");
+                    tracing::debug!(group = group.0, ?object, "deleted an unreferenced object");
                     self.garbage.remove(&object);
                     continue;
                 };
                 tracing::warn!(
-                    group,
+                    group = group.0,
                     ?object,
                     because = because.to_string(),
                     "failed to delete an unreferenced object; will retry"
@@ -158,7 +159,7 @@ impl GarbageCollector {
         &mut self,
         service: &Arc<Service>,
         store: &Arc<Store>,
-        group: u32,
+        group: GroupId,
         term: u64,
     ) -> Result<(), TieringError> {
         self.least_space = self.space(service);

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::ids::GroupId;
 use crate::objects::{Directory, Packed, RunEntry};
 use crate::stream::{Offset, PIECE_BYTES, TieredRun};
 use crate::{keys::Chunk, stream::ObjectId};
@@ -59,7 +60,7 @@ impl ObjectBuilder {
     pub(crate) fn packed(
         &self,
         cluster: u128,
-        group: u32,
+        group: GroupId,
         object: ObjectId,
         nonce: u64,
     ) -> (Packed, Vec<Vec<TieredRun>>) {
@@ -156,7 +157,7 @@ mod tests {
             let run: Vec<_> = (1..=rows).map(|end| chunk(end, 1)).collect();
             builder.add(incarnation, &run, Bytes::from(vec![0; run.len()]));
         }
-        let (_, run_lists) = builder.packed(1, 0, ObjectId { term: 1, sequence: 0 }, 5);
+        let (_, run_lists) = builder.packed(1, GroupId(0), ObjectId { term: 1, sequence: 0 }, 5);
         let run_lists: Vec<Vec<u64>> = run_lists
             .iter()
             .map(|runs| runs.iter().map(|run| run.incarnation).collect())
@@ -170,7 +171,7 @@ mod tests {
         builder.add(7, &[chunk(3, 3), chunk(5, 2)], Bytes::from("abcde"));
         builder.add(9, &[chunk(4, 4)], Bytes::from("fghi"));
         let object = ObjectId { term: 1, sequence: 0 };
-        let (packed, run_lists) = builder.packed(1, 0, object, 5);
+        let (packed, run_lists) = builder.packed(1, GroupId(0), object, 5);
         let whole = packed.pieces().concat();
         let shown: Vec<(u64, u64, &[u8])> = run_lists
             .iter()

@@ -16,6 +16,7 @@ use super::error::TieringError;
 use super::garbage_collector::GarbageCollector;
 use super::local_space::has_space_to_tier;
 use super::packing::{ObjectBuilder, next_run};
+use crate::ids::GroupId;
 use crate::objects::Put;
 use crate::objects::Store;
 use crate::objects::key_of;
@@ -47,13 +48,13 @@ pub(crate) fn upload_timeout(bytes: u64) -> Duration {
 /// Moves old bytes, compacts objects and collects garbage, until it is dropped.
 pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng: RngStream) {
     let every = service.config.cold.every;
-    let mut led: BTreeMap<u32, (u64, GarbageCollector)> = BTreeMap::new();
+    let mut led: BTreeMap<GroupId, (u64, GarbageCollector)> = BTreeMap::new();
     let mut more = false;
     loop {
         if !std::mem::take(&mut more) {
             rt::sleep(every.mul_f64(rng.random_range(0.8..1.2))).await;
         }
-        for group in 0..service.groups.count() {
+        for group in service.groups.ids() {
             let Some(term) = service.groups.leading_term(group) else {
                 led.remove(&group);
                 store.remove_report(group);
@@ -79,7 +80,11 @@ pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng
                 round.resolve_doubtful().await
             };
             if let Err(because) = moved.await {
-                tracing::warn!(group, because = because.to_string(), "tiering failed; will retry");
+                tracing::warn!(
+                    group = group.0,
+                    because = because.to_string(),
+                    "tiering failed; will retry"
+                );
             }
             collector.collect(&service, &store, group, term, TURN).await;
         }
@@ -90,7 +95,7 @@ pub(crate) async fn run_worker(service: Arc<Service>, store: Arc<Store>, mut rng
 pub(super) struct GroupRound<'a> {
     pub(super) service: &'a Arc<Service>,
     pub(super) store: &'a Arc<Store>,
-    pub(super) group: u32,
+    pub(super) group: GroupId,
     /// The term in which this node leads the group.
     pub(super) term: u64,
 }
@@ -217,7 +222,7 @@ impl GroupRound<'_> {
             Ok(other) => Err(TieringError::UnexpectedOutcome(Box::new(other))),
             Err(error @ ProposeError::Unknown(_)) => Err(TieringError::CommitUnknown(error)),
             Err(error) => {
-                tracing::debug!(group = self.group, %error, "failed to commit an uploaded object");
+                tracing::debug!(group = self.group.0, %error, "failed to commit an uploaded object");
                 Ok(false)
             }
         }

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use net::rt;
+use node::ids::NodeId;
 use node::{
     Node,
     access::{Access, JwtOptions, NewToken, Right, Rules},
@@ -341,12 +342,12 @@ fn a_single_node_with_rules_answers_no_other_node() {
     // What a node is told that wants to join the server.
     let told = async |server: &Server| {
         let mut config = Config::default();
-        config.server.node_id = 2;
+        config.server.node_id = NodeId(2);
         let [address] = crate::ports::free_authorities();
         (config.server.listen, config.server.advertise) = (address.clone(), Some(address));
         config.cluster = Some(Cluster {
             name: "other".to_owned(),
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             routes: vec![server.node.address().to_string()],
             ..Cluster::default()
         });
@@ -392,7 +393,7 @@ fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
         config.access.rules = (!is_open).then(|| "access.toml".to_owned());
         config.cluster = Some(Cluster {
             name: "one".to_owned(),
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             ..Cluster::default()
         });
         within(async {

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt;
+use node::ids::NodeId;
 use node::{Node, ProcessFigures, server::Environment};
 use serde_json::Value;
 use storage::memory::MemoryDisk;
@@ -120,7 +121,7 @@ fn the_data_directory_of_another_node_is_refused() {
             .await
             .expect("the node starts");
         first.shutdown(Duration::ZERO).await;
-        config.server.node_id = 2;
+        config.server.node_id = NodeId(2);
         let Err(refused) = Node::start(config, environment).await else {
             panic!("it started")
         };

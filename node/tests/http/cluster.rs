@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use http::Response;
 use net::rt;
+use node::ids::NodeId;
 use node::{
     Node,
     config::{Cluster, Config, WriteRouting},
@@ -22,12 +23,12 @@ fn configs(change: impl Fn(&mut Config)) -> Vec<Config> {
     let addresses = free_authorities::<3>();
     let config = |(index, address): (usize, &String)| {
         let mut config = Config::default();
-        config.server.node_id = index as u64 + 1;
+        config.server.node_id = NodeId(index as u64 + 1);
         config.server.listen = address.clone();
         config.server.advertise = Some(address.clone());
         config.cluster = Some(Cluster {
             name: "three".to_owned(),
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             routes: addresses.iter().filter(|other| *other != address).cloned().collect(),
             ..Cluster::default()
         });
@@ -237,7 +238,7 @@ fn a_shutdown_transfers_leadership_without_an_election() {
         }
         // Stops the node that leads most groups.
         let led = |server: &Server| {
-            let me = server.node.status().membership.node_id;
+            let me = server.node.member_id();
             server
                 .node
                 .status()

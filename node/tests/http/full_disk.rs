@@ -57,7 +57,7 @@ async fn until(holds: impl Fn() -> bool) {
 
 fn leads(server: &Server) -> bool {
     let groups = server.node.groups();
-    (0..groups.count()).any(|group| groups.leader(group) == Leader::ThisNode)
+    groups.ids().any(|group| groups.leader(group) == Leader::ThisNode)
 }
 
 #[test]

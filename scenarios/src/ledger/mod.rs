@@ -206,7 +206,7 @@ impl Ledger {
 
     fn group(&self, stream: usize) -> u32 {
         let name = StreamName::flat(&name(stream)).expect("the names of the ledger are valid");
-        group_of(&name, self.cluster.shape().groups)
+        group_of(&name, self.cluster.shape().groups).0
     }
 
     async fn succeeds(&self, node: usize, method: Method, target: &str, body: Bytes) -> bool {

@@ -9,6 +9,7 @@ use jepsen::record::{LEN_MIN, Tag};
 use jepsen::verdict::Verdict;
 use jepsen::workload::{appenders, readers};
 use net::rng::RngSource;
+use node::ids::GroupId;
 use node::replication::IntegrityStatus;
 use rand::RngExt;
 use scenarios::corpus::Failure;
@@ -383,7 +384,7 @@ fn bytes_are_repaired_from_the_object_store() {
         t.inject(Fault::Crash(t.at(away)));
         t.pass_ms(SETTLE_MS).await;
         let leader = t.node(t.leader()).expect("it runs");
-        assert!(leader.groups().view(0).tier_sizes().objects > 0);
+        assert!(leader.groups().view(GroupId(0)).tier_sizes().objects > 0);
         corrupt(&t, away, &appends(&t, away)[5], Part::Body);
         t.heal().await;
         assert_eq!(integrity(&t, away).repaired, 1);

@@ -16,7 +16,7 @@ impl Cluster {
             let groups = node.groups().status().into_iter();
             groups.map(|status| {
                 (
-                    (machine.id, machine.incarnation(), status.group),
+                    (machine.id, machine.incarnation(), status.group.0),
                     status.snapshots_begun,
                 )
             })

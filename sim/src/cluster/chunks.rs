@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use node::ids::GroupId;
 use node::keys::{Chunk, Key, Location, number};
 use node::objects::key_of;
 use node::stream::Offset;
@@ -42,7 +43,7 @@ fn chunks_in(rows: &BTreeMap<Bytes, Bytes>) -> BTreeMap<ChunkId, Chunk> {
             generation,
             incarnation,
             end,
-        } if generation == current(group) => Some(((group, incarnation, end), Chunk::decode(value).ok()?)),
+        } if generation == current(group) => Some(((group.0, incarnation, end), Chunk::decode(value).ok()?)),
         _ => None,
     };
     rows.iter().filter_map(chunk).collect()
@@ -126,13 +127,13 @@ impl Cluster {
         for (id @ (group, incarnation, end), chunk) in chunks_in(&machine.index.rows()) {
             let is_in_place = match chunk.location {
                 Location::Journal(_) => is_intact(machine, &chunk),
-                Location::Cold(at) => objects.contains(&key_of(cluster, group, at.object)),
+                Location::Cold(at) => objects.contains(&key_of(cluster, GroupId(group), at.object)),
             };
             if is_in_place {
                 continue;
             }
             // The node may repair it.
-            let (view, run) = (node.groups().view(group), [(end, chunk.clone())]);
+            let (view, run) = (node.groups().view(GroupId(group)), [(end, chunk.clone())]);
             let read = async move { view.run_bytes(incarnation, &run).await };
             if let Ok(Err(error)) = self.engine().spawn_on(machine.host, "read chunk", read).await {
                 failures.insert(id, (chunk, error.to_string()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use net::clock::Clock;
 use node::config::ColdBackend;
+use node::ids::GroupId;
 use node::objects::named;
 use node::stream::ObjectId;
 use storage::cold::ColdStore;
@@ -36,7 +37,7 @@ impl Names {
         let mut known = std::mem::take(&mut self.0);
         let read = |name: String| {
             known.remove_entry(&name).unwrap_or_else(|| {
-                let object = named(&name);
+                let object = named(&name).map(|(cluster, group, object)| (cluster, group.0, object));
                 (name, object)
             })
         };
@@ -125,14 +126,14 @@ impl Cluster {
             let cluster = node.status().membership.cluster?.0;
             let groups = node.groups();
             for group in 0..groups.count() {
-                match groups.view(group).check_tier_accounting() {
+                match groups.view(GroupId(group)).check_tier_accounting() {
                     Ok(None) => {}
                     Ok(Some(wrong)) => return Some(format!("n{}, group {group}: {wrong}", machine.id)),
                     Err(error) => return Some(format!("n{}, group {group} cannot be read: {error}", machine.id)),
                 }
             }
-            let referred = (0..groups.count()).map(|group| groups.view(group).objects());
-            let applied = (0..groups.count()).map(|group| groups.applied(group).map(|id| id.index));
+            let referred = groups.ids().map(|group| groups.view(group).objects());
+            let applied = groups.ids().map(|group| groups.applied(group).map(|id| id.index));
             let records = self.has_backup();
             let not_backed_up = || incomplete_backup(cluster, &applied.collect::<Vec<_>>(), &stored);
             let wrong = object_reference_integrity(cluster, &referred.collect::<Vec<_>>(), &stored)
@@ -157,11 +158,13 @@ impl Cluster {
             let groups = node.groups();
             for group in 0..groups.count() {
                 // The applied entry first: references may be newer, never older.
-                let Some(applied) = groups.applied(group) else { continue };
+                let Some(applied) = groups.applied(GroupId(group)) else {
+                    continue;
+                };
                 replicas.push(Referring {
                     group,
                     applied: applied.index,
-                    objects: groups.view(group).objects().into_keys().collect(),
+                    objects: groups.view(GroupId(group)).objects().into_keys().collect(),
                 });
             }
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use node::Environment;
 use node::config::{Cluster as ClusterSection, ColdBackend, Config};
+use node::ids::NodeId;
 use storage::cold::ColdStore;
 
 use super::machine::Machine;
@@ -79,7 +80,7 @@ impl Cluster {
         let deployment = self.deployment();
         let machine = self.machine(id);
         let mut config = self.0.shape.config.clone();
-        config.server.node_id = u64::from(id);
+        config.server.node_id = NodeId(u64::from(id));
         config.server.listen = machine.authority();
         config.server.advertise = Some(machine.authority());
         config.cold.backend = deployment.backend;
@@ -93,7 +94,7 @@ impl Cluster {
         };
         config.cluster = deployment.is_clustered.then(|| ClusterSection {
             name: "sim".into(),
-            bootstrap_node_id: bootstrap_node.into(),
+            bootstrap_node_id: NodeId(bootstrap_node.into()),
             routes,
             groups: Some(self.0.shape.groups),
             ..ClusterSection::default()

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use node::Node;
+use node::ids::MemberId;
 use node::keys::Key;
 use node::replication::{GroupStatus, applied_index};
 use storage::journal::{self, Journal, JournalError, RecordKind, RecoveredRecord};
@@ -18,11 +19,11 @@ struct Committed {
     /// The last entry: index and term.
     entry: (u64, u64),
     /// The sets of voters of which a majority has it each.
-    voters: Vec<BTreeSet<u64>>,
+    voters: Vec<BTreeSet<MemberId>>,
 }
 
 /// Whether no change of members is under way, by the sets of voters that are applied.
-pub(super) fn is_settled(applied: &[BTreeSet<u64>], status: &GroupStatus) -> bool {
+pub(super) fn is_settled(applied: &[BTreeSet<MemberId>], status: &GroupStatus) -> bool {
     matches!(applied, [only] if only.iter().eq(&status.voters))
 }
 
@@ -45,7 +46,7 @@ impl Committed {
     /// Checks that a majority of each set of voters has the entry. A voter whose disk was lost counts as having it: it was there.
     fn check(&self, group: u32, disks: &BTreeMap<u64, BTreeMap<u32, Durable>>) -> Result<(), Violation> {
         let (lost, nothing) = (Durable::everything(), Durable::default());
-        let disk = |voter: &u64| match disks.get(voter) {
+        let disk = |voter: &MemberId| match disks.get(&voter.0) {
             Some(groups) => groups.get(&group).unwrap_or(&nothing),
             None => &lost,
         };
@@ -73,7 +74,7 @@ impl Cluster {
         let group = status.group;
         let row = self.machine(id).index.durable_row(&Key::Applied { group }.encode());
         let durable = row.and_then(|row| applied_index(&row).ok());
-        flush_durability(id, group, status.flushed.map(|entry| entry.index), durable)
+        flush_durability(id, group.0, status.flushed.map(|entry| entry.index), durable)
     }
 
     /// Looks for committed entries on the disks; reads only as many disks as are needed for a majority.
@@ -87,10 +88,10 @@ impl Cluster {
                     continue;
                 };
                 if committed
-                    .get(&status.group)
+                    .get(&status.group.0)
                     .is_none_or(|known| known.entry < found.entry)
                 {
-                    committed.insert(status.group, found);
+                    committed.insert(status.group.0, found);
                 }
             }
         }

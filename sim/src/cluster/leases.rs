@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use net::rt::Instant;
 use node::Node;
+use node::ids::GroupId;
 
 use super::Cluster;
 use super::durability::is_settled;
@@ -27,16 +28,17 @@ impl Cluster {
             };
             let ago = self.elapsed_on(machine, asked) * (100 + DRIFT_PERCENT) / 100;
             let ago_ns = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
-            let mut unbound = self.unbound_for(status.group, ago);
+            let mut unbound = self.unbound_for(status.group.0, ago);
             // While the voters change, half of them may be a majority of both sets.
             let is_settled = is_settled(&groups.applied_members(status.group).0, status);
-            unbound.retain(|member| is_settled && *member != node.member_id());
+            unbound.retain(|member| is_settled && *member != node.member_id().0);
+            let voters: Vec<u64> = status.voters.iter().map(|voter| voter.0).collect();
             self.state().leases.confirmed(&Confirmed {
-                group: status.group,
-                leader: node.member_id(),
+                group: status.group.0,
+                leader: node.member_id().0,
                 term,
                 asked_ns: self.engine().now_ns().saturating_sub(ago_ns),
-                voters: &status.voters,
+                voters: &voters,
                 unbound: &unbound,
             })?;
         }
@@ -52,9 +54,9 @@ impl Cluster {
             .filter_map(|machine| Some((machine, machine.node()?)));
         let is_unbound = |(machine, node): &(&Machine, Node)| {
             let has_group = group < node.groups().count() && !self.is_damaged(machine.id);
-            has_group && self.elapsed_on(machine, node.groups().promised_until(group)) > time
+            has_group && self.elapsed_on(machine, node.groups().promised_until(GroupId(group))) > time
         };
-        nodes.filter(is_unbound).map(|(_, node)| node.member_id()).collect()
+        nodes.filter(is_unbound).map(|(_, node)| node.member_id().0).collect()
     }
 
     /// How long ago a time of a machine's clock was; zero if it is yet to come.

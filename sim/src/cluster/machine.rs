@@ -222,7 +222,7 @@ impl Cluster {
                         {
                             let mut state = state.borrow_mut();
                             state.identity = Some(node.status().membership.data.0.to_be_bytes());
-                            state.member = Some(node.member_id());
+                            state.member = Some(node.member_id().0);
                             state.node = Some(node.clone());
                         }
                         cluster.note_refill(id, &node);

@@ -52,7 +52,9 @@ impl Cluster {
             return Ok(());
         }
         let directory = self.machine(id).state().identity;
-        directory.map_or(Ok(()), |directory| self.state().directories.observe(member, directory))
+        directory.map_or(Ok(()), |directory| {
+            self.state().directories.observe(member.0, directory)
+        })
     }
 
     /// Checks that the other nodes can do without one that quarantines its directory.
@@ -116,13 +118,18 @@ impl Cluster {
             && seen.voters.contains(&member)
         {
             let log_end = log.last_log.map_or(0, |last| last.index);
-            catch_up_before_promotion(group, member, log_end, before.get(&group).copied().unwrap_or_default())?;
+            catch_up_before_promotion(
+                group.0,
+                member.0,
+                log_end,
+                before.get(&group.0).copied().unwrap_or_default(),
+            )?;
         }
         let acknowledged = leader.groups().acknowledged(group, member).map(place);
         match acknowledged {
             Some((index, term)) if log.purged.is_none_or(|purged| purged.index < index) => {
                 let found = other.groups().log_entry(group, index).map(|found| found.term);
-                match_index_accuracy(group, member, (index, term), found)
+                match_index_accuracy(group.0, member.0, (index, term), found)
             }
             _ => Ok(()),
         }

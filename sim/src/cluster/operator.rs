@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use node::admin_api::Order;
 use node::cluster::refill::{self, Denied, QuarantineError};
-use node::identity::node_number;
+use node::ids::{MemberId, NodeId};
 use node::operations::OpenOperation;
 use node::server::request_quarantine;
 use node::{Ending, Node, RestartReason, StartError};
@@ -146,7 +146,7 @@ impl Cluster {
         let cluster = self.clone();
         self.spawn_operator(async move {
             let leaves = Order::Remove {
-                node: id.into(),
+                node: NodeId(id.into()),
                 lost: false,
             };
             cluster.carry_out(id, leaves, Self::has_left).await;
@@ -171,7 +171,7 @@ impl Cluster {
         }
         let cluster = self.clone();
         self.spawn_operator(async move {
-            let node = id.into();
+            let node = NodeId(id.into());
             cluster.carry_out(id, Order::Drain { node }, Self::has_left).await;
             cluster.carry_out(id, Order::Activate { node }, Self::votes).await;
             cluster.note_rejoined(id);
@@ -240,7 +240,9 @@ impl Cluster {
     /// Starts a node without data, and waits until it is a member with copies of everything. From then on it counts as intact. Unless it is
     /// added by itself, it is ordered to take the place of the lost one.
     async fn rejoin(&self, id: u32, mut is_ordered: bool) {
-        let replace = Order::Replace { node: id.into() };
+        let replace = Order::Replace {
+            node: NodeId(id.into()),
+        };
         self.boot(id);
         let mut cancel_at = ATTEMPTS_BEFORE_CANCEL;
         for attempt in 1_u32.. {
@@ -314,7 +316,7 @@ impl Cluster {
     /// Whether a node with an empty disk has become a member. Such a member has an epoch in its id.
     pub(super) fn has_joined(&self, id: u32) -> bool {
         let node = self.machine(id).node();
-        node.is_some_and(|node| node.member_id() != u64::from(id))
+        node.is_some_and(|node| node.member_id() != MemberId(u64::from(id)))
     }
 
     /// Whether no other node counts this one as a member, or as one that leaves.
@@ -322,7 +324,7 @@ impl Cluster {
         let counts = |(_, other): &(HostId, Node)| {
             let groups = other.groups().status();
             let mut voters = groups.iter().flat_map(|group| &group.voters);
-            other.open_operation().is_some() || voters.any(|voter| node_number(*voter) == u64::from(id))
+            other.open_operation().is_some() || voters.any(|voter| voter.node() == NodeId(id.into()))
         };
         self.most_others(id).is_some_and(|others| !others.iter().any(counts))
     }

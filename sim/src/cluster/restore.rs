@@ -80,8 +80,8 @@ impl Cluster {
                 Ok(Ok(found)) => {
                     let mut state = self.state();
                     for group in found.groups {
-                        state.invariants.comes_back(group.group, group.index);
-                        state.applied_marks.insert(group.group, group.index);
+                        state.invariants.comes_back(group.group.0, group.index);
+                        state.applied_marks.insert(group.group.0, group.index);
                     }
                     return Ok(());
                 }

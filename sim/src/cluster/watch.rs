@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use node::Node;
 use node::config::ColdBackend;
+use node::ids::GroupId;
 use node::replication::{EntryId, GroupStatus};
 
 use super::machine::Machine;
@@ -193,17 +194,17 @@ impl Cluster {
             let mut state = self.state();
             state
                 .snapshots
-                .insert((id, incarnation, status.group), status.snapshots);
+                .insert((id, incarnation, status.group.0), status.snapshots);
             if seen.leads {
-                let before = *state.leads.entry(status.group).or_insert((seen.term, id));
+                let before = *state.leads.entry(status.group.0).or_insert((seen.term, id));
                 if before.0 < seen.term {
-                    state.leads.insert(status.group, (seen.term, id));
+                    state.leads.insert(status.group.0, (seen.term, id));
                     state.leader_changes += u64::from(before.1 != id);
                 }
             }
             if let Some(end) = status.last_log {
                 let at = |index| node.groups().log_entry(status.group, index);
-                state.seen.log((id, incarnation, status.group), end, at);
+                state.seen.log((id, incarnation, status.group.0), end, at);
             }
             state.invariants.observe(&seen)?;
             if let Some(vote) = seen.saved {
@@ -217,11 +218,13 @@ impl Cluster {
     fn mark_applied(&self, groups: &[GroupStatus]) {
         let mut state = self.state();
         for status in groups {
-            let mark = state.applied_marks.get(&status.group).copied();
+            let mark = state.applied_marks.get(&status.group.0).copied();
             if let Some(entry) = status.applied.filter(|entry| Some(entry.index) > mark) {
-                state.applied_marks.insert(status.group, entry.index);
-                state.applied_terms.insert((status.group, entry.index), entry.term);
-                state.voters.entry(status.group).or_default().clone_from(&status.voters);
+                state.applied_marks.insert(status.group.0, entry.index);
+                state.applied_terms.insert((status.group.0, entry.index), entry.term);
+                let voters = state.voters.entry(status.group.0).or_default();
+                voters.clear();
+                voters.extend(status.voters.iter().map(|voter| voter.0));
             }
         }
     }
@@ -236,7 +239,7 @@ impl Cluster {
         }
         let has_store = machine.state().backend != Some(ColdBackend::None);
         (0..node.groups().count()).try_for_each(|group| {
-            let objects = node.groups().view(group).tier_sizes().objects;
+            let objects = node.groups().view(GroupId(group)).tier_sizes().objects;
             objects_are_reachable(machine.id, group, objects, has_store)
         })
     }
@@ -255,7 +258,7 @@ impl Cluster {
         for machine in &self.0.machines {
             let Some(node) = machine.node() else { continue };
             for status in node.groups().status().iter().filter(|status| leads(status)) {
-                let known: &mut Option<(u64, u32)> = &mut leaders[status.group as usize];
+                let known: &mut Option<(u64, u32)> = &mut leaders[status.group.index()];
                 if known.is_none_or(|(term, _)| term < status.term) {
                     *known = Some((status.term, machine.id));
                 }
@@ -271,7 +274,7 @@ impl Cluster {
         for node in self.0.machines.iter().filter_map(|machine| machine.node()) {
             for status in node.groups().status() {
                 let applied = status.applied.map_or(0, |at| at.index);
-                let known = highest_applied.entry(status.group).or_default();
+                let known = highest_applied.entry(status.group.0).or_default();
                 *known = applied.max(*known);
             }
         }
@@ -285,7 +288,7 @@ impl Cluster {
         self.first_unavailable().or_else(|| {
             for machine in self.members() {
                 for status in machine.node()?.groups().status() {
-                    let (mark, at) = (marks.get(&status.group), status.applied.map_or(0, |at| at.index));
+                    let (mark, at) = (marks.get(&status.group.0), status.applied.map_or(0, |at| at.index));
                     if mark.is_none_or(|mark| at < *mark) {
                         let (id, group) = (machine.id, status.group);
                         return Some(format!(
@@ -312,7 +315,7 @@ impl Cluster {
         for machine in self.members() {
             for status in machine.node()?.groups().status() {
                 let (group, at, digest) = (status.group, status.applied.map(place), status.digest);
-                let (first, there, theirs) = *applied.entry(group).or_insert((machine.id, at, digest));
+                let (first, there, theirs) = *applied.entry(group.0).or_insert((machine.id, at, digest));
                 if (there, theirs) != (at, digest) {
                     return Some(format!(
                         "group {group}: n{first} has applied {} and n{} has applied {}",
@@ -380,18 +383,18 @@ fn observe(node: &Node, status: &GroupStatus, at_ns: u64, incarnation: u64) -> O
     Observation {
         at_ns,
         // A node that lost its disk comes back as another member.
-        node: node.member_id(),
+        node: node.member_id().0,
         incarnation,
-        group: status.group,
+        group: status.group.0,
         term: status.term,
         saved: status.saved_vote.map(|vote| Ballot {
             term: vote.term,
-            voted_for: vote.voted_for,
+            voted_for: vote.voted_for.0,
             elected: vote.committed,
         }),
         leads: leads(status),
         last_log: status.last_log.map(place),
-        term_regression: term_regression(node, status.group),
+        term_regression: term_regression(node, status.group.0),
         committed: status.committed.map(place),
         applied: status.applied.map(place),
         digest: status.digest,
@@ -408,6 +411,6 @@ pub(super) fn place(entry: EntryId) -> (u64, u64) {
 
 /// The first decrease of the term among the last entries of a log: index, the term before, the term there.
 fn term_regression(node: &Node, group: u32) -> Option<(u64, u64, u64)> {
-    let falls = node.groups().term_regression(group, TAIL);
+    let falls = node.groups().term_regression(GroupId(group), TAIL);
     falls.map(|(before, after)| (after.index, before.term, after.term))
 }

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use node::ids::GroupId;
 use node::stream::{CrossGroupState, StreamName, Token, group_of};
 
 /// The first problem found. `groups` holds the cross-group state of each group of one node, in order.
 #[must_use]
 pub fn no_fork_leaks(groups: &[CrossGroupState]) -> Option<String> {
     let count = u32::try_from(groups.len()).unwrap_or(u32::MAX);
-    let group_of = |stream: &StreamName| group_of(stream, count) as usize;
+    let group_of = |stream: &StreamName| group_of(stream, count).index();
     // Every existing fork: source's group, its incarnation, token.
     let mut forks: BTreeMap<(usize, u64, Token), &StreamName> = BTreeMap::new();
     for (number, ties) in (0..).zip(groups) {
@@ -30,7 +31,7 @@ pub fn no_fork_leaks(groups: &[CrossGroupState]) -> Option<String> {
         for (name, row) in &ties.streams {
             let Some(base) = &row.base else { continue };
             let token = Token {
-                group: number,
+                group: GroupId(number),
                 index: base.token,
             };
             forks.insert((group_of(&base.source), base.incarnation, token), name);
@@ -112,7 +113,17 @@ mod tests {
         (a.refs, a.is_tombstone) = (1, true);
         b.base = Some(Box::new(base));
         CrossGroupState {
-            references: [((1, Token { group: 0, index: 2 }), reference)].into(),
+            references: [(
+                (
+                    1,
+                    Token {
+                        group: GroupId(0),
+                        index: 2,
+                    },
+                ),
+                reference,
+            )]
+            .into(),
             streams: [(name("a"), a), (name("b"), b)].into(),
             ..CrossGroupState::default()
         }

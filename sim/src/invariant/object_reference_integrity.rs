@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use node::backup::BackupFiles;
+use node::ids::GroupId;
 use node::keys::ObjectRow;
 use node::objects::{key_of, object_of};
 use node::stream::ObjectId;
@@ -22,7 +23,7 @@ pub fn object_reference_integrity(
     let mut referred = BTreeSet::new();
     for (group, objects) in (0..).zip(groups) {
         for (object, row) in objects {
-            let key = key_of(cluster, group, *object);
+            let key = key_of(cluster, GroupId(group), *object);
             if row.live == 0 {
                 return Some(format!("group {group} keeps {key}, which has no live bytes"));
             }
@@ -47,7 +48,7 @@ pub fn object_reference_integrity(
     let is_object = |key: &str| {
         (0..)
             .zip(groups)
-            .any(|(group, _)| object_of(cluster, group, key).is_some())
+            .any(|(group, _)| object_of(cluster, GroupId(group), key).is_some())
     };
     let orphan = stored
         .iter()
@@ -68,7 +69,7 @@ pub fn unowned_object(stored: &BTreeSet<String>) -> Option<&String> {
 pub fn incomplete_backup(cluster: u128, applied: &[Option<u64>], stored: &BTreeSet<String>) -> Option<String> {
     let files = BackupFiles::among(cluster, stored.iter().cloned());
     (0..).zip(applied).find_map(|(group, applied)| {
-        let end = files.chain(group).end();
+        let end = files.chain(GroupId(group)).end();
         (end < *applied).then(|| {
             format!("group {group} has applied up to entry {applied:?}, but is backed up to entry {end:?} only")
         })
@@ -88,7 +89,7 @@ mod tests {
     }
 
     fn stored(keys: &[ObjectId]) -> BTreeSet<String> {
-        keys.iter().map(|object| key_of(7, 0, *object)).collect()
+        keys.iter().map(|object| key_of(7, GroupId(0), *object)).collect()
     }
 
     #[test]
@@ -104,8 +105,8 @@ mod tests {
             part: 0,
             is_last: true,
         };
-        let state = file_key(7, 0, 1, [(0, state)]);
-        let log = file_key(7, 0, 2, [(0, SectionContent::Log { from: 6, to: 8 })]);
+        let state = file_key(7, 0, 1, [(GroupId(0), state)]);
+        let log = file_key(7, 0, 2, [(GroupId(0), SectionContent::Log { from: 6, to: 8 })]);
         let stored = BTreeSet::from([state, log]);
         assert_eq!(incomplete_backup(7, &[Some(8)], &stored), None);
         assert_eq!(incomplete_backup(7, &[None], &BTreeSet::new()), None);

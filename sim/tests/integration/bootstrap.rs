@@ -14,6 +14,7 @@ use net::{
     rt::{self, TcpListener},
     serve::{Sniffed, sniff},
 };
+use node::ids::{GroupId, MemberId, NodeId};
 use node::{
     cluster::{BootstrapError, ClusterMembership, GroupBootstrap, MembershipSettings},
     identity::UniqueId,
@@ -53,17 +54,17 @@ struct Seen {
 
 /// Groups that know their first members. They are durable at once, as an append is.
 #[derive(Clone, Default)]
-struct Groups(Arc<Mutex<BTreeMap<u32, BTreeMap<u64, String>>>>);
+struct Groups(Arc<Mutex<BTreeMap<GroupId, BTreeMap<MemberId, String>>>>);
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, node::cluster::GroupError>> {
-        async move { Ok(self.0.lock().unwrap().contains_key(&group)) }.boxed()
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, node::cluster::GroupError>> {
+        async move { Ok(self.0.lock().unwrap().contains_key(&GroupId(group.0))) }.boxed()
     }
 
     fn initialise(
         &self,
-        group: u32,
-        members: BTreeMap<u64, String>,
+        group: GroupId,
+        members: BTreeMap<MemberId, String>,
     ) -> BoxFuture<'_, Result<(), node::cluster::GroupError>> {
         async move {
             rt::sleep(Duration::from_millis(3)).await;
@@ -81,7 +82,7 @@ impl GroupBootstrap for Groups {
 struct Mute;
 
 impl Handler for Mute {
-    fn handle(&self, _: u64, _: u8, _: u32, _: Bytes) -> Reply {
+    fn handle(&self, _: MemberId, _: u8, _: GroupId, _: Bytes) -> Reply {
         async { Err(NotExecuted("nothing is served here".into())) }.boxed()
     }
 }
@@ -104,7 +105,7 @@ impl Machine {
         let Ok(membership) = ClusterMembership::open(self.disk.mount(), self.settings.clone()).await else {
             return;
         };
-        let rng = RngSource::from_seed(self.settings.node_id);
+        let rng = RngSource::from_seed(self.settings.node_id.0);
         let peers = Peers::start(Arc::new(membership.clone()), PeerOptions::default(), &rng);
         let listener = TcpListener::bind("0.0.0.0:4437").await.expect("the port is free");
         let accepting = peers.clone();
@@ -167,11 +168,11 @@ fn cluster(seed: u64) -> Environment {
         control: engine.control(),
         host: *host,
         settings: MembershipSettings {
-            node_id: at as u64 + 1,
+            node_id: NodeId(at as u64 + 1),
             advertise: addresses[at].clone(),
             groups: Some(GROUPS),
             cluster_name: "prod".into(),
-            bootstrap_node_id: 1,
+            bootstrap_node_id: NodeId(1),
             routes: addresses.clone(),
             log_format: LOG_FORMAT,
             has_bucket: false,
@@ -248,11 +249,16 @@ fn run(seed: u64) -> u64 {
         .flat_map(|machine| machine.seen.lock().unwrap().clusters.clone())
         .collect();
     assert_eq!(clusters.len(), 1, "seed {seed}: {clusters:?}");
-    let members: BTreeMap<u64, String> = machines
+    let members: BTreeMap<MemberId, String> = machines
         .iter()
-        .map(|machine| (machine.settings.node_id, machine.settings.advertise.clone()))
+        .map(|machine| {
+            (
+                machine.settings.node_id.initial_member(),
+                machine.settings.advertise.clone(),
+            )
+        })
         .collect();
-    let expected: BTreeMap<u32, _> = (0..GROUPS).map(|group| (group, members.clone())).collect();
+    let expected: BTreeMap<GroupId, _> = GroupId::all(GROUPS).map(|group| (group, members.clone())).collect();
     assert_eq!(*machines[0].groups.0.lock().unwrap(), expected, "seed {seed}");
     engine.hash()
 }

@@ -21,6 +21,7 @@ use clap::{Args, Subcommand};
 use http::{Request, Uri};
 use net::rt;
 use node::admin_api::{Accepted, Action, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Order};
+use node::ids::{GroupId, NodeId};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -48,24 +49,24 @@ enum ClusterCommand {
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
         /// The node's `server.node_id`.
-        node: u64,
+        node: NodeId,
     },
     /// Transfer leadership away from a node, and demote it to a learner. It keeps its replicas.
     Drain {
         /// The node's `server.node_id`.
-        node: u64,
+        node: NodeId,
         #[command(flatten)]
         confirmation: Confirmation,
     },
     /// Make a drained node eligible as a voter and leader again.
     Activate {
         /// The node's `server.node_id`.
-        node: u64,
+        node: NodeId,
     },
     /// Remove a node from the cluster permanently. Its data directory cannot rejoin.
     Remove {
         /// The node's `server.node_id`.
-        node: u64,
+        node: NodeId,
         /// The node is permanently lost: do not wait for it.
         #[arg(long)]
         lost: bool,
@@ -76,15 +77,15 @@ enum ClusterCommand {
     Transfer {
         /// The Raft group.
         #[arg(long)]
-        group: u32,
+        group: GroupId,
         /// The new leader's `server.node_id`.
         #[arg(long, value_name = "NODE")]
-        to: u64,
+        to: NodeId,
     },
     /// Perform a rolling restart: each node restarts when the previous one has caught up.
     Restart {
         /// The nodes to restart. Default: all nodes.
-        nodes: Vec<u64>,
+        nodes: Vec<NodeId>,
         /// The expected version after the restart. The operation pauses if a node reports a different version.
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,

@@ -3,6 +3,7 @@
 use http::Request;
 use net::rt;
 use node::admin_api::{ClusterScrub, NodeScrub, ScrubState};
+use node::ids::NodeId;
 
 use super::{POLL_INTERVAL, get, parse, print_json, size, table, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
@@ -42,7 +43,7 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
 }
 
 /// Succeeds if every node has finished the scrub that this command started, and has no corruption left.
-fn verdict(scrub: &ClusterScrub, started: &[u64]) -> Result<(), Failure> {
+fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
     let is_corrupt = |node: &&NodeScrub| matches!(node.state, ScrubState::Finished(report) if report.corrupt > 0);
     if let Some(NodeScrub { node, .. }) = scrub.nodes.iter().find(is_corrupt) {
         let message = format!(
@@ -105,7 +106,11 @@ mod tests {
         ];
         for (second, started, expected) in table {
             let body = json!({ "nodes": [finished(1, 0), second] });
-            let failure = verdict(&serde_json::from_value(body.clone()).unwrap(), started).err();
+            let failure = verdict(
+                &serde_json::from_value(body.clone()).unwrap(),
+                &started.iter().copied().map(NodeId).collect::<Vec<_>>(),
+            )
+            .err();
             let code = failure.map(|failure| failure.to_json()["code"].clone());
             assert_eq!(code, expected.map(Value::from), "{body}");
         }

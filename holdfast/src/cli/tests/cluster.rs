@@ -4,6 +4,7 @@ use std::{io::Cursor, time::Duration};
 
 use clap::Parser;
 use net::rt;
+use node::ids::NodeId;
 use node::{
     Node,
     admin_api::NodeProgress,
@@ -67,13 +68,13 @@ fn with_cluster(test: impl AsyncFnOnce(&[Node])) {
         let mut nodes = Vec::new();
         for (number, address) in (1..).zip(&addresses) {
             let mut config = Config::default();
-            config.server.node_id = number;
+            config.server.node_id = NodeId(number);
             config.server.listen = address.clone();
             config.server.advertise = Some(address.clone());
             config.raft.heartbeat = Duration::from_millis(100);
             config.cluster = Some(Cluster {
                 name: "three".to_owned(),
-                bootstrap_node_id: 1,
+                bootstrap_node_id: NodeId(1),
                 routes: addresses.iter().filter(|other| *other != address).cloned().collect(),
                 ..Cluster::default()
             });

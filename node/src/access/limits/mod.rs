@@ -4,6 +4,7 @@
 //! several times a second what was used, so an account may go below zero: then nothing more is taken until time has made up for it. So the
 //! average over some seconds is the limit, and no request waits for another node.
 
+use crate::ids::MemberId;
 use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
@@ -138,7 +139,7 @@ struct Used {
     /// The last message.
     told: Usage,
     /// What other nodes hold, and when they told.
-    others: BTreeMap<u64, (Usage, Instant)>,
+    others: BTreeMap<MemberId, (Usage, Instant)>,
 }
 
 impl Used {
@@ -262,7 +263,7 @@ impl Accounts {
     }
 
     /// Takes what another node has used of an account.
-    pub fn note(&self, from: u64, account: &Account, limits: &Limits, usage: Usage, now: Instant) {
+    pub fn note(&self, from: MemberId, account: &Account, limits: &Limits, usage: Usage, now: Instant) {
         self.with(account, |used| {
             Rate::set(&mut used.requests, limits.requests, now);
             Rate::set(&mut used.bytes, limits.bytes, now);

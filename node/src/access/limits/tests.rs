@@ -1,12 +1,13 @@
 //! Accounts of one node and of several, with a time that the tests move.
 
 use super::*;
+use crate::ids::MemberId;
 
 const CHAT: fn() -> Account = || Account::Bucket("chat".to_owned());
 
 fn tell(from: u64, reports: &[(Account, Usage)], to: &Accounts, limits: &Limits, now: Instant) {
     for (account, usage) in reports {
-        to.note(from, account, limits, *usage, now);
+        to.note(MemberId(from), account, limits, *usage, now);
     }
 }
 

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use net::rt::{self, Instant};
 
 use super::change::Change;
-use crate::{identity::node_number, peer::PeerState, service::Service};
+use crate::ids::NodeId;
+use crate::{peer::PeerState, service::Service};
 
 /// The pause between two comparisons with all peers.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -17,24 +18,24 @@ const SKEW_MAX_MS: u64 = 1_000;
 
 /// Compares clocks with all connected peers until it is dropped.
 pub(super) async fn watch(service: &Service) {
-    let mut skews: BTreeMap<u64, Change<bool>> = BTreeMap::new();
+    let mut skews: BTreeMap<NodeId, Change<bool>> = BTreeMap::new();
     rt::sleep(FIRST_AFTER).await;
     loop {
         let peers = service.peers.status().into_iter();
         for peer in peers.filter(|peer| peer.state == PeerState::Connected) {
-            let Some(ahead_ms) = service.clock_ahead_of(peer.node_id).await else {
+            let Some(ahead_ms) = service.clock_ahead_of(peer.member_id).await else {
                 continue;
             };
-            let peer = node_number(peer.node_id);
+            let peer = peer.member_id.node();
             let differs = skews.entry(peer).or_insert_with(|| Change::new(false));
             match differs.update(ahead_ms.unsigned_abs() > SKEW_MAX_MS, Instant::now()) {
                 Some(changed) if changed.to => tracing::warn!(
                     event = "clock_skew",
-                    peer,
+                    peer = peer.0,
                     ahead_ms,
                     "clock skew detected; streams expire by the leader's clock, so synchronize the clocks, for example with NTP"
                 ),
-                Some(_) => tracing::info!(event = "clock_agrees", peer, ahead_ms, "clock skew resolved"),
+                Some(_) => tracing::info!(event = "clock_agrees", peer = peer.0, ahead_ms, "clock skew resolved"),
                 None => {}
             }
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use net::rt::{self, Either, Instant};
 
 use super::change::{Change, Changed};
-use crate::{identity::node_number, replication, service::Service};
+use crate::ids::{GroupId, NodeId};
+use crate::{replication, service::Service};
 
 /// How long a group is without a leader before that is logged; two election timeouts if they are longer.
 const GRACE: Duration = Duration::from_secs(2);
@@ -14,18 +15,18 @@ const GRACE: Duration = Duration::from_secs(2);
 pub(super) async fn watch(service: &Service) {
     let mut changes = service.groups.leader_changes();
     let grace = GRACE.max(service.config.raft.election_max * 2);
-    let mut groups: Vec<Leadership> = (0..service.groups.count()).map(|_| Leadership::new(grace)).collect();
-    let leader = |group: u32| match service.groups.leader(group) {
+    let mut groups: Vec<Leadership> = service.groups.ids().map(|_| Leadership::new(grace)).collect();
+    let leader = |group: GroupId| match service.groups.leader(group) {
         replication::Leader::ThisNode => Some(service.config.server.node_id),
-        replication::Leader::Other { node } => Some(node_number(node)),
+        replication::Leader::Other { node } => Some(node.node()),
         replication::Leader::Unknown => None,
     };
     let count = service.groups.count();
     let mut changed = 0..count;
     loop {
         let now = Instant::now();
-        for number in changed {
-            if let Some(changed) = groups[number as usize].update(leader(number), now) {
+        for number in changed.map(GroupId) {
+            if let Some(changed) = groups[number.index()].update(leader(number), now) {
                 log(&changed, number, service.groups.status_of(number).term);
             }
         }
@@ -35,7 +36,7 @@ pub(super) async fn watch(service: &Service) {
             None => Either::Left(changes.changed().await),
         };
         changed = match next {
-            Either::Left(number) => number..number + 1,
+            Either::Left(GroupId(number)) => number..number + 1,
             Either::Right(()) => 0..count,
         };
     }
@@ -46,7 +47,7 @@ pub(super) async fn watch(service: &Service) {
 enum Leader {
     /// Not known yet since the start.
     Unknown,
-    Node(u64),
+    Node(NodeId),
     /// There has been none for longer than an election takes.
     Missing,
 }
@@ -68,7 +69,7 @@ impl Leadership {
     }
 
     /// Takes the present leader, and returns what is to be logged.
-    fn update(&mut self, leader: Option<u64>, now: Instant) -> Option<Changed<Leader>> {
+    fn update(&mut self, leader: Option<NodeId>, now: Instant) -> Option<Changed<Leader>> {
         let leader = match leader {
             Some(node) => {
                 self.missing_since = None;
@@ -88,9 +89,10 @@ impl Leadership {
     }
 }
 
-fn log(changed: &Changed<Leader>, group: u32, term: u64) {
+fn log(changed: &Changed<Leader>, group: GroupId, term: u64) {
+    let group = group.0;
     let from = match changed.from {
-        Leader::Node(node) => Some(node),
+        Leader::Node(node) => Some(node.0),
         Leader::Unknown | Leader::Missing => None,
     };
     match changed.to {
@@ -102,14 +104,14 @@ fn log(changed: &Changed<Leader>, group: u32, term: u64) {
             term,
             "group has no leader"
         ),
-        Leader::Node(leader) if changed.from == Leader::Missing => tracing::info!(
+        Leader::Node(NodeId(leader)) if changed.from == Leader::Missing => tracing::info!(
             event = "group_serves_again",
             group,
             leader,
             term,
             "group has a leader again"
         ),
-        Leader::Node(to) => tracing::info!(
+        Leader::Node(NodeId(to)) => tracing::info!(
             event = "leader_changed",
             group,
             from,
@@ -142,13 +144,22 @@ mod tests {
             Some(Changed { from, to, changes })
         };
         let node = Leader::Node;
-        assert_eq!(look(Some(1), 100), (changed(Leader::Unknown, node(1)), None));
+        assert_eq!(
+            look(Some(NodeId(1)), 100),
+            (changed(Leader::Unknown, node(NodeId(1))), None)
+        );
         assert_eq!(look(None, 5_000), (None, Some(at(7_000))));
-        assert_eq!(look(Some(2), 6_000), (changed(node(1), node(2)), None));
+        assert_eq!(
+            look(Some(NodeId(2)), 6_000),
+            (changed(node(NodeId(1)), node(NodeId(2))), None)
+        );
         assert_eq!(look(None, 10_000), (None, Some(at(12_000))));
-        assert_eq!(look(None, 12_000), (changed(node(2), Leader::Missing), None));
+        assert_eq!(look(None, 12_000), (changed(node(NodeId(2)), Leader::Missing), None));
         assert_eq!(look(None, 13_000), (None, None), "it is logged once");
-        assert_eq!(look(Some(2), 14_000), (changed(Leader::Missing, node(2)), None));
+        assert_eq!(
+            look(Some(NodeId(2)), 14_000),
+            (changed(Leader::Missing, node(NodeId(2))), None)
+        );
     }
 
     #[test]

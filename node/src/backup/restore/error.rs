@@ -4,6 +4,7 @@ use std::io;
 
 use crate::cluster::{BootstrapError, IdentityError};
 use crate::identity::UniqueId;
+use crate::ids::{GroupId, NodeId};
 use crate::objects::{ColdReadError, StoreError};
 use crate::replication::StartError;
 
@@ -49,7 +50,7 @@ pub enum RestoreError {
     )]
     IncompleteBackup {
         /// The group.
-        group: u32,
+        group: GroupId,
     },
     /// A backup file does not match its name.
     #[error("backup file {key} lacks a section that its name lists")]
@@ -81,9 +82,9 @@ pub enum RestoreError {
     )]
     NotBootstrapNode {
         /// The configured bootstrap node.
-        bootstrap_node: u64,
+        bootstrap_node: NodeId,
         /// This node.
-        this_node: u64,
+        this_node: NodeId,
     },
     /// The configured number of groups differs from the cluster's.
     #[error(
@@ -123,7 +124,7 @@ pub enum RestoreError {
     #[error("group {group} already has members")]
     AlreadyInitialized {
         /// The group.
-        group: u32,
+        group: GroupId,
     },
     /// TRANSITIONAL
     #[error("{0}")]

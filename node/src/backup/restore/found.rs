@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::reader::BackupReader;
 use super::{Progress, RestoreError};
 use crate::identity::UniqueId;
+use crate::ids::GroupId;
 use crate::objects::{Owner, Store, StoreError};
 
 /// The backup of a cluster.
@@ -27,7 +28,7 @@ pub struct Found {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupFound {
     /// The group.
-    pub group: u32,
+    pub group: GroupId,
     /// The last entry of its log in the backup: every stream of the group is as it was after that.
     pub index: u64,
     /// The term of that entry.
@@ -113,8 +114,8 @@ pub(super) async fn found(
 ) -> Result<Found, RestoreError> {
     let backup = BackupReader::open(store, cluster.0).await?;
     let mut groups = Vec::new();
-    for group in 0..owner.groups {
-        progress.step("reading the backup of each group", group.into(), owner.groups.into());
+    for group in GroupId::all(owner.groups) {
+        progress.step("reading the backup of each group", group.0.into(), owner.groups.into());
         let end = backup.group_end(group).await?;
         groups.push(end.ok_or(RestoreError::IncompleteBackup { group })?);
     }

@@ -8,6 +8,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use net::rt::Mutex;
 
 use super::{GroupFound, RestoreError};
+use crate::ids::GroupId;
 use crate::{
     backup::{BackupFiles, Chain, Head, Piece, Section, file_prefix},
     objects::Store,
@@ -43,22 +44,22 @@ impl BackupReader {
 
     // TRANSITIONAL
     #[allow(dead_code)]
-    pub(crate) async fn end(&self, group: u32) -> Result<Option<GroupFound>, String> {
+    pub(crate) async fn end(&self, group: GroupId) -> Result<Option<GroupFound>, String> {
         Ok(self.group_end(group).await?)
     }
 
     /// What can be restored of a group.
-    pub(super) fn chain(&self, group: u32) -> Chain {
+    pub(super) fn chain(&self, group: GroupId) -> Chain {
         self.backup_files.chain(group)
     }
 
     /// The generation that a group can be restored from.
-    pub(crate) fn generation(&self, group: u32) -> Option<u64> {
+    pub(crate) fn generation(&self, group: GroupId) -> Option<u64> {
         self.backup_files.generation(group)
     }
 
     /// How far a group is backed up, if it is.
-    pub(crate) async fn group_end(&self, group: u32) -> Result<Option<GroupFound>, RestoreError> {
+    pub(crate) async fn group_end(&self, group: GroupId) -> Result<Option<GroupFound>, RestoreError> {
         let chain = self.chain(group);
         let (Some(index), Some(last)) = (chain.end(), self.last(group, &chain).await?) else {
             return Ok(None);
@@ -72,7 +73,7 @@ impl BackupReader {
     }
 
     /// The last section of a chain; none if it is empty.
-    pub(super) async fn last(&self, group: u32, chain: &Chain) -> Result<Option<Section>, RestoreError> {
+    pub(super) async fn last(&self, group: GroupId, chain: &Chain) -> Result<Option<Section>, RestoreError> {
         let Some(piece) = chain.last() else { return Ok(None) };
         let head = self.head(&piece.key).await?;
         let (_, section) = found(&head, group, piece)?;
@@ -80,7 +81,7 @@ impl BackupReader {
     }
 
     /// The time before which everything acknowledged is in a chain, from its last section that says one.
-    pub(super) async fn as_of_ms(&self, group: u32, chain: &Chain) -> Result<u64, RestoreError> {
+    pub(super) async fn as_of_ms(&self, group: GroupId, chain: &Chain) -> Result<u64, RestoreError> {
         for piece in chain.log.iter().rev().chain(chain.state.last()) {
             let head = self.head(&piece.key).await?;
             let (_, section) = found(&head, group, piece)?;
@@ -94,7 +95,7 @@ impl BackupReader {
     /// The frames of pieces, in order, with the next ones fetched ahead.
     pub(super) fn frames(
         self: &Arc<Self>,
-        group: u32,
+        group: GroupId,
         pieces: Vec<Piece>,
     ) -> BoxStream<'static, Result<Vec<Bytes>, RestoreError>> {
         let backup = self.clone();
@@ -122,7 +123,11 @@ impl BackupReader {
     }
 }
 
-fn found<'a>(head: &'a Head, group: u32, piece: &Piece) -> Result<(std::ops::Range<u64>, &'a Section), RestoreError> {
+fn found<'a>(
+    head: &'a Head,
+    group: GroupId,
+    piece: &Piece,
+) -> Result<(std::ops::Range<u64>, &'a Section), RestoreError> {
     head.find(group, piece.holds)
         .ok_or_else(|| RestoreError::MissingSection { key: piece.key.clone() })
 }

@@ -15,6 +15,7 @@ use tokio::sync::Mutex;
 use super::RestoreError;
 use super::reader::BackupReader;
 use crate::cluster::{ClusterMembership, GroupBootstrap, GroupError};
+use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
 use crate::replication::{Groups, Restoration};
 use crate::stream::{LostRange, reconcile};
@@ -23,7 +24,7 @@ use crate::stream::{LostRange, reconcile};
 const ROUNDS_MAX: usize = 32;
 
 /// Groups that are filled, and have no members yet.
-pub(crate) type FilledGroups = BTreeMap<u32, Restoration>;
+pub(crate) type FilledGroups = BTreeMap<GroupId, Restoration>;
 
 /// Bootstraps a cluster: with empty groups, or with those of a backup.
 pub(crate) struct RestoringBootstrap {
@@ -35,7 +36,7 @@ pub(crate) struct RestoringBootstrap {
 }
 
 impl GroupBootstrap for RestoringBootstrap {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, GroupError>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, GroupError>> {
         match self.membership.restored() {
             // It has a log long before it is complete.
             Some(_) => Box::pin(std::future::ready(Ok(self.groups.has_members(group)))),
@@ -43,7 +44,7 @@ impl GroupBootstrap for RestoringBootstrap {
         }
     }
 
-    fn initialise(&self, group: u32, members: BTreeMap<u64, String>) -> BoxFuture<'_, Result<(), GroupError>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>> {
         let Some(restored) = self.membership.restored() else {
             return self.groups.initialise(group, members);
         };
@@ -66,10 +67,10 @@ impl GroupBootstrap for RestoringBootstrap {
 async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Result<FilledGroups, RestoreError> {
     let (mut restored, count) = (FilledGroups::new(), groups.count());
     let backup = BackupReader::open(store, cluster).await?;
-    for group in (0..count).filter(|group| !groups.has_members(*group)) {
+    for group in GroupId::all(count).filter(|group| !groups.has_members(*group)) {
         let restoration = replay(groups, store, &backup, group).await?;
         let last = restoration.restored();
-        tracing::info!(group, of = count, ?last, "restored a group");
+        tracing::info!(group = group.0, of = count, ?last, "restored a group");
         restored.insert(group, restoration);
     }
     // Where a group has members, this was done before it got them.
@@ -104,7 +105,7 @@ pub(super) async fn reconcile_groups(
         }
         for (group, restoration) in restored.iter_mut() {
             restoration
-                .reach(reconciliation.reach[*group as usize])
+                .reach(reconciliation.reach[group.index()])
                 .await
                 .map_err(RestoreError::replay)?;
         }
@@ -128,7 +129,7 @@ pub(super) async fn replay(
     groups: &Groups,
     store: &Arc<Store>,
     backup: &Arc<BackupReader>,
-    group: u32,
+    group: GroupId,
 ) -> Result<Restoration, RestoreError> {
     if let Some(mut begun) = groups.resume_restoration(group) {
         // The end of the log may not have reached the index before the node stopped. It is applied once a later entry
@@ -144,7 +145,7 @@ pub(super) async fn replay(
 }
 
 /// The highest term that left an object. A restored group continues above it, so that no name of an object is used twice.
-pub(crate) async fn last_object_term(store: &Store, group: u32) -> Result<u64, RestoreError> {
+pub(crate) async fn last_object_term(store: &Store, group: GroupId) -> Result<u64, RestoreError> {
     let objects = store.objects_of(group).await?;
     Ok(objects.iter().map(|object| object.term).max().unwrap_or(0))
 }
@@ -153,7 +154,7 @@ pub(crate) async fn last_object_term(store: &Store, group: u32) -> Result<u64, R
 pub(crate) async fn replay_as_leader(
     groups: &Groups,
     backup: &Arc<BackupReader>,
-    group: u32,
+    group: GroupId,
     term: u64,
 ) -> Result<Restoration, RestoreError> {
     let chain = backup.chain(group);

@@ -21,6 +21,7 @@ use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::{Progress, RestoreError};
 use crate::config::Config;
 use crate::identity::UniqueId;
+use crate::ids::{GroupId, MemberId};
 use crate::objects::{Options, Store};
 use crate::peer::{PeerError, PeerErrorKind};
 use crate::replication::{Dependencies, Groups, Inventory, Observer, Settings, Transport};
@@ -79,7 +80,7 @@ pub struct StreamFound {
     /// Its name, as in `/v1/stream/NAME`.
     pub name: String,
     /// Its group, which says as of when it is.
-    pub group: u32,
+    pub group: GroupId,
     /// One past its last byte.
     pub tail: u64,
     /// Whether it is closed.
@@ -163,8 +164,8 @@ async fn each_group(
     let (cluster, count) = (verified.found.cluster.0, groups.count());
     let mut filled = FilledGroups::new();
     let backup = BackupReader::open(store, cluster).await?;
-    for group in 0..count {
-        progress.step("groups checked", group.into(), count.into());
+    for group in groups.ids() {
+        progress.step("groups checked", group.0.into(), count.into());
         match replay(groups, store, &backup, group).await {
             Ok(restoration) => drop(filled.insert(group, restoration)),
             Err(because) => {
@@ -205,7 +206,7 @@ async fn each_group(
 }
 
 /// Reads every run that streams of a group refer to.
-async fn runs(store: &Arc<Store>, group: u32, inventory: &Inventory, verified: &mut Verified) {
+async fn runs(store: &Arc<Store>, group: GroupId, inventory: &Inventory, verified: &mut Verified) {
     let mut objects: Vec<_> = inventory.runs.iter().map(|run| run.location.object).collect();
     objects.dedup();
     verified.checked.objects += objects.len() as u64;
@@ -232,7 +233,7 @@ async fn runs(store: &Arc<Store>, group: u32, inventory: &Inventory, verified: &
 
 async fn started(config: &Config, groups: u32, scratch: Scratch, store: Arc<Store>) -> Result<Groups, RestoreError> {
     let settings = Settings {
-        node_id: 1,
+        member_id: MemberId(1),
         groups,
         identity: [0; 16],
         raft: config.raft.clone(),
@@ -261,7 +262,14 @@ async fn started(config: &Config, groups: u32, scratch: Scratch, store: Arc<Stor
 struct NoPeers;
 
 impl Transport for NoPeers {
-    fn call(&self, _: u64, _: u8, _: u32, _: Vec<Bytes>, _: Duration) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+    fn call(
+        &self,
+        _: MemberId,
+        _: u8,
+        _: GroupId,
+        _: Vec<Bytes>,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         Box::pin(ready(Err(PeerError {
             sent: false,
             kind: PeerErrorKind::NoAddress,
@@ -273,7 +281,7 @@ impl Transport for NoPeers {
 struct IgnoreChanges;
 
 impl Observer for IgnoreChanges {
-    fn changed(&self, _: u32, _: &StreamName, _: Option<&StreamRow>) {}
+    fn changed(&self, _: GroupId, _: &StreamName, _: Option<&StreamRow>) {}
 
-    fn replaced(&self, _: u32) {}
+    fn replaced(&self, _: GroupId) {}
 }

@@ -3,7 +3,7 @@
 //! It is one document, which every node has (see `operations::store`). A change makes the next version from the last one, and is refused
 //! if another change came first. The leader of each group then gives it the members that the roster names.
 //!
-//! A member is a data directory, not a node: it gets an id that is never used again, `epoch << 32 | number of the node`. Members of the
+//! A member is a data directory, not a node: it gets an id that is never used again, a [`MemberId`]. Members of the
 //! bootstrap have epoch 0. So a node that has lost its disk comes back as a new member, and the votes of the old one never count for it.
 //!
 //! | file | holds |
@@ -23,7 +23,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use operation::{Operation, list};
 pub use operation::{OperationState, Order, OrderError, Turn};
 
-use crate::identity::{BootstrapRecord, Member, UniqueId, epoch, node_number};
+use crate::identity::{BootstrapRecord, Member, UniqueId};
+use crate::ids::{GroupId, MemberId, NodeId};
 
 /// How many nodes vote in each group of a cluster that was created with fewer.
 const VOTERS: usize = 3;
@@ -41,12 +42,12 @@ pub(crate) struct Roster {
     /// How many nodes vote in each group, if there are as many.
     pub(crate) voters: usize,
     /// The nodes, by number.
-    pub(crate) nodes: BTreeMap<u64, RosterNode>,
+    pub(crate) nodes: BTreeMap<NodeId, RosterNode>,
     /// Data directories that must not come back, and the number of their node.
-    pub(crate) former: BTreeMap<UniqueId, u64>,
+    pub(crate) former: BTreeMap<UniqueId, NodeId>,
     /// Groups that a certain node is to lead, as long as it can, by its number.
     #[serde(default)]
-    pub(crate) leaders: BTreeMap<u32, u64>,
+    pub(crate) leaders: BTreeMap<GroupId, NodeId>,
     /// By number, the oldest first.
     pub(crate) operations: BTreeMap<u64, Operation>,
 }
@@ -55,7 +56,7 @@ pub(crate) struct Roster {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RosterNode {
     /// Its id as a member of the groups.
-    pub(crate) member: u64,
+    pub(crate) member: MemberId,
     /// The id of its data directory.
     pub(crate) data: UniqueId,
     /// Where it can be reached.
@@ -90,19 +91,19 @@ pub(crate) struct Applicant {
 impl Roster {
     /// The roster of a cluster that never had one.
     pub(crate) fn of_bootstrap(record: &BootstrapRecord) -> Self {
-        let node = |(member, known): (&u64, &Member)| {
+        let node = |(member, known): (&MemberId, &Member)| {
             let node = RosterNode {
                 member: *member,
                 data: known.data,
                 address: known.address.clone(),
                 role: Role::Active,
             };
-            (node_number(*member), node)
+            (member.node(), node)
         };
         Self {
             cluster: record.cluster,
             // Above 0 after a forced recovery: no later member may get the id of the survivor.
-            version: record.members.keys().copied().map(epoch).max().unwrap_or(0),
+            version: record.members.keys().copied().map(MemberId::epoch).max().unwrap_or(0),
             voters: record.members.len().max(VOTERS),
             nodes: record.members.iter().map(node).collect(),
             former: BTreeMap::new(),
@@ -125,11 +126,11 @@ impl Roster {
 
     /// What a stored roster means to the member with this directory. `first` has the members that it knows without one.
     /// `None`: the roster is from before that member was added, which has yet to catch up.
-    pub(crate) fn for_member(self, member: u64, data: UniqueId, first: Self) -> Option<Self> {
+    pub(crate) fn for_member(self, member: MemberId, data: UniqueId, first: Self) -> Option<Self> {
         if self.knows(data) {
             return Some(self);
         }
-        if self.version < epoch(member) {
+        if self.version < member.epoch() {
             return None;
         }
         // The cluster was lost and restored: its former nodes stay away, and no id is used again.
@@ -154,7 +155,7 @@ impl Roster {
 
     /// Members that may vote, and all members that a group should have. A node that leaves keeps its copy of the roster's group until it
     /// has handed everything over, or it would not know that it has to.
-    pub(crate) fn wanted(&self, has_roster: bool) -> (BTreeSet<u64>, BTreeMap<u64, String>) {
+    pub(crate) fn wanted(&self, has_roster: bool) -> (BTreeSet<MemberId>, BTreeMap<MemberId, String>) {
         let stays = self
             .nodes
             .values()
@@ -166,7 +167,7 @@ impl Roster {
         )
     }
 
-    fn node(&self, number: u64) -> Result<&RosterNode, OrderError> {
+    fn node(&self, number: NodeId) -> Result<&RosterNode, OrderError> {
         self.nodes.get(&number).ok_or_else(|| OrderError::NoSuchNode {
             node: number,
             nodes: self.nodes.keys().copied().collect(),
@@ -277,12 +278,12 @@ impl Roster {
     }
 
     /// Gives a node a new member id with this directory.
-    fn seat(&mut self, number: u64, applicant: Applicant) {
+    fn seat(&mut self, number: NodeId, applicant: Applicant) {
         // Each version has at most one new member, so this epoch is new.
         let epoch = self.version + 1;
         let Applicant { data, address, .. } = applicant;
         let node = RosterNode {
-            member: epoch << 32 | number,
+            member: MemberId::new(number, epoch),
             data,
             address,
             role: Role::Active,
@@ -290,14 +291,14 @@ impl Roster {
         self.nodes.insert(number, node);
     }
 
-    fn set_role(&mut self, number: u64, role: Role) {
+    fn set_role(&mut self, number: NodeId, role: Role) {
         if let Some(node) = self.nodes.get_mut(&number) {
             node.role = role;
         }
     }
 
     /// Removes a node; its data directory must not come back.
-    fn forget(&mut self, number: u64) {
+    fn forget(&mut self, number: NodeId) {
         if let Some(node) = self.nodes.remove(&number) {
             self.former.insert(node.data, number);
         }
@@ -312,7 +313,7 @@ pub(crate) mod tests {
         let member = |number| {
             let data = UniqueId(u128::from(number) * 11);
             let address = format!("n{number}:1");
-            (number, Member { address, data })
+            (MemberId(number), Member { address, data })
         };
         Roster::of_bootstrap(&BootstrapRecord {
             cluster: UniqueId(7),
@@ -332,7 +333,7 @@ pub(crate) mod tests {
     #[test]
     fn the_document_keeps_its_first_format() {
         let mut roster = roster(1);
-        roster.order(Order::Add { node: 2 }, applicant(5), 9).unwrap();
+        roster.order(Order::Add { node: NodeId(2) }, applicant(5), 9).unwrap();
         let golden = r#"{"cluster":"00000000000000000000000000000007","version":0,"voters":3,"nodes":{"1":{"member":1,"data":"0000000000000000000000000000000b","address":"n1:1","role":"active"},"2":{"member":4294967298,"data":"00000000000000000000000000000005","address":"a5:1","role":"active"}},"former":{},"leaders":{},"operations":{"1":{"do":"add","node":2,"state":"running","began_ms":9,"changed_ms":9}}}"#;
         assert_eq!(serde_json::to_string(&roster).unwrap(), golden);
         assert_eq!(serde_json::from_str::<Roster>(golden).unwrap(), roster);
@@ -341,20 +342,20 @@ pub(crate) mod tests {
     #[test]
     fn a_lost_directory_is_replaced_under_a_new_id_and_never_comes_back() {
         let mut roster = roster(3);
-        let replace = || Order::Replace { node: 3 };
+        let replace = || Order::Replace { node: NodeId(3) };
         let error = roster.order(replace(), None, 1).unwrap_err().to_string();
         assert!(error.contains("start it with an empty one"), "{error}");
         let operation = roster.order(replace(), applicant(99), 1).unwrap();
-        assert_eq!(roster.nodes[&3].member, 1 << 32 | 3);
-        assert_eq!(roster.former, [(UniqueId(33), 3)].into());
+        assert_eq!(roster.nodes[&NodeId(3)].member, MemberId::new(NodeId(3), 1));
+        assert_eq!(roster.former, [(UniqueId(33), NodeId(3))].into());
         let (voters, all) = roster.wanted(false);
-        assert_eq!(voters, [1, 2, 1 << 32 | 3].into());
+        assert_eq!(voters, [MemberId(1), MemberId(2), MemberId::new(NodeId(3), 1)].into());
         assert_eq!(all.len(), 3);
         // A second loss: the id is another one.
         roster.set_state(operation, OperationState::Done, 2).unwrap();
         roster.version += 1;
         roster.order(replace(), applicant(100), 3).unwrap();
-        assert_eq!(roster.nodes[&3].member, 2 << 32 | 3);
+        assert_eq!(roster.nodes[&NodeId(3)].member, MemberId::new(NodeId(3), 2));
     }
 
     #[test]
@@ -367,20 +368,43 @@ pub(crate) mod tests {
             let seen = stored.clone().for_member(member, UniqueId(99), roster(1));
             seen.map(|seen| seen.former.len())
         };
-        assert_eq!(former(1), Some(3), "a member of the restored cluster's bootstrap");
-        assert_eq!(former(5 << 32 | 3), None, "the member that the next version adds");
-        assert_eq!(stored.clone().for_member(3, UniqueId(33), roster(1)), Some(stored));
+        assert_eq!(
+            former(MemberId(1)),
+            Some(3),
+            "a member of the restored cluster's bootstrap"
+        );
+        assert_eq!(
+            former(MemberId::new(NodeId(3), 5)),
+            None,
+            "the member that the next version adds"
+        );
+        assert_eq!(
+            stored.clone().for_member(MemberId(3), UniqueId(33), roster(1)),
+            Some(stored)
+        );
     }
 
     #[test]
     fn a_cancelled_operation_returns_to_the_node_before() {
         let before = roster(3);
         for (order, new) in [
-            (Order::Replace { node: 3 }, applicant(99)),
-            (Order::Remove { node: 3, lost: false }, None),
-            (Order::Remove { node: 3, lost: true }, None),
-            (Order::Drain { node: 3 }, None),
-            (Order::Add { node: 4 }, applicant(99)),
+            (Order::Replace { node: NodeId(3) }, applicant(99)),
+            (
+                Order::Remove {
+                    node: NodeId(3),
+                    lost: false,
+                },
+                None,
+            ),
+            (
+                Order::Remove {
+                    node: NodeId(3),
+                    lost: true,
+                },
+                None,
+            ),
+            (Order::Drain { node: NodeId(3) }, None),
+            (Order::Add { node: NodeId(4) }, applicant(99)),
         ] {
             let mut roster = before.clone();
             let has_new = new.is_some();
@@ -399,14 +423,28 @@ pub(crate) mod tests {
     #[test]
     fn a_node_that_leaves_is_a_member_until_the_groups_have_let_it_go() {
         let mut roster = roster(3);
-        let operation = roster.order(Order::Remove { node: 1, lost: false }, None, 1).unwrap();
-        assert!(roster.record().members.contains_key(&1));
-        assert_eq!(roster.wanted(false).1.keys().copied().collect::<Vec<_>>(), [2, 3]);
+        let operation = roster
+            .order(
+                Order::Remove {
+                    node: NodeId(1),
+                    lost: false,
+                },
+                None,
+                1,
+            )
+            .unwrap();
+        assert!(roster.record().members.contains_key(&MemberId(1)));
+        assert_eq!(
+            roster.wanted(false).1.keys().copied().collect::<Vec<_>>(),
+            [2, 3].map(MemberId)
+        );
         assert_eq!(roster.wanted(true).1.len(), 3);
         roster.set_state(operation, OperationState::Done, 2).unwrap();
-        assert!(!roster.record().members.contains_key(&1));
+        assert!(!roster.record().members.contains_key(&MemberId(1)));
         // It cannot come back with the same directory.
-        let error = roster.order(Order::Add { node: 1 }, applicant(11), 3).unwrap_err();
+        let error = roster
+            .order(Order::Add { node: NodeId(1) }, applicant(11), 3)
+            .unwrap_err();
         assert!(error.to_string().contains("has not requested"), "{error}");
     }
 
@@ -416,24 +454,54 @@ pub(crate) mod tests {
         let mut one = roster(1);
         let table = [
             (
-                one.order(Order::Remove { node: 1, lost: false }, None, 1),
+                one.order(
+                    Order::Remove {
+                        node: NodeId(1),
+                        lost: false,
+                    },
+                    None,
+                    1,
+                ),
                 "the only node",
             ),
-            (one.order(Order::Drain { node: 1 }, None, 1), "the only active node"),
             (
-                three.order(Order::Remove { node: 7, lost: true }, None, 1),
+                one.order(Order::Drain { node: NodeId(1) }, None, 1),
+                "the only active node",
+            ),
+            (
+                one.order(Order::Drain { node: NodeId(1) }, None, 1),
+                "the only one that votes",
+            ),
+            (
+                three.order(
+                    Order::Remove {
+                        node: NodeId(7),
+                        lost: true,
+                    },
+                    None,
+                    1,
+                ),
                 "has nodes 1, 2, 3",
             ),
-            (three.order(Order::Activate { node: 2 }, None, 1), "already active"),
-            (three.order(Order::Add { node: 2 }, applicant(5), 1), "already"),
-            (three.order(Order::Add { node: 4 }, None, 1), "has not requested"),
+            (
+                three.order(Order::Activate { node: NodeId(2) }, None, 1),
+                "already active",
+            ),
+            (three.order(Order::Add { node: NodeId(2) }, applicant(5), 1), "already"),
+            (
+                three.order(Order::Add { node: NodeId(4) }, None, 1),
+                "has not requested",
+            ),
         ];
         for (result, expected) in table {
             let error = result.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}: {expected}");
         }
-        three.order(Order::Drain { node: 2 }, None, 1).unwrap();
-        let error = three.order(Order::Drain { node: 3 }, None, 1).unwrap_err().to_string();
+        three.order(Order::Drain { node: NodeId(2) }, None, 1).unwrap();
+        let error = three
+            .order(Order::Drain { node: NodeId(3) }, None, 1)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("operation 1 (drain 2) is not finished"), "{error}");
         assert!(three.set_state(9, OperationState::Paused, 1).is_err());
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::RosterNode;
+use crate::ids::{GroupId, NodeId};
 
 /// An order of an operator, or of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,17 +14,17 @@ pub enum Order {
     /// A new node takes part. The cluster orders this itself when the node asks.
     Add {
         /// Its number.
-        node: u64,
+        node: NodeId,
     },
     /// The data directory that a node has now takes the place of the lost one.
     Replace {
         /// The node.
-        node: u64,
+        node: NodeId,
     },
     /// A node leaves.
     Remove {
         /// The node.
-        node: u64,
+        node: NodeId,
         /// Whether it is gone already.
         #[serde(default)]
         lost: bool,
@@ -31,25 +32,25 @@ pub enum Order {
     /// A node neither votes nor leads any more.
     Drain {
         /// The node.
-        node: u64,
+        node: NodeId,
     },
     /// A drained node votes and leads again.
     Activate {
         /// The node.
-        node: u64,
+        node: NodeId,
     },
     /// A node leads a group, now and whenever it can.
     Transfer {
         /// The group.
-        group: u32,
+        group: GroupId,
         /// The node.
-        node: u64,
+        node: NodeId,
     },
     /// Nodes are restarted, one after the other.
     Restart {
         /// The nodes; all if there are none.
         #[serde(default)]
-        nodes: Vec<u64>,
+        nodes: Vec<NodeId>,
         /// The version that they are to run then.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         version: Option<String>,
@@ -59,7 +60,7 @@ pub enum Order {
 impl Order {
     /// The node that it is about, if it is one.
     #[must_use]
-    pub fn node(&self) -> Option<u64> {
+    pub fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Add { node }
             | Self::Replace { node }
@@ -116,7 +117,7 @@ pub(crate) struct Operation {
     pub(crate) before: Option<RosterNode>,
     /// Nodes that were restarted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) restarted: Vec<u64>,
+    pub(crate) restarted: Vec<NodeId>,
     /// The node that restarts now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) turn: Option<Turn>,
@@ -141,7 +142,7 @@ impl Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     /// The node.
-    pub node: u64,
+    pub node: NodeId,
     /// The process that ends; none before it has noted that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub process: Option<u32>,
@@ -185,9 +186,9 @@ pub enum OrderError {
     #[error("node {node} not found; the cluster has nodes {}", list(.nodes))]
     NoSuchNode {
         /// The node.
-        node: u64,
+        node: NodeId,
         /// The nodes of the cluster.
-        nodes: Vec<u64>,
+        nodes: Vec<NodeId>,
     },
     /// There is no such operation.
     #[error("operation {0} not found; list operations with `holdfast cluster operations`")]
@@ -213,26 +214,26 @@ pub enum OrderError {
     },
     /// The node cannot be added.
     #[error("node {0} is already a member, or has not requested to join")]
-    NoJoinRequest(u64),
+    NoJoinRequest(NodeId),
     /// There is no directory to replace the node's with.
     #[error("node {0} has no new data directory; start it with an empty one first")]
-    NoNewDirectory(u64),
+    NoNewDirectory(NodeId),
     /// The cluster would have no node.
     #[error("cannot remove node {0}: it is the only node of the cluster")]
-    OnlyNode(u64),
+    OnlyNode(NodeId),
     /// The cluster would have no voter.
     #[error("cannot drain node {0}: it is the only active node")]
-    OnlyActiveNode(u64),
+    OnlyActiveNode(NodeId),
     /// The node is drained already.
     #[error("node {0} is already drained")]
-    AlreadyDrained(u64),
+    AlreadyDrained(NodeId),
     /// The node is active already.
     #[error("node {0} is already active")]
-    AlreadyActive(u64),
+    AlreadyActive(NodeId),
 }
 
 /// Nodes, separated by commas.
-pub(crate) fn list(nodes: &[u64]) -> String {
+pub(crate) fn list(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     nodes.join(", ")
 }

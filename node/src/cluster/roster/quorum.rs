@@ -1,15 +1,16 @@
 //! Quorum arithmetic. A group has one set of voters, or two in a joint configuration, and needs a majority of each.
 
+use crate::ids::MemberId;
 use std::collections::BTreeSet;
 
 /// How many more of the `available` members may fail before the quorum is lost. `None`: they are no quorum.
-pub(crate) fn tolerated_failures(voters: &[BTreeSet<u64>], available: &BTreeSet<u64>) -> Option<usize> {
-    let spare = |set: &BTreeSet<u64>| set.intersection(available).count().checked_sub(set.len() / 2 + 1);
+pub(crate) fn tolerated_failures(voters: &[BTreeSet<MemberId>], available: &BTreeSet<MemberId>) -> Option<usize> {
+    let spare = |set: &BTreeSet<MemberId>| set.intersection(available).count().checked_sub(set.len() / 2 + 1);
     voters.iter().map(spare).min().flatten()
 }
 
 /// Whether these members are a quorum.
-pub(crate) fn has_quorum(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+pub(crate) fn has_quorum(voters: &[BTreeSet<MemberId>], members: &BTreeSet<MemberId>) -> bool {
     tolerated_failures(voters, members).is_some()
 }
 
@@ -19,7 +20,7 @@ mod tests {
 
     #[test]
     fn every_set_of_voters_needs_a_majority() {
-        let set = |members: &[u64]| members.iter().copied().collect::<BTreeSet<u64>>();
+        let set = |members: &[u64]| members.iter().copied().map(MemberId).collect::<BTreeSet<_>>();
         let table = [
             (vec![], set(&[1]), None),
             (vec![set(&[1])], set(&[1]), Some(0)),

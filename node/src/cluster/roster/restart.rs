@@ -2,6 +2,7 @@
 
 use super::operation::{Operation, Turn};
 use super::{OperationState, Order, OrderError, Roster};
+use crate::ids::NodeId;
 
 /// How long a node may take to come back, in milliseconds.
 const RETURN_MS: u64 = 600_000;
@@ -27,8 +28,8 @@ impl Roster {
 
     /// Gives the turn to the next node, or ends the operation if there is none. `leader`, the node that calls this, comes last. If the one
     /// whose turn it is doesn't come back, the operation is paused.
-    pub(crate) fn next_turn(&mut self, number: u64, leader: u64, now_ms: u64) -> Result<(), OrderError> {
-        let all: Vec<u64> = self.nodes.keys().copied().collect();
+    pub(crate) fn next_turn(&mut self, number: u64, leader: NodeId, now_ms: u64) -> Result<(), OrderError> {
+        let all: Vec<NodeId> = self.nodes.keys().copied().collect();
         let operation = self.open_restart(number)?;
         if let Some(turn) = operation.turn {
             if now_ms.saturating_sub(operation.changed_ms) > RETURN_MS {
@@ -72,7 +73,7 @@ impl Roster {
     pub(crate) fn decline_restart(
         &mut self,
         number: u64,
-        node: u64,
+        node: NodeId,
         reason: &str,
         now_ms: u64,
     ) -> Result<(), OrderError> {
@@ -115,7 +116,7 @@ mod tests {
     use super::super::tests::roster;
     use super::*;
 
-    fn turn(roster: &Roster) -> Option<u64> {
+    fn turn(roster: &Roster) -> Option<NodeId> {
         roster
             .restart()
             .and_then(|(_, operation)| operation.turn)
@@ -132,16 +133,16 @@ mod tests {
         let number = roster.order(order, None, 1).unwrap();
         let mut turns = Vec::new();
         loop {
-            roster.next_turn(number, 1, 2).unwrap();
+            roster.next_turn(number, NodeId(1), 2).unwrap();
             let Some(node) = turn(&roster) else { break };
             // Nothing changes until it is back.
-            roster.next_turn(number, 1, 3).unwrap();
+            roster.next_turn(number, NodeId(1), 3).unwrap();
             assert_eq!(turn(&roster), Some(node));
             roster.leave_for_restart(number, 77, 4).unwrap();
             roster.return_from_restart(number, "1", 5).unwrap();
             turns.push(node);
         }
-        assert_eq!(turns, [2, 3, 1]);
+        assert_eq!(turns, [2, 3, 1].map(NodeId));
         assert_eq!(roster.operations[&number].state, OperationState::Done);
     }
 
@@ -153,16 +154,16 @@ mod tests {
             version: None,
         };
         let number = roster.order(order, None, 1).unwrap();
-        roster.next_turn(number, 1, 2).unwrap();
-        roster.decline_restart(number, 3, "not its turn", 3).unwrap();
-        assert_eq!(turn(&roster), Some(2));
-        roster.decline_restart(number, 2, "invalid file", 3).unwrap();
+        roster.next_turn(number, NodeId(1), 2).unwrap();
+        roster.decline_restart(number, NodeId(3), "not its turn", 3).unwrap();
+        assert_eq!(turn(&roster), Some(NodeId(2)));
+        roster.decline_restart(number, NodeId(2), "invalid file", 3).unwrap();
         let paused = &roster.operations[&number];
         assert_eq!((paused.state, paused.turn), (OperationState::Paused, None));
         assert!(paused.note.as_ref().unwrap().contains("invalid file"));
         roster.set_state(number, OperationState::Running, 4).unwrap();
-        roster.next_turn(number, 1, 5).unwrap();
-        assert_eq!(turn(&roster), Some(2));
+        roster.next_turn(number, NodeId(1), 5).unwrap();
+        assert_eq!(turn(&roster), Some(NodeId(2)));
         roster.leave_for_restart(number, 77, 6).unwrap();
         assert_eq!(roster.operations[&number].note, None);
     }
@@ -172,15 +173,15 @@ mod tests {
         let start = || {
             let mut roster = roster(3);
             let order = Order::Restart {
-                nodes: vec![2],
+                nodes: vec![NodeId(2)],
                 version: Some("1.4.0".into()),
             };
             let number = roster.order(order, None, 1).unwrap();
-            roster.next_turn(number, 1, 2).unwrap();
+            roster.next_turn(number, NodeId(1), 2).unwrap();
             (roster, number)
         };
         let (mut away, number) = start();
-        away.next_turn(number, 1, 2 + RETURN_MS + 1).unwrap();
+        away.next_turn(number, NodeId(1), 2 + RETURN_MS + 1).unwrap();
         assert!(
             away.operations[&number]
                 .note
@@ -199,10 +200,10 @@ mod tests {
         );
         // Resumed, it is that node's turn again.
         old.set_state(number, OperationState::Running, 4).unwrap();
-        old.next_turn(number, 1, 5).unwrap();
-        assert_eq!(turn(&old), Some(2));
+        old.next_turn(number, NodeId(1), 5).unwrap();
+        assert_eq!(turn(&old), Some(NodeId(2)));
         old.return_from_restart(number, "1.4.0", 6).unwrap();
-        old.next_turn(number, 1, 7).unwrap();
+        old.next_turn(number, NodeId(1), 7).unwrap();
         assert_eq!(old.operations[&number].state, OperationState::Done);
     }
 }

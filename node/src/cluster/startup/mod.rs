@@ -16,7 +16,8 @@ use super::{
     identity_file::{Identity, Mismatch},
     rejection::Rejection,
 };
-use crate::identity::{BootstrapRecord, Hello, Member, node_number};
+use crate::identity::{BootstrapRecord, Hello, Member};
+use crate::ids::{MemberId, NodeId};
 
 /// How long a bootstrap node without routes waits for members of an existing cluster to connect. They retry every second.
 pub(super) const LISTEN_FOR: Duration = Duration::from_secs(3);
@@ -86,7 +87,7 @@ pub(super) enum Step {
     /// Forget the responses, and decide again after a pause. The texts say what the node waits for.
     Wait(Vec<String>),
     /// Store the record of a new cluster with these members.
-    Create(BTreeMap<u64, Member>),
+    Create(BTreeMap<MemberId, Member>),
     /// Initialise the groups that are not, then store that all are.
     Initialise(BootstrapRecord),
     /// Store the record of the node at this address, which lists this directory as a member.
@@ -167,7 +168,7 @@ fn before_opening(
     // A copy of a single node without an S3 bucket shares nothing with the original.
     if !identity.cluster_name.is_empty() || settings.has_bucket {
         addresses.insert(settings.advertise.clone());
-        addresses.extend(record.members.get(&identity.node_id).map(|me| me.address.clone()));
+        addresses.extend(record.members.get(&identity.member_id).map(|me| me.address.clone()));
     }
     if is_renamed {
         addresses.extend(settings.routes.iter().cloned());
@@ -175,7 +176,7 @@ fn before_opening(
     if responses.asked.is_none() && !addresses.is_empty() {
         return Step::Ask(addresses);
     }
-    let node = node_number(identity.node_id);
+    let node = identity.member_id.node();
     for (address, peer) in responses.peers() {
         if peer.hello.data == identity.data {
             let address = address.clone();
@@ -217,11 +218,11 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
         return Step::Ask(routes);
     }
 
-    let mut members = BTreeMap::from([(me.node_id, me.member())]);
+    let mut members = BTreeMap::from([(me.member_id, me.member())]);
     let mut obstacles = Vec::new();
     for (route, response) in responses.asked.iter().flatten() {
         let peer = match response {
-            Ok(peer) if (peer.hello.node_id, peer.hello.data) == (me.node_id, me.data) => continue,
+            Ok(peer) if (peer.hello.member_id, peer.hello.data) == (me.member_id, me.data) => continue,
             Ok(peer) => peer,
             Err(reason) => {
                 obstacles.push(format!("{route} is unreachable: {reason}"));
@@ -230,7 +231,7 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
         };
         match evaluate(&me, &peer.hello) {
             HandshakeResult::Join(record) if restores => {
-                return Step::Refuse(Rejection::RestoreByMember { node: node_number(me.node_id), peer: node_number(peer.hello.node_id), cluster: record.cluster });
+                return Step::Refuse(Rejection::RestoreByMember { node: me.member_id.node(), peer: peer.hello.member_id.node(), cluster: record.cluster });
 }
 HandshakeResult::Join(_) => return Step::Join(route.clone()),
             HandshakeResult::NotAdmitted(why) if restores => return Step::Refuse(Rejection::RestoreBesideCluster(why)),
@@ -239,14 +240,14 @@ HandshakeResult::Join(_) => return Step::Join(route.clone()),
             )),
             HandshakeResult::NotAdmitted(why) | HandshakeResult::Rejected(why) => obstacles.push(why),
             HandshakeResult::Accepted | HandshakeResult::NotBootstrapped => {
-                obstacles.extend(peer.extension.replaces.map(|_| quarantined(peer.hello.node_id)));
+                obstacles.extend(peer.extension.replaces.map(|_| quarantined(peer.hello.member_id.node())));
                 obstacles.extend(find_conflict(&members, &peer.hello));
-                members.insert(peer.hello.node_id, peer.hello.member());
+                members.insert(peer.hello.member_id, peer.hello.member());
             }
         }
     }
     let has_member = responses.peers().any(|(_, peer)| peer.hello.bootstrap.is_some());
-    if me.bootstrap_node_id != me.node_id && !has_member {
+    if me.bootstrap_node_id.initial_member() != me.member_id && !has_member {
         obstacles.insert(
             0,
             format!("node {} has not bootstrapped the cluster yet", me.bootstrap_node_id),
@@ -254,7 +255,7 @@ HandshakeResult::Join(_) => return Step::Join(route.clone()),
     }
     // A restore is the operator's statement that the earlier cluster is lost, and the S3 bucket fences what is left of it.
     if !restores && !has_member {
-        obstacles.extend(identity.replaces().map(|_| quarantined(me.node_id)));
+        obstacles.extend(identity.replaces().map(|_| quarantined(me.member_id.node())));
         obstacles.extend(responses.witness.as_ref().map(|witness| existed(&me, witness)));
         if routes.is_empty() && !me.cluster_name.is_empty() && responses.waited < LISTEN_FOR {
             obstacles.push(
@@ -269,7 +270,7 @@ HandshakeResult::Join(_) => return Step::Join(route.clone()),
     }
 }
 
-fn quarantined(node: u64) -> String {
+fn quarantined(node: NodeId) -> String {
     format!(
         "node {node} has quarantined data of this cluster in its directory `damaged`, so no new cluster is bootstrapped; start the \
          members that still have their data, or restore the cluster"
@@ -277,19 +278,19 @@ fn quarantined(node: u64) -> String {
 }
 
 fn existed(me: &Hello, witness: &Peer) -> String {
-    let (node, other) = (me.node_id, &witness.hello);
+    let (node, other) = (me.member_id, &witness.hello);
     format!(
         "node {} at {} reports that cluster `{}` already exists, so no second one is bootstrapped. If the directory of node {node} is \
          lost, run `holdfast cluster replace {node}`. To start over, empty all data directories, then restart this node",
-        node_number(other.node_id),
+        other.member_id.node(),
         other.advertise,
         me.cluster_name
     )
 }
 
 /// Two routes may lead to one node, but two nodes must not have the same id or address.
-fn find_conflict(members: &BTreeMap<u64, Member>, them: &Hello) -> Option<String> {
-    let (id, address) = (them.node_id, &them.advertise);
+fn find_conflict(members: &BTreeMap<MemberId, Member>, them: &Hello) -> Option<String> {
+    let (id, address) = (them.member_id, &them.advertise);
     if let Some(known) = members.get(&id)
         && known.data != them.data
     {

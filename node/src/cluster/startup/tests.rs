@@ -3,13 +3,14 @@
 use super::*;
 use crate::cluster::identity_file::Refill;
 use crate::identity::{RestoredCluster, UniqueId};
+use crate::ids::{MemberId, NodeId};
 
 fn hello(node_id: u64) -> Hello {
     Hello::of_new_node(node_id, u128::from(node_id) * 11)
 }
 
-fn members(ids: &[u64]) -> BTreeMap<u64, Member> {
-    ids.iter().map(|id| (*id, hello(*id).member())).collect()
+fn members(ids: &[u64]) -> BTreeMap<MemberId, Member> {
+    ids.iter().map(|id| (MemberId(*id), hello(*id).member())).collect()
 }
 
 fn cluster(ids: &[u64]) -> BootstrapRecord {
@@ -29,9 +30,9 @@ fn identity(node_id: u64) -> Identity {
 fn settings(node_id: u64) -> MembershipSettings {
     MembershipSettings {
         cluster_name: "prod".into(),
-        bootstrap_node_id: 1,
+        bootstrap_node_id: NodeId(1),
         routes: vec!["r0:1".into(), "r1:1".into()],
-        ..MembershipSettings::alone(node_id, hello(node_id).advertise)
+        ..MembershipSettings::alone(NodeId(node_id), hello(node_id).advertise)
     }
 }
 
@@ -53,7 +54,7 @@ fn answers<const N: usize>(answers: [Result<Hello, String>; N]) -> Responses {
 
 /// The step of a node whose data is open.
 fn step(identity: Identity, responses: &Responses) -> Step {
-    let settings = settings(identity.node_id);
+    let settings = settings(identity.member_id.0);
     let data = Data::Open;
     decide(&Directory { identity, data }, &settings, responses)
 }
@@ -142,7 +143,7 @@ fn the_bootstrap_node_waits_until_every_obstacle_is_gone() {
         (answers([Ok(Hello { groups: 5, ..hello(2) })]), "5 groups"),
         (
             answers([Ok(Hello {
-                bootstrap_node_id: 2,
+                bootstrap_node_id: NodeId(2),
                 ..hello(2)
             })]),
             "expects node 2 to bootstrap",
@@ -320,14 +321,14 @@ impl Case {
 
     fn settings(self) -> MembershipSettings {
         match self.configured {
-            Configured::SingleNode => MembershipSettings::alone(1, "n1:1"),
+            Configured::SingleNode => MembershipSettings::alone(NodeId(1), "n1:1"),
             Configured::BootstrapNodeWithoutRoutes => MembershipSettings {
                 routes: Vec::new(),
                 ..settings(1)
             },
             Configured::BootstrapNode => settings(1),
             Configured::OtherNode => MembershipSettings {
-                bootstrap_node_id: 2,
+                bootstrap_node_id: NodeId(2),
                 ..settings(1)
             },
         }

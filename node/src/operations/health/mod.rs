@@ -18,6 +18,7 @@ pub(crate) use survey::{HEALTH, answer_health};
 pub use verdict::ClusterHealth;
 
 use super::{Operations, error::QuorumError};
+use crate::ids::MemberId;
 
 impl Operations {
     /// The health of the cluster, from fresh reports of its members.
@@ -45,7 +46,7 @@ impl Operations {
     ///
     /// # Errors
     /// The first group that has none, and why.
-    pub(crate) async fn confirm_quorum_without(&self, member: u64) -> Result<(), QuorumError> {
+    pub(crate) async fn confirm_quorum_without(&self, member: MemberId) -> Result<(), QuorumError> {
         verdict::quorum_without(&survey::survey(&self.service).await, member)
     }
 }

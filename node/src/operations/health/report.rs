@@ -6,10 +6,10 @@ use super::{
     survey::{Survey, survey},
     verdict::{group_tolerance, is_former, total_lag, verdict},
 };
+use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::{ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, Verdict},
     cluster::roster::{Roster, quorum::has_quorum},
-    identity::node_number,
     operations::{Operations, OrderRefused},
 };
 
@@ -29,13 +29,13 @@ impl Operations {
             None => (self.store.read(true, self.deadline()).await?, None),
         };
         let reachable = self.reachable();
-        let as_wanted = (0..).zip(&survey.groups).map(|(number, group)| {
+        let as_wanted = (0..).map(GroupId).zip(&survey.groups).map(|(number, group)| {
             let wanted = self.wanted(&roster, number, &reachable);
             wanted.are_met_by(&group.voters, &group.members)
         });
         let as_wanted: Vec<bool> = as_wanted.collect();
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let groups = (0..).zip(&as_wanted).map(|(group, as_wanted)| {
+        let groups = (0..).map(GroupId).zip(&as_wanted).map(|(group, as_wanted)| {
             let waits_for = waiting.remove(&group).filter(|_| !as_wanted);
             group_report(&survey, &roster, group, *as_wanted, waits_for)
         });
@@ -59,7 +59,7 @@ impl Operations {
     fn roster_without_quorum(&self, survey: &Survey) -> Option<Roster> {
         let service = &self.service;
         let number = self.store.group();
-        let group = &survey.groups[number as usize];
+        let group = &survey.groups[number.index()];
         let responded = survey.reports.keys().copied().collect();
         let may_have_quorum = group.committed.is_some() || has_quorum(&group.voters, &responded);
         if may_have_quorum || service.groups.serves_local_reads(number) {
@@ -91,14 +91,14 @@ fn node_reports(survey: &Survey, roster: &Roster) -> Vec<NodeReport> {
 fn group_report(
     survey: &Survey,
     roster: &Roster,
-    number: u32,
+    number: GroupId,
     as_wanted: bool,
     waits_for: Option<String>,
 ) -> GroupReport {
-    let index = number as usize;
+    let index = number.index();
     let group = &survey.groups[index];
     let members = group.members.iter().map(|&member| GroupMember {
-        node: node_number(member),
+        node: member.node(),
         member,
         voter: group.voters.iter().any(|set| set.contains(&member)),
         former: is_former(roster, member),
@@ -112,7 +112,7 @@ fn group_report(
     };
     GroupReport {
         group: number,
-        leader: group.leader.map(node_number),
+        leader: group.leader.map(MemberId::node),
         voters: nodes(true),
         learners: nodes(false),
         members,

@@ -12,6 +12,7 @@ use futures_util::future::{join, join_all};
 use net::rt::{self, Instant};
 use serde::{Deserialize, Serialize};
 
+use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::DiskCondition,
     peer::{NotExecuted, PeerErrorKind},
@@ -56,9 +57,9 @@ pub(super) struct MemberReport {
     pub(super) corrupt_records: Option<u64>,
     pub(super) is_shutting_down: bool,
     /// The members that did not respond to its probes.
-    pub(super) unreachable: BTreeSet<u64>,
+    pub(super) unreachable: BTreeSet<MemberId>,
     /// The members that reached another state than this one by the same entries.
-    pub(super) diverged: BTreeSet<u64>,
+    pub(super) diverged: BTreeSet<MemberId>,
     /// By group.
     pub(super) replicas: Vec<ReplicaReport>,
 }
@@ -71,8 +72,8 @@ pub(super) struct ReplicaReport {
     pub(super) applied: u64,
     /// How many entries are committed, if the request lacked that and a quorum confirms this member as the leader.
     pub(super) committed: Option<u64>,
-    pub(super) voters: Vec<BTreeSet<u64>>,
-    pub(super) members: BTreeSet<u64>,
+    pub(super) voters: Vec<BTreeSet<MemberId>>,
+    pub(super) members: BTreeSet<MemberId>,
 }
 
 /// The result of a survey.
@@ -81,24 +82,24 @@ pub(super) struct Survey {
     /// By group.
     pub(super) groups: Vec<GroupSurvey>,
     /// The members that responded.
-    pub(super) reports: BTreeMap<u64, MemberReport>,
+    pub(super) reports: BTreeMap<MemberId, MemberReport>,
 }
 
 /// One group, as its leader knows it, or else the most advanced member.
 #[derive(Debug, Clone)]
 pub(super) struct GroupSurvey {
-    pub(super) leader: Option<u64>,
+    pub(super) leader: Option<MemberId>,
     /// How many entries were committed when the survey began. `None`: no quorum has confirmed a leader.
     pub(super) committed: Option<u64>,
     /// The sets of voters of which it needs a majority: more than one while they change.
-    pub(super) voters: Vec<BTreeSet<u64>>,
+    pub(super) voters: Vec<BTreeSet<MemberId>>,
     /// Voters and learners.
-    pub(super) members: BTreeSet<u64>,
+    pub(super) members: BTreeSet<MemberId>,
 }
 
 impl Survey {
     /// How many committed entries of a group a member has not applied, if that is known.
-    pub(super) fn lag(&self, member: u64, group: usize) -> Option<u64> {
+    pub(super) fn lag(&self, member: MemberId, group: usize) -> Option<u64> {
         let replica = self.reports.get(&member)?.replicas.get(group)?;
         Some(self.groups[group].committed?.saturating_sub(replica.applied))
     }
@@ -107,7 +108,10 @@ impl Survey {
 /// Surveys the cluster. Takes a few seconds at most.
 pub(super) async fn survey(service: &Service) -> Survey {
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
-    let indexes = (0..service.groups.count()).map(|group| service.leaders.commit_index(group, deadline));
+    let indexes = service
+        .groups
+        .ids()
+        .map(|group| service.leaders.commit_index(group, deadline));
     let indexes = join_all(indexes).await.into_iter();
     let request = Request {
         committed: indexes.map(|index| Some(index.ok()? + 1)).collect(),
@@ -115,16 +119,16 @@ pub(super) async fn survey(service: &Service) -> Survey {
     let peers = service.peers.known().into_keys();
     let theirs = peers.map(async |member| Some((member, fetch_report(service, member, &request).await?)));
     let (own, theirs) = join(own_report(service, &request), join_all(theirs)).await;
-    let mut reports: BTreeMap<u64, MemberReport> = theirs.into_iter().flatten().collect();
+    let mut reports: BTreeMap<MemberId, MemberReport> = theirs.into_iter().flatten().collect();
     let own_id = service.membership.member_id();
     reports.insert(own_id, own);
-    let groups = (0..).zip(request.committed).map(|(group, committed)| {
+    let groups = (0..).map(GroupId).zip(request.committed).map(|(group, committed)| {
         let leader = match service.groups.leader(group) {
             Leader::ThisNode => Some(own_id),
             Leader::Other { node } => Some(node),
             Leader::Unknown => None,
         };
-        merge(&reports, group as usize, leader, committed)
+        merge(&reports, group.index(), leader, committed)
     });
     let groups = groups.collect();
     Survey { groups, reports }
@@ -132,9 +136,9 @@ pub(super) async fn survey(service: &Service) -> Survey {
 
 /// Combines what the members report of a group with the leader and the commit index that this node knows.
 fn merge(
-    reports: &BTreeMap<u64, MemberReport>,
+    reports: &BTreeMap<MemberId, MemberReport>,
     group: usize,
-    leader: Option<u64>,
+    leader: Option<MemberId>,
     committed: Option<u64>,
 ) -> GroupSurvey {
     let replicas = || {
@@ -157,9 +161,11 @@ fn merge(
 }
 
 /// The report of another member. `None`: it is unreachable.
-async fn fetch_report(service: &Service, member: u64, request: &Request) -> Option<MemberReport> {
+async fn fetch_report(service: &Service, member: MemberId, request: &Request) -> Option<MemberReport> {
     let payload = vec![serde_json::to_vec(request).ok()?.into()];
-    let response = service.peers.call_urgent(member, HEALTH, 0, payload, REPORT_TIMEOUT);
+    let response = service
+        .peers
+        .call_urgent(member, HEALTH, GroupId(0), payload, REPORT_TIMEOUT);
     match response.await {
         Ok(report) => serde_json::from_slice(&report).ok(),
         Err(error) if is_unknown_kind(&error) => Some(report_of_earlier_version(service, member, request).await),
@@ -168,9 +174,9 @@ async fn fetch_report(service: &Service, member: u64, request: &Request) -> Opti
 }
 
 /// What can be learned of a member that does not know [`HEALTH`]: where its logs end.
-async fn report_of_earlier_version(service: &Service, member: u64, request: &Request) -> MemberReport {
+async fn report_of_earlier_version(service: &Service, member: MemberId, request: &Request) -> MemberReport {
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    let replica = async |group: u32, committed: Option<u64>| loop {
+    let replica = async |group: GroupId, committed: Option<u64>| loop {
         let entries = service.groups.log_entries_of(group, member, PROBE_TIMEOUT).await;
         if entries >= committed || Instant::now() >= deadline {
             return ReplicaReport {
@@ -180,7 +186,10 @@ async fn report_of_earlier_version(service: &Service, member: u64, request: &Req
         }
         rt::sleep(POLL_INTERVAL).await;
     };
-    let replicas = (0..service.groups.count()).map(|group| replica(group, request.committed[group as usize]));
+    let replicas = service
+        .groups
+        .ids()
+        .map(|group| replica(group, request.committed[group.index()]));
     MemberReport {
         replicas: join_all(replicas).await,
         ..MemberReport::default()
@@ -204,8 +213,8 @@ pub(crate) async fn answer_health(service: &Service, payload: &[u8]) -> Result<V
 async fn own_report(service: &Service, request: &Request) -> MemberReport {
     let groups = &service.groups;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    let replicas = (0..groups.count()).map(|group| {
-        let committed = request.committed.get(group as usize).copied().flatten();
+    let replicas = groups.ids().map(|group| {
+        let committed = request.committed.get(group.index()).copied().flatten();
         own_replica(service, group, committed, deadline)
     });
     let (replicas, unreachable) = join(join_all(replicas), unreachable_peers(service)).await;
@@ -231,7 +240,7 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
     }
 }
 
-async fn own_replica(service: &Service, group: u32, committed: Option<u64>, deadline: Instant) -> ReplicaReport {
+async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, deadline: Instant) -> ReplicaReport {
     let groups = &service.groups;
     let confirmed = match committed {
         None if groups.leader(group) == Leader::ThisNode => groups.read_index(group, deadline).await.ok(),
@@ -258,9 +267,11 @@ async fn own_replica(service: &Service, group: u32, committed: Option<u64>, dead
 }
 
 /// Probes all peers. The state of a connection would not do: a partition takes a while to close it.
-async fn unreachable_peers(service: &Service) -> BTreeSet<u64> {
-    let probe = async |member: u64| {
-        let response = service.peers.call_urgent(member, HEALTH, 0, Vec::new(), PROBE_TIMEOUT);
+async fn unreachable_peers(service: &Service) -> BTreeSet<MemberId> {
+    let probe = async |member: MemberId| {
+        let response = service
+            .peers
+            .call_urgent(member, HEALTH, GroupId(0), Vec::new(), PROBE_TIMEOUT);
         let error = response.await.err()?;
         // A rejection, as by an earlier version, is a response too.
         (!matches!(error.kind, PeerErrorKind::NotExecuted(_))).then_some(member)

@@ -8,12 +8,13 @@ use super::{
 };
 use crate::admin_api::DiskCondition;
 use crate::cluster::roster::{Order, Role, Roster, tests::roster};
+use crate::ids::{MemberId, NodeId};
 
 type Change = fn(&mut Cluster);
 
 const GROUPS: usize = 3;
 const COMMITTED: u64 = 100;
-const NEW_THREE: u64 = 1 << 32 | 3;
+const NEW_THREE: MemberId = MemberId::new(NodeId(3), 1);
 
 struct Cluster {
     survey: Survey,
@@ -25,10 +26,10 @@ impl Cluster {
     /// A healthy cluster in which the first `voters` nodes vote.
     fn new(nodes: u64, voters: u64) -> Self {
         let group = GroupSurvey {
-            leader: Some(1),
+            leader: Some(MemberId(1)),
             committed: Some(COMMITTED),
-            voters: vec![(1..=voters).collect()],
-            members: (1..=nodes).collect(),
+            voters: vec![(1..=voters).map(MemberId).collect()],
+            members: (1..=nodes).map(MemberId).collect(),
         };
         let replica = ReplicaReport {
             applied: COMMITTED,
@@ -43,7 +44,10 @@ impl Cluster {
         };
         let survey = Survey {
             groups: vec![group; GROUPS],
-            reports: (1..=nodes).map(|member| (member, report.clone())).collect(),
+            reports: (1..=nodes)
+                .map(MemberId)
+                .map(|member| (member, report.clone()))
+                .collect(),
         };
         Self {
             survey,
@@ -53,13 +57,13 @@ impl Cluster {
     }
 
     fn report(&mut self, member: u64) -> &mut MemberReport {
-        self.survey.reports.get_mut(&member).expect("it responded")
+        self.survey.reports.get_mut(&MemberId(member)).expect("it responded")
     }
 
     fn stop(&mut self, member: u64) {
-        self.survey.reports.remove(&member);
+        self.survey.reports.remove(&MemberId(member));
         for report in self.survey.reports.values_mut() {
-            report.unreachable.insert(member);
+            report.unreachable.insert(MemberId(member));
         }
     }
 
@@ -73,7 +77,7 @@ impl Cluster {
         let report = self.report(3).clone();
         self.stop(3);
         self.survey.reports.insert(NEW_THREE, report);
-        self.roster.nodes.get_mut(&3).expect("three nodes").member = NEW_THREE;
+        self.roster.nodes.get_mut(&NodeId(3)).expect("three nodes").member = NEW_THREE;
         self.as_wanted = [false; GROUPS];
         for group in &mut self.survey.groups {
             group.members.insert(NEW_THREE);
@@ -118,7 +122,10 @@ fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
             "node 3 has unrepaired corrupt records: 2",
         ),
         (|it| it.report(3).is_shutting_down = true, "node 3 is shutting down"),
-        (|it| it.report(2).unreachable = [3].into(), "node 2 cannot reach node 3"),
+        (
+            |it| it.report(2).unreachable = [3].map(MemberId).into(),
+            "node 2 cannot reach node 3",
+        ),
         (
             Cluster::replace_three,
             "the old member of node 3 was replaced or removed, but is still a voter of all groups",
@@ -150,7 +157,7 @@ fn other_problems_leave_the_tolerance_unchanged() {
         (|it| it.report(4).replicas[0].applied = 0, "node 4 has not caught up"),
         (|it| it.as_wanted[2] = false, "the membership change of group 2"),
         (
-            |it| it.report(1).diverged = [4].into(),
+            |it| it.report(1).diverged = [4].map(MemberId).into(),
             "node 1 has diverged from node 4",
         ),
         (restart, "operation 1 is restarting nodes"),
@@ -216,8 +223,8 @@ fn a_member_of_an_earlier_version_is_judged_by_its_log() {
 #[test]
 fn a_leaving_node_does_not_lag_in_groups_that_it_has_left() {
     let mut cluster = Cluster::new(4, 3);
-    cluster.roster.nodes.get_mut(&4).unwrap().role = Role::Leaving;
-    cluster.survey.groups[0].members.remove(&4);
+    cluster.roster.nodes.get_mut(&NodeId(4)).unwrap().role = Role::Leaving;
+    cluster.survey.groups[0].members.remove(&MemberId(4));
     cluster.report(4).replicas[0].applied = 7;
     assert_eq!(cluster.health().problems, [""; 0]);
 }
@@ -232,12 +239,15 @@ fn a_quorum_without_a_member_consists_of_intact_replicas() {
         (|it| it.report(2).corrupt_records = Some(1), false),
         (|it| it.report(1).replicas[2].applied -= 1, false),
         (|it| it.lose_leader(0), false),
-        (|it| it.survey.groups[0].voters.push(BTreeSet::from([1, 3])), false),
+        (
+            |it| it.survey.groups[0].voters.push(BTreeSet::from([1, 3].map(MemberId))),
+            false,
+        ),
     ];
     for (row, (change, expected)) in table.into_iter().enumerate() {
         let mut cluster = Cluster::new(4, 3);
         change(&mut cluster);
-        let result = quorum_without(&cluster.survey, 3);
+        let result = quorum_without(&cluster.survey, MemberId(3));
         assert_eq!(result.is_ok(), expected, "row {row}: {result:?}");
     }
 }

@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 
 use super::survey::{MemberReport, Survey};
+use crate::ids::MemberId;
 use crate::{
     admin_api::DiskCondition,
     cluster::roster::{
         Role, Roster,
         quorum::{has_quorum, tolerated_failures},
     },
-    identity::node_number,
     operations::error::QuorumError,
     service::reachability::RECOVERY_HINT,
 };
@@ -41,9 +41,7 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
         problems.extend(defects.iter().map(|defect| format!("node {number} {defect}")));
     }
     let broken_links = broken_links(survey).into_iter();
-    problems.extend(
-        broken_links.map(|(from, to)| format!("node {} cannot reach node {}", node_number(from), node_number(to))),
-    );
+    problems.extend(broken_links.map(|(from, to)| format!("node {} cannot reach node {}", from.node(), to.node())));
     if let Some(groups) = groups_where(survey, |group| !as_wanted[group]) {
         let operation = roster
             .open()
@@ -81,7 +79,7 @@ pub(super) fn group_tolerance(survey: &Survey, group: usize) -> usize {
 ///
 /// # Errors
 /// The first group that has none, and why.
-pub(super) fn quorum_without(survey: &Survey, member: u64) -> Result<(), QuorumError> {
+pub(super) fn quorum_without(survey: &Survey, member: MemberId) -> Result<(), QuorumError> {
     for (number, group) in survey.groups.iter().enumerate() {
         if group.committed.is_none() {
             return Err(QuorumError::NoLeader { group: number });
@@ -89,10 +87,10 @@ pub(super) fn quorum_without(survey: &Survey, member: u64) -> Result<(), QuorumE
         let mut intact = intact_members(survey, number);
         intact.remove(&member);
         if !has_quorum(&group.voters, &intact) {
-            let voters: BTreeSet<u64> = group.voters.iter().flatten().copied().collect();
+            let voters: BTreeSet<MemberId> = group.voters.iter().flatten().copied().collect();
             return Err(QuorumError::TooFewIntact {
                 group: number,
-                node: node_number(member),
+                node: member.node(),
                 intact: voters.intersection(&intact).count(),
                 voters: voters.len(),
             });
@@ -102,24 +100,24 @@ pub(super) fn quorum_without(survey: &Survey, member: u64) -> Result<(), QuorumE
 }
 
 /// Whether the roster has replaced or removed a member.
-pub(super) fn is_former(roster: &Roster, member: u64) -> bool {
-    let node = roster.nodes.get(&node_number(member));
+pub(super) fn is_former(roster: &Roster, member: MemberId) -> bool {
+    let node = roster.nodes.get(&member.node());
     node.is_none_or(|node| node.member != member)
 }
 
 /// How many committed entries a node has not applied, over all groups; `None` if that is known of none.
-pub(super) fn total_lag(survey: &Survey, member: u64, role: Role) -> Option<u64> {
+pub(super) fn total_lag(survey: &Survey, member: MemberId, role: Role) -> Option<u64> {
     let lags = (0..survey.groups.len()).filter_map(|group| lag_of_node(survey, member, role, group));
     lags.reduce(u64::saturating_add)
 }
 
-fn lag_of_node(survey: &Survey, member: u64, role: Role, group: usize) -> Option<u64> {
+fn lag_of_node(survey: &Survey, member: MemberId, role: Role, group: usize) -> Option<u64> {
     let has_left = role == Role::Leaving && !survey.groups[group].members.contains(&member);
     survey.lag(member, group).filter(|_| !has_left)
 }
 
 /// The members that have every committed entry of a group, and no known corruption.
-fn intact_members(survey: &Survey, group: usize) -> BTreeSet<u64> {
+fn intact_members(survey: &Survey, group: usize) -> BTreeSet<MemberId> {
     let mut members = members_where(survey, |report| report.corrupt_records.unwrap_or_default() == 0);
     members.retain(|member| survey.lag(*member, group) == Some(0));
     members
@@ -129,7 +127,7 @@ fn has_working_disk(report: &MemberReport) -> bool {
     matches!(report.disk, DiskCondition::Ok | DiskCondition::Unknown)
 }
 
-fn members_where(survey: &Survey, holds: impl Fn(&MemberReport) -> bool) -> BTreeSet<u64> {
+fn members_where(survey: &Survey, holds: impl Fn(&MemberReport) -> bool) -> BTreeSet<MemberId> {
     let reports = survey.reports.iter().filter(|(_, report)| holds(report));
     reports.map(|(member, _)| *member).collect()
 }
@@ -148,7 +146,7 @@ fn groups_where(survey: &Survey, holds: impl Fn(usize) -> bool) -> Option<String
 
 /// Why writes are unavailable.
 fn outages(survey: &Survey) -> Vec<String> {
-    let is_quorum = |group: usize, members: &BTreeSet<u64>| has_quorum(&survey.groups[group].voters, members);
+    let is_quorum = |group: usize, members: &BTreeSet<MemberId>| has_quorum(&survey.groups[group].voters, members);
     let is_led = |group: usize| survey.groups[group].committed.is_some();
     let reachable = members_where(survey, |_| true);
     let storing = members_where(survey, has_working_disk);
@@ -170,12 +168,12 @@ fn outages(survey: &Survey) -> Vec<String> {
 /// The members that still vote, although they were replaced or removed.
 fn former_voters(survey: &Survey, roster: &Roster) -> Vec<String> {
     let voters = survey.groups.iter().flat_map(|group| group.voters.iter().flatten());
-    let former: BTreeSet<u64> = voters.copied().filter(|voter| is_former(roster, *voter)).collect();
-    let problem = |member: u64| {
+    let former: BTreeSet<MemberId> = voters.copied().filter(|voter| is_former(roster, *voter)).collect();
+    let problem = |member: MemberId| {
         let groups = groups_where(survey, |group| {
             survey.groups[group].voters.iter().any(|set| set.contains(&member))
         })?;
-        let number = node_number(member);
+        let number = member.node();
         Some(format!(
             "the old member of node {number} was replaced or removed, but is still a voter of {groups}"
         ))
@@ -184,7 +182,7 @@ fn former_voters(survey: &Survey, roster: &Roster) -> Vec<String> {
 }
 
 /// What is wrong with a node, each as the predicate of a sentence.
-fn defects(survey: &Survey, member: u64, role: Role) -> Vec<String> {
+fn defects(survey: &Survey, member: MemberId, role: Role) -> Vec<String> {
     let Some(report) = survey.reports.get(&member) else {
         return vec!["is unreachable".to_owned()];
     };
@@ -202,7 +200,7 @@ fn defects(survey: &Survey, member: u64, role: Role) -> Vec<String> {
         .iter()
         .filter(|other| survey.reports.contains_key(other));
     let diverged = diverged.map(|other| {
-        let other = node_number(*other);
+        let other = other.node();
         format!("has diverged from node {other}: see docs/operations.md#two-histories")
     });
     let defects = [
@@ -215,7 +213,7 @@ fn defects(survey: &Survey, member: u64, role: Role) -> Vec<String> {
 }
 
 /// Pairs of members that both responded, of which the first cannot reach the second.
-fn broken_links(survey: &Survey) -> Vec<(u64, u64)> {
+fn broken_links(survey: &Survey) -> Vec<(MemberId, MemberId)> {
     let links = survey
         .reports
         .iter()
@@ -226,7 +224,7 @@ fn broken_links(survey: &Survey) -> Vec<(u64, u64)> {
 fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
     let earlier = members_where(survey, |report| report.version.is_none()).into_iter();
     let earlier = earlier.map(|member| {
-        let number = node_number(member);
+        let number = member.node();
         format!("node {number} runs an earlier version, which reports neither free space nor corruption")
     });
     let has_few_voters = |group: usize| matches!(&survey.groups[group].voters[..], [voters] if voters.len() < 3);

@@ -10,6 +10,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::types::{LogId, Member, Membership, StoredMembership, Types, Vote, log_id};
+use crate::ids::MemberId;
 
 /// Why no value has a shape.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +18,7 @@ pub(crate) enum InvalidShape {
     #[error("the vote has no candidate")]
     NoCandidate,
     #[error(transparent)]
-    Membership(#[from] openraft::errors::MembershipError<u64>),
+    Membership(#[from] openraft::errors::MembershipError<MemberId>),
 }
 
 /// A type of openraft.
@@ -72,7 +73,7 @@ impl HasShape for LogId {
 
 impl HasShape for Vote {
     /// Term, candidate, and whether a quorum granted it.
-    type Shape = (u64, Option<u64>, bool);
+    type Shape = (u64, Option<MemberId>, bool);
 
     fn shape(&self) -> Self::Shape {
         (self.leader_id.term, Some(self.leader_id.voted_for), self.committed)
@@ -89,7 +90,7 @@ impl HasShape for Vote {
 
 impl HasShape for Membership {
     /// Sets of voters, and all members.
-    type Shape = (Vec<BTreeSet<u64>>, BTreeMap<u64, Member>);
+    type Shape = (Vec<BTreeSet<MemberId>>, BTreeMap<MemberId, Member>);
 
     fn shape(&self) -> Self::Shape {
         let members = self.nodes().map(|(id, member)| (*id, member.clone()));
@@ -187,7 +188,7 @@ type TransferRequest = openraft::raft::TransferLeaderRequest<Types>;
 
 impl HasShape for TransferRequest {
     /// The leader's vote, the next leader, and the last entry.
-    type Shape = (<Vote as HasShape>::Shape, u64, Option<(u64, u64)>);
+    type Shape = (<Vote as HasShape>::Shape, MemberId, Option<(u64, u64)>);
 
     fn shape(&self) -> Self::Shape {
         let last = self.last_log_id().copied();

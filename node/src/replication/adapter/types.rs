@@ -9,6 +9,7 @@ use openraft::raft::responder::Responder;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::ids::MemberId;
 use crate::replication::adapter::runtime::Runtime;
 use crate::stream::Outcome;
 
@@ -19,12 +20,12 @@ pub(crate) struct Types;
 impl openraft::RaftTypeConfig for Types {
     type D = Envelope;
     type R = ApplyResult;
-    type NodeId = u64;
+    type NodeId = MemberId;
     type Node = Member;
     type Term = u64;
-    type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
+    type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, MemberId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Envelope, u64, Member>;
+    type Payload = openraft::EntryPayload<Envelope, MemberId, Member>;
     type Entry = openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = Runtime;
     type Responder<T>
@@ -45,9 +46,9 @@ pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 /// A log id and its payload.
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
 /// The payload of an entry.
-pub(crate) type Payload = openraft::EntryPayload<Envelope, u64, Member>;
+pub(crate) type Payload = openraft::EntryPayload<Envelope, MemberId, Member>;
 /// Voters and learners.
-pub(crate) type Membership = openraft::Membership<u64, Member>;
+pub(crate) type Membership = openraft::Membership<MemberId, Member>;
 /// Voters and learners, and the log id of their entry.
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 
@@ -65,8 +66,8 @@ pub(crate) struct Member {
 
 impl Member {
     /// Members, by node id and address.
-    pub(crate) fn all(addresses: BTreeMap<u64, String>) -> BTreeMap<u64, Self> {
-        let member = |(id, addr): (u64, String)| (id, Self { addr: addr.into() });
+    pub(crate) fn all(addresses: BTreeMap<MemberId, String>) -> BTreeMap<MemberId, Self> {
+        let member = |(id, addr): (MemberId, String)| (id, Self { addr: addr.into() });
         addresses.into_iter().map(member).collect()
     }
 }

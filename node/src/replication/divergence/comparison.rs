@@ -11,6 +11,7 @@ use net::rt::{self, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::entry_checksums::{self, EntryChecksum};
+use crate::ids::{GroupId, MemberId};
 use crate::peer::{Message, PeerError};
 use crate::replication::{
     group::Group,
@@ -26,7 +27,7 @@ const HEARTBEATS: u32 = 20;
 #[derive(Debug, Serialize, Deserialize)]
 struct CompareRequest {
     /// The node that asks.
-    node: u64,
+    node: MemberId,
     points: Vec<DigestPoint>,
     /// The last entries applied before the restart, for a leader that this node has not compared yet.
     entries: Vec<EntryChecksum>,
@@ -56,9 +57,9 @@ pub(crate) struct LeaderProgress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DivergedReplica {
     /// The group.
-    pub group: u32,
+    pub group: GroupId,
     /// The other node.
-    pub node: u64,
+    pub node: MemberId,
     /// The first entry after which a difference was found.
     pub index: u64,
 }
@@ -68,7 +69,7 @@ pub(crate) struct Comparisons {
     transport: Arc<dyn Transport>,
     deadline: Duration,
     /// The last comparison with each replica, by group and node.
-    last: Mutex<BTreeMap<(u32, u64), Comparison>>,
+    last: Mutex<BTreeMap<(GroupId, MemberId), Comparison>>,
 }
 
 impl Comparisons {
@@ -80,18 +81,23 @@ impl Comparisons {
         }
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<(u32, u64), Comparison>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<(GroupId, MemberId), Comparison>> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks a node to compare its replica with the one here. `end`: also the last entries before this one.
-    pub(crate) async fn compare(&self, node: u64, group: &Group, end: Option<u64>) -> Result<Comparison, PeerError> {
+    pub(crate) async fn compare(
+        &self,
+        node: MemberId,
+        group: &Group,
+        end: Option<u64>,
+    ) -> Result<Comparison, PeerError> {
         let entries = match end {
             Some(end) => entry_checksums::last_before(&group.machine.log, end).await,
             None => Vec::new(),
         };
         let request = CompareRequest {
-            node: group.node_id,
+            node: group.member_id,
             points: group.machine.digests().to_send(),
             entries,
         };
@@ -116,7 +122,7 @@ impl Comparisons {
     }
 
     /// Remembers a comparison, and reports a replica that is found to differ.
-    pub(crate) fn note(&self, group: u32, node: u64, comparison: Comparison) {
+    pub(crate) fn note(&self, group: GroupId, node: MemberId, comparison: Comparison) {
         // Nothing in common proves nothing.
         if comparison.same.is_none() && comparison.differs.is_none() {
             return;
@@ -127,8 +133,8 @@ impl Comparisons {
         {
             tracing::error!(
                 event = "digest_differs",
-                group,
-                node,
+                group = group.0,
+                node = node.0,
                 index = difference.index,
                 "replicas have diverged: same applied entries, different state digests"
             );
@@ -167,7 +173,7 @@ fn leader_progress(group: &Group) -> Option<LeaderProgress> {
 /// Compares the groups that this node leads with their followers, until it is aborted.
 pub(crate) async fn run(groups: Vec<Arc<Group>>, comparisons: Arc<Comparisons>, heartbeat: Duration) {
     // How far each follower was compared. It is compared again when more is applied.
-    let mut compared: BTreeMap<(u32, u64), u64> = BTreeMap::new();
+    let mut compared: BTreeMap<(GroupId, MemberId), u64> = BTreeMap::new();
     loop {
         rt::sleep(heartbeat * HEARTBEATS).await;
         for group in &groups {
@@ -176,7 +182,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, comparisons: Arc<Comparisons>, 
                 continue;
             }
             let applied = group.machine.applied_lower_bound();
-            for node in group.voters().into_iter().filter(|node| *node != group.node_id) {
+            for node in group.voters().into_iter().filter(|node| *node != group.member_id) {
                 let key = (group.number, node);
                 if compared.get(&key) == Some(&applied) {
                     continue;
@@ -205,7 +211,14 @@ mod tests {
 
     struct NoTransport;
     impl Transport for NoTransport {
-        fn call(&self, _: u64, _: u8, _: u32, _: Vec<Bytes>, _: Duration) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+        fn call(
+            &self,
+            _: MemberId,
+            _: u8,
+            _: GroupId,
+            _: Vec<Bytes>,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
             Box::pin(pending())
         }
     }
@@ -223,15 +236,15 @@ mod tests {
             differs,
             ..Comparison::default()
         };
-        comparisons.note(3, 2, comparison(None, differs));
-        comparisons.note(3, 2, Comparison::default());
+        comparisons.note(GroupId(3), MemberId(2), comparison(None, differs));
+        comparisons.note(GroupId(3), MemberId(2), Comparison::default());
         let expected = DivergedReplica {
-            group: 3,
-            node: 2,
+            group: GroupId(3),
+            node: MemberId(2),
             index: 7,
         };
         assert_eq!(comparisons.diverged(), [expected]);
-        comparisons.note(3, 2, comparison(Some(9), None));
+        comparisons.note(GroupId(3), MemberId(2), comparison(Some(9), None));
         assert_eq!(comparisons.diverged(), []);
     }
 }

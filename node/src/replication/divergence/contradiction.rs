@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     adapter::{
         shapes::Shaped,
@@ -26,7 +27,7 @@ const ADVICE: &str = "The members have two histories: one of them was started fr
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("group {group}, entry {index}: {conflict}. {ADVICE}")]
 pub(crate) struct Contradiction {
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     /// The entry, or the last one committed here.
     pub(crate) index: u64,
     pub(crate) conflict: Conflict,
@@ -43,7 +44,11 @@ pub(crate) enum Conflict {
     Digest { ours: u64, theirs: u64 },
     /// The leader of a term.
     #[error("committed on this node in term {term} under leader {ours}, but node {theirs} leads in the same term")]
-    Leader { term: u64, ours: u64, theirs: u64 },
+    Leader {
+        term: u64,
+        ours: MemberId,
+        theirs: MemberId,
+    },
     /// How much is committed.
     #[error("already applied on this node, but the leader's commit index is {theirs}")]
     Committed { theirs: u64 },
@@ -63,7 +68,7 @@ impl StateMachine {
     ///
     /// # Errors
     /// The contradiction.
-    pub(crate) fn check_append(&self, payload: &Bytes) -> Result<Option<u64>, Contradiction> {
+    pub(crate) fn check_append(&self, payload: &Bytes) -> Result<Option<MemberId>, Contradiction> {
         // Before the vote is read: what a later leader has committed must not be compared with an earlier one.
         let applied = self.applied_lower_bound();
         // A damaged request is refused when all of it is decoded.

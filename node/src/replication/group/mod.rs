@@ -29,6 +29,7 @@ use openraft::errors::{self, Fatal, RaftError};
 use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
+use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     adapter::types::{Member, Types},
     applier::Applier,
@@ -57,7 +58,7 @@ pub enum Leader {
     /// Another node.
     Other {
         /// Which.
-        node: u64,
+        node: MemberId,
     },
     /// This node knows of none.
     Unknown,
@@ -73,8 +74,8 @@ pub(crate) struct HistoryCheck {
 
 /// One group.
 pub(crate) struct Group {
-    pub(crate) number: u32,
-    pub(crate) node_id: u64,
+    pub(crate) number: GroupId,
+    pub(crate) member_id: MemberId,
     pub(crate) raft: Raft<Types, Applier>,
     pub(crate) machine: Arc<StateMachine>,
     pub(crate) fatal: Arc<FatalLatch>,
@@ -122,9 +123,9 @@ impl Group {
         body_bytes: Arc<Semaphore>,
     ) -> Result<Arc<Self>, Fatal<Types>> {
         let raft_settings = &settings.raft;
-        let (number, node_id) = (machine.group, settings.node_id);
+        let (number, node_id) = (machine.group, settings.member_id);
         let network = Network {
-            node_id,
+            member_id: node_id,
             group: number,
             transport: transport.clone(),
             deadline: raft_settings.rpc_deadline,
@@ -160,7 +161,7 @@ impl Group {
         };
         let group = Arc::new(Self {
             number,
-            node_id,
+            member_id: node_id,
             raft,
             machine,
             fatal,
@@ -196,7 +197,7 @@ impl Group {
     }
 
     /// Gives the group its first members.
-    pub(crate) async fn initialize(&self, members: BTreeMap<u64, String>) -> Result<(), InitializeError> {
+    pub(crate) async fn initialize(&self, members: BTreeMap<MemberId, String>) -> Result<(), InitializeError> {
         match self.raft.initialize(Member::all(members)).await {
             Ok(()) | Err(RaftError::APIError(errors::InitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(error)) => Err(InitializeError::InvalidMembers {
@@ -209,7 +210,7 @@ impl Group {
     /// The leader, as far as this node knows.
     pub(crate) fn leader(&self) -> Leader {
         match self.raft.metrics().borrow_watched().current_leader {
-            Some(leader) if leader == self.node_id => Leader::ThisNode,
+            Some(leader) if leader == self.member_id => Leader::ThisNode,
             Some(node) => Leader::Other { node },
             None => Leader::Unknown,
         }
@@ -219,7 +220,7 @@ impl Group {
     pub(crate) fn leading_term(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        (metrics.current_leader == Some(self.node_id)).then_some(metrics.current_term)
+        (metrics.current_leader == Some(self.member_id)).then_some(metrics.current_term)
     }
 
     /// Waits until the entry of this index has been applied here.

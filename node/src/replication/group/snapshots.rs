@@ -134,7 +134,7 @@ impl Group {
         }
         tracing::warn!(
             event = "snapshot_postponed",
-            group = self.number,
+            group = self.number.0,
             "not enough disk space for a Raft snapshot; the leader will retry"
         );
         let mut pacing = self.snapshots.pacing();
@@ -169,7 +169,7 @@ impl Group {
         }
         self.snapshots.pacing().began = Some(rt::Instant::now());
         self.snapshots.begun.fetch_add(1, atomic::Ordering::Relaxed);
-        tracing::info!(group = self.number, applied = ?position.applied, "receiving a Raft snapshot");
+        tracing::info!(group = self.number.0, applied = ?position.applied, "receiving a Raft snapshot");
         let incoming = IncomingSnapshot::begin(&self.machine, piece.id, position);
         self.snapshots.keep(incoming);
         Ok(PieceReply::Next)
@@ -204,7 +204,7 @@ impl Group {
         self.snapshots.installed.fetch_add(1, atomic::Ordering::Relaxed);
         tracing::info!(
             event = "snapshot_installed",
-            group = self.number,
+            group = self.number.0,
             "Raft snapshot installed"
         );
         Ok(PieceReply::Done(installed.vote))

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use crate::ids::MemberId;
 use net::rt::{Instant, Mutex};
 
 /// After so many election timeouts without progress, a follower counts as stalled.
@@ -15,7 +16,7 @@ const TIMEOUTS: u32 = 10;
 /// The followers of a group that lack entries which freed space.
 pub(crate) struct StalledFollowers {
     pub(crate) election_timeout: Duration,
-    lags: Mutex<BTreeMap<u64, Lag>>,
+    lags: Mutex<BTreeMap<MemberId, Lag>>,
 }
 
 #[derive(Clone, Copy)]
@@ -36,10 +37,10 @@ impl StalledFollowers {
     }
 
     /// Records each responsive follower with the first entry that it lacks. Returns the last entry to purge for those that are stalled.
-    pub(crate) fn observe(&self, followers: &[(u64, u64)], freed_next: u64, now: Instant) -> Option<u64> {
+    pub(crate) fn observe(&self, followers: &[(MemberId, u64)], freed_next: u64, now: Instant) -> Option<u64> {
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
         let lagging = followers.iter().filter(|(_, next)| *next < freed_next);
-        let lag = |&(node, next): &(u64, u64)| {
+        let lag = |&(node, next): &(MemberId, u64)| {
             let unchanged = lags.get(&node).copied().filter(|lag| lag.next == next);
             let since = now;
             (
@@ -68,14 +69,14 @@ mod tests {
         let (stalled, start) = (StalledFollowers::new(Duration::from_secs(1)), Instant::now());
         let table: [(_, &[_], _, _); 8] = [
             // Second, followers, one past the last entry that freed space, the entry to purge.
-            (0, &[(2, 5)], 5, None),
-            (20, &[(2, 5)], 9, None),
-            (29, &[(2, 5)], 30, None),
-            (30, &[(2, 5), (3, 20)], 30, Some(8)),
+            (0, &[(MemberId(2), 5)], 5, None),
+            (20, &[(MemberId(2), 5)], 9, None),
+            (29, &[(MemberId(2), 5)], 30, None),
+            (30, &[(MemberId(2), 5), (MemberId(3), 20)], 30, Some(8)),
             // Progress, and an outage, restart the wait.
-            (31, &[(2, 6)], 30, None),
-            (40, &[(2, 6), (3, 20)], 30, None),
-            (41, &[(2, 6)], 30, Some(29)),
+            (31, &[(MemberId(2), 6)], 30, None),
+            (40, &[(MemberId(2), 6), (MemberId(3), 20)], 30, None),
+            (41, &[(MemberId(2), 6)], 30, Some(29)),
             (42, &[], 30, None),
         ];
         for (second, followers, freed_next, expected) in table {

@@ -8,18 +8,19 @@ use serde::Serialize;
 
 use super::Group;
 use crate::identity::numbers;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::adapter::types::LogId;
 
 /// Status of a group on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupStatus {
     /// Its number.
-    pub group: u32,
+    pub group: GroupId,
     /// Leader, Follower, Candidate, Learner or Shutdown.
     pub role: &'static str,
     /// The leader, if this node knows of one.
     #[serde(serialize_with = "numbers::optional")]
-    pub leader: Option<u64>,
+    pub leader: Option<MemberId>,
     /// The term this node is in.
     pub term: u64,
     /// Whether a quorum granted its vote in that term.
@@ -28,7 +29,7 @@ pub struct GroupStatus {
     pub saved_vote: Option<SavedVote>,
     /// The voters.
     #[serde(serialize_with = "numbers::all")]
-    pub voters: Vec<u64>,
+    pub voters: Vec<MemberId>,
     /// The last entry of the log.
     pub last_log: Option<EntryId>,
     /// The last entry known to be committed.
@@ -56,7 +57,7 @@ pub struct SavedVote {
     pub term: u64,
     /// The candidate.
     #[serde(serialize_with = "numbers::one")]
-    pub voted_for: u64,
+    pub voted_for: MemberId,
     /// Whether a quorum granted it.
     pub committed: bool,
 }
@@ -92,7 +93,7 @@ impl Group {
         let metrics = metrics.borrow_watched();
         // `voter_ids` would allocate a set each time.
         let configs = metrics.membership_config.membership().get_joint_config();
-        let mut voters: Vec<u64> = configs.iter().flatten().copied().collect();
+        let mut voters: Vec<MemberId> = configs.iter().flatten().copied().collect();
         voters.sort_unstable();
         voters.dedup();
         GroupStatus {

@@ -8,6 +8,7 @@ use std::io;
 use bytes::Bytes;
 
 use super::Groups;
+use crate::ids::GroupId;
 use crate::keys::{Location, ObjectLocation};
 use crate::replication::{
     adapter::types::Entry,
@@ -100,7 +101,7 @@ impl Groups {
     ///
     /// # Errors
     /// If the index fails.
-    pub async fn inventory(&self, group: u32) -> io::Result<Inventory> {
+    pub async fn inventory(&self, group: GroupId) -> io::Result<Inventory> {
         let view = SnapshotView::take(self.group(group).machine.clone(), PAGE)?;
         let mut inventory = Inventory {
             streams: Vec::new(),
@@ -130,7 +131,7 @@ impl Groups {
     ///
     /// # Errors
     /// If the index fails.
-    pub async fn back_up_state(&self, group: u32, piece_bytes: usize) -> io::Result<Option<StateBackup>> {
+    pub async fn back_up_state(&self, group: GroupId, piece_bytes: usize) -> io::Result<Option<StateBackup>> {
         let pieces = Pieces::new(self.group(group).machine.clone(), piece_bytes)?;
         let at = pieces.position().applied.map(entry_id);
         Ok(at.map(|at| StateBackup { pieces, at }))
@@ -138,20 +139,20 @@ impl Groups {
 
     /// The last entry applied here.
     #[must_use]
-    pub fn applied(&self, group: u32) -> Option<EntryId> {
+    pub fn applied(&self, group: GroupId) -> Option<EntryId> {
         self.group(group).machine.state().position.applied.map(entry_id)
     }
 
     /// Keeps the entries from this one on in the log of a group until they are backed up, as far as `raft.hold_bytes` allows. `None`:
     /// this node doesn't back up the group, or not by its log.
-    pub fn retain_log_from(&self, group: u32, entry: Option<u64>) {
+    pub fn retain_log_from(&self, group: GroupId, entry: Option<u64>) {
         let retention = &self.group(group).machine.retention;
         retention.set_backup_from(entry.unwrap_or(u64::MAX));
     }
 
     /// Whether the log of a group has this entry, or will have it.
     #[must_use]
-    pub fn log_contains(&self, group: u32, entry: u64) -> bool {
+    pub fn log_contains(&self, group: GroupId, entry: u64) -> bool {
         self.group(group).machine.log.state().first <= entry
     }
 
@@ -159,7 +160,7 @@ impl Groups {
     ///
     /// # Errors
     /// If they cannot be read.
-    pub async fn back_up_log(&self, group: u32, from: u64, bytes: usize) -> io::Result<Vec<LoggedEntry>> {
+    pub async fn back_up_log(&self, group: GroupId, from: u64, bytes: usize) -> io::Result<Vec<LoggedEntry>> {
         let machine = &self.group(group).machine;
         let to = codec::next_index(machine.state().position.applied);
         if from >= to || from < machine.log.state().first {

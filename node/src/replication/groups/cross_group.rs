@@ -55,14 +55,14 @@ impl Groups {
     /// # Errors
     /// If the index fails.
     pub fn cross_group_state(&self) -> io::Result<Vec<CrossGroupState>> {
-        let groups = (0..self.count()).map(|group| self.view(group).cross_group_state());
+        let groups = self.ids().map(|group| self.view(group).cross_group_state());
         let mut groups = groups.collect::<io::Result<Vec<CrossGroupState>>>()?;
         let streams = groups.iter().flat_map(|state| state.streams.values());
         let sources = streams.filter_map(|row| Some(row.base.as_ref()?.source.clone()));
         for source in sources.collect::<Vec<StreamName>>() {
             let group = group_of(&source, self.count());
             if let Some(row) = self.view(group).row(&source)? {
-                let streams = &mut groups[group as usize].streams;
+                let streams = &mut groups[group.index()].streams;
                 streams.entry(source).or_insert_with(|| StreamRow::clone(&row));
             }
         }

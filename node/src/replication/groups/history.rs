@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::Groups;
+use crate::ids::MemberId;
 use crate::replication::{
     divergence::{
         comparison::{Comparison, DivergedReplica},
@@ -19,7 +20,7 @@ impl Groups {
     ///
     /// # Errors
     /// The contradiction, after which the node ends.
-    pub(super) async fn check_history(&self, group: &Group, leader: u64) -> Result<(), GroupError> {
+    pub(super) async fn check_history(&self, group: &Group, leader: MemberId) -> Result<(), GroupError> {
         let checked = self.ask_leader(group, leader).await;
         checked.map_err(|contradiction| self.stop_for_good(contradiction))
     }
@@ -38,7 +39,7 @@ impl Groups {
 
     /// Asks a leader, once, to compare what this node had applied before its start. The ids of entries don't suffice: a node whose disk was
     /// set back may lead again in a term in which it led before.
-    async fn ask_leader(&self, group: &Group, leader: u64) -> Result<(), Contradiction> {
+    async fn ask_leader(&self, group: &Group, leader: MemberId) -> Result<(), Contradiction> {
         let is_done = &group.history.is_done;
         if is_done.load(Ordering::Relaxed) {
             return Ok(());
@@ -108,7 +109,7 @@ impl Groups {
         let reason = contradiction.to_string();
         tracing::error!(
             event = "history_contradicted",
-            group = contradiction.group,
+            group = contradiction.group.0,
             index = contradiction.index,
             "the leader's log conflicts with entries committed on this node"
         );

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::Groups;
+use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location, number};
 use crate::replication::group::{Group, PROPOSALS};
 use crate::replication::read::view::GroupView;
@@ -189,7 +190,7 @@ impl Groups {
             ),
             (
                 "bytes of proposals",
-                (self.shared.settings.body_permits() - self.group(0).body_bytes.available_permits()) as u64,
+                (self.shared.settings.body_permits() - self.group(GroupId(0)).body_bytes.available_permits()) as u64,
             ),
             ("reads waiting for a read index", sum(Group::waiting_reads)),
         ]
@@ -197,7 +198,7 @@ impl Groups {
 
     /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion would collect it.
     #[must_use]
-    pub fn has_unscheduled_garbage(&self, group: u32) -> bool {
+    pub fn has_unscheduled_garbage(&self, group: GroupId) -> bool {
         let state = self.group(group).machine.state();
         !state.has_garbage && next_streams(&state).is_ok_and(|streams| !streams.is_empty())
     }
@@ -208,13 +209,13 @@ impl Groups {
     /// # Errors
     /// If the index can't be read.
     pub fn leftover(&self) -> io::Result<Option<String>> {
-        for group in 0..self.count() {
+        for group in self.ids() {
             if let Some(leftover) = self.view(group).leftover()? {
                 return Ok(Some(leftover));
             }
         }
         let segments = self.journal().segments().into_iter().filter(|segment| segment.sealed);
-        let is_needed = |segment| (0..self.count()).any(|group| self.view(group).machine.needs_segment(segment));
+        let is_needed = |segment| self.ids().any(|group| self.view(group).machine.needs_segment(segment));
         let unused = segments.map(|segment| segment.id).find(|segment| !is_needed(*segment));
         Ok(unused.map(|segment| format!("unreferenced journal segment {segment}")))
     }

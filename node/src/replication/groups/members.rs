@@ -5,28 +5,29 @@ use std::collections::BTreeSet;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Groups;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::membership::{MembersStatus, WantedMembers};
 
 impl Groups {
     /// Takes one step towards the members that are wanted, if this node leads the group. `None`: it doesn't.
-    pub async fn change_members(&self, group: u32, wanted: &WantedMembers) -> Option<MembersStatus> {
+    pub async fn change_members(&self, group: GroupId, wanted: &WantedMembers) -> Option<MembersStatus> {
         self.group(group).change_members(wanted, self.answer_age_max()).await
     }
 
     /// Whether a group has the members that are wanted, as far as this node has applied its log.
     #[must_use]
-    pub fn are_members_as_wanted(&self, group: u32, wanted: &WantedMembers) -> bool {
+    pub fn are_members_as_wanted(&self, group: GroupId, wanted: &WantedMembers) -> bool {
         let (voters, all) = self.applied_members(group);
         wanted.are_met_by(&voters, &all)
     }
 
     /// The id of this node as a member of the groups.
-    pub(crate) fn member_id(&self) -> u64 {
-        self.shared.settings.node_id
+    pub(crate) fn member_id(&self) -> MemberId {
+        self.shared.settings.member_id
     }
 
     /// The voters of a group by the last membership entry in this node's log: one set, or two in a joint configuration.
-    pub(crate) fn voter_sets(&self, group: u32) -> Vec<BTreeSet<u64>> {
+    pub(crate) fn voter_sets(&self, group: GroupId) -> Vec<BTreeSet<MemberId>> {
         let metrics = self.group(group).raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_joint_config().clone()
@@ -34,7 +35,7 @@ impl Groups {
 
     /// The members of a group as this node has applied them: sets of voters, and all.
     #[must_use]
-    pub fn applied_members(&self, group: u32) -> (Vec<BTreeSet<u64>>, BTreeSet<u64>) {
+    pub fn applied_members(&self, group: GroupId) -> (Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>) {
         let state = self.group(group).machine.state();
         let membership = state.position.membership.membership();
         (

@@ -36,6 +36,7 @@ use storage::journal::Journal;
 use tokio::sync::{Notify, OnceCell};
 
 use crate::cluster::{ClusterMembership, GroupBootstrap};
+use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     divergence::{comparison::Comparisons, contradiction::Contradiction},
     fatal::FatalLatch,
@@ -84,12 +85,17 @@ impl Groups {
         self.shared.groups.len() as u32
     }
 
+    /// All groups, in order.
+    pub fn ids(&self) -> impl DoubleEndedIterator<Item = GroupId> + ExactSizeIterator + Clone + use<> {
+        GroupId::all(self.count())
+    }
+
     pub(in crate::replication) fn all(&self) -> &[Arc<Group>] {
         &self.shared.groups
     }
 
-    pub(in crate::replication) fn group(&self, group: u32) -> &Arc<Group> {
-        &self.shared.groups[group as usize % self.shared.groups.len()]
+    pub(in crate::replication) fn group(&self, group: GroupId) -> &Arc<Group> {
+        &self.shared.groups[group.index() % self.shared.groups.len()]
     }
 
     /// The ticks of heartbeats, with which other periodic checks of this node run.
@@ -99,19 +105,19 @@ impl Groups {
 
     /// The leader of a group, as far as this node knows.
     #[must_use]
-    pub fn leader(&self, group: u32) -> Leader {
+    pub fn leader(&self, group: GroupId) -> Leader {
         self.group(group).leader()
     }
 
     /// The term in which this node leads a group, if it does, as far as it knows.
     #[must_use]
-    pub fn leading_term(&self, group: u32) -> Option<u64> {
+    pub fn leading_term(&self, group: GroupId) -> Option<u64> {
         self.group(group).leading_term()
     }
 
     /// The time that this node, as the leader of the group, would stamp on a command now, in Unix milliseconds.
     #[must_use]
-    pub fn now_ms(&self, group: u32) -> u64 {
+    pub fn now_ms(&self, group: GroupId) -> u64 {
         self.group(group).now_ms(self.shared.clock.now_ms())
     }
 
@@ -125,7 +131,7 @@ impl Groups {
     ///
     /// # Errors
     /// When there is no outcome; see [`ProposeError`].
-    pub async fn propose(&self, group: u32, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
+    pub async fn propose(&self, group: GroupId, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
         let now_ms = self.shared.clock.now_ms();
         self.group(group).propose(command, now_ms, deadline).await
     }
@@ -135,13 +141,13 @@ impl Groups {
     ///
     /// # Errors
     /// When the log did not take it; see [`ProposeError`].
-    pub(crate) async fn submit(&self, group: u32, command: Command) -> Result<Proposal, ProposeError> {
+    pub(crate) async fn submit(&self, group: GroupId, command: Command) -> Result<Proposal, ProposeError> {
         self.group(group).submit(command, self.shared.clock.now_ms()).await
     }
 
     /// The state of a group on this node, for reading.
     #[must_use]
-    pub fn view(&self, group: u32) -> GroupView {
+    pub fn view(&self, group: GroupId) -> GroupView {
         GroupView {
             machine: self.group(group).machine.clone(),
         }
@@ -225,14 +231,14 @@ impl Groups {
 }
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: u32) -> BoxFuture<'_, Result<bool, crate::cluster::GroupError>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, crate::cluster::GroupError>> {
         Box::pin(async move { Ok(self.group(group).is_initialized().await?) })
     }
 
     fn initialise(
         &self,
-        group: u32,
-        members: BTreeMap<u64, String>,
+        group: GroupId,
+        members: BTreeMap<MemberId, String>,
     ) -> BoxFuture<'_, Result<(), crate::cluster::GroupError>> {
         Box::pin(async move { Ok(self.group(group).initialize(members).await?) })
     }

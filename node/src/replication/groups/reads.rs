@@ -7,6 +7,7 @@ use net::rt::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Groups;
+use crate::ids::GroupId;
 use crate::replication::{
     error::{GroupError, ReadIndexError},
     group::Leader,
@@ -17,18 +18,18 @@ impl Groups {
     ///
     /// # Errors
     /// If this node does not lead, or no majority confirmed that in time.
-    pub async fn read_index(&self, group: u32, deadline: Instant) -> Result<u64, ReadIndexError> {
+    pub async fn read_index(&self, group: GroupId, deadline: Instant) -> Result<u64, ReadIndexError> {
         self.group(group).read_index(deadline).await
     }
 
     /// Whether a local read may be answered from this node's state: not before a new member has caught up for the first time.
     #[must_use]
-    pub fn serves_local_reads(&self, group: u32) -> bool {
+    pub fn serves_local_reads(&self, group: GroupId) -> bool {
         self.group(group).has_caught_up.load(Ordering::Relaxed)
     }
 
     /// Notes that this node has applied what was committed a moment ago.
-    pub fn note_caught_up(&self, group: u32) {
+    pub fn note_caught_up(&self, group: GroupId) {
         self.group(group).has_caught_up.store(true, Ordering::Relaxed);
     }
 
@@ -36,7 +37,7 @@ impl Groups {
     ///
     /// # Errors
     /// If the node has failed.
-    pub async fn wait_applied(&self, group: u32, index: u64) -> Result<(), GroupError> {
+    pub async fn wait_applied(&self, group: GroupId, index: u64) -> Result<(), GroupError> {
         // A failed node may have applied an entry that is not the group's.
         if let Some(reason) = self.shared.fatal.reason() {
             return Err(GroupError::Failed { reason });
@@ -50,27 +51,27 @@ impl Groups {
 
     /// In which term this node was last confirmed as the leader of a group, and when the reads had asked for that. For the simulator.
     #[must_use]
-    pub fn last_confirmed(&self, group: u32) -> Option<(u64, Instant)> {
+    pub fn last_confirmed(&self, group: GroupId) -> Option<(u64, Instant)> {
         self.group(group).last_confirmed()
     }
 
     /// Until when this node gives no vote in a group, because a leader may rely on that. For the simulator.
     #[must_use]
-    pub fn promised_until(&self, group: u32) -> Instant {
+    pub fn promised_until(&self, group: GroupId) -> Instant {
         let (group, promise) = (self.group(group), self.shared.settings.raft.election_min);
         let heard = group.last_heard.get();
         heard.map_or(group.votes_from, |heard| group.votes_from.max(heard + promise))
     }
 
     /// How long ago this node last heard from the leader of a group or, as the leader, from a quorum.
-    pub(crate) fn time_since_contact(&self, group: u32) -> Duration {
+    pub(crate) fn time_since_contact(&self, group: GroupId) -> Duration {
         let heard = self.group(group).last_heard.get();
         let since_leader = heard.map_or(Duration::ZERO, |heard| heard.elapsed());
         since_leader.max(self.time_since_quorum(group))
     }
 
     /// How long ago a quorum last answered this node as the leader of a group. Zero if it doesn't lead, or is the only voter.
-    pub(crate) fn time_since_quorum(&self, group: u32) -> Duration {
+    pub(crate) fn time_since_quorum(&self, group: GroupId) -> Duration {
         let metrics = self.group(group).raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_alone = metrics.membership_config.membership().voter_ids().count() <= 1;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::Groups;
+use crate::ids::GroupId;
 use crate::peer::{Message, NotExecuted};
 use crate::replication::error::{GroupError, RequestError};
 
@@ -11,8 +12,8 @@ impl Groups {
     ///
     /// # Errors
     /// If the request is rejected. It had no effect then.
-    pub async fn respond(&self, message: Message, group: u32, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
-        if group >= self.count() {
+    pub async fn respond(&self, message: Message, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+        if group.0 >= self.count() {
             return Err(RequestError::NoSuchGroup(group).into());
         }
         if let Some(reason) = self.shared.fatal.reason() {
@@ -33,7 +34,7 @@ impl Groups {
     }
 
     /// TRANSITIONAL
-    pub async fn handle(&self, kind: u8, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
+    pub async fn handle(&self, kind: u8, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, String> {
         let message = Message::try_from(kind).map_err(|error| error.0)?;
         self.respond(message, group, payload).await.map_err(|error| error.0)
     }

@@ -16,6 +16,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 
 use super::Groups;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     adapter::types::{Entry, Envelope, LogId, Member, Membership, Payload, StoredMembership, Vote, log_id},
     error::{GroupError, ReceiveError},
@@ -29,7 +30,7 @@ use crate::replication::{
 use crate::stream::{BadFormat, Command};
 
 /// The id of the leader that replays a backup. No node has it.
-const REPLAY_LEADER: u64 = 0;
+const REPLAY_LEADER: MemberId = MemberId(0);
 
 /// Bytes of entries replayed at once.
 const BATCH_BYTES: usize = 1 << 20;
@@ -109,7 +110,7 @@ pub struct Restoration {
 impl Groups {
     /// Whether a group has members, so that it is completely restored.
     #[must_use]
-    pub fn has_members(&self, group: u32) -> bool {
+    pub fn has_members(&self, group: GroupId) -> bool {
         let metrics = self.group(group).raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().voter_ids().next().is_some()
@@ -117,7 +118,7 @@ impl Groups {
 
     /// Begins to restore a group, in a term that must be higher than all terms of the lost cluster.
     #[must_use]
-    pub fn restoration(&self, group: u32, term: u64) -> Restoration {
+    pub fn restoration(&self, group: GroupId, term: u64) -> Restoration {
         Restoration::new(
             self.group(group).clone(),
             Vote::new_committed(term, REPLAY_LEADER),
@@ -128,7 +129,7 @@ impl Groups {
     /// Begins to continue the log that this node has of a group, all of which is then committed. The term must be higher than
     /// [`Groups::highest_term`].
     #[must_use]
-    pub fn restoration_after_log(&self, group: u32, term: u64) -> Restoration {
+    pub fn restoration_after_log(&self, group: GroupId, term: u64) -> Restoration {
         let group = self.group(group).clone();
         let last = group.machine.log.state().last();
         Restoration::new(group, Vote::new_committed(term, REPLAY_LEADER), last)
@@ -136,13 +137,13 @@ impl Groups {
 
     /// The last entry of a group's log on this node.
     #[must_use]
-    pub fn last_entry(&self, group: u32) -> Option<EntryId> {
+    pub fn last_entry(&self, group: GroupId) -> Option<EntryId> {
         self.group(group).machine.log.state().last().map(entry_id)
     }
 
     /// The highest term of a group that this node has seen.
     #[must_use]
-    pub fn highest_term(&self, group: u32) -> u64 {
+    pub fn highest_term(&self, group: GroupId) -> u64 {
         let voted = self
             .group(group)
             .machine
@@ -155,17 +156,17 @@ impl Groups {
 
     /// Whether this node is the only member of a group.
     #[must_use]
-    pub fn is_only_member(&self, group: u32) -> bool {
+    pub fn is_only_member(&self, group: GroupId) -> bool {
         let group = self.group(group);
         let metrics = group.raft.metrics();
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership().nodes();
-        members.map(|(member, _)| *member).eq([group.node_id])
+        members.map(|(member, _)| *member).eq([group.member_id])
     }
 
     /// Resumes the restore of a group for which all of the backup was replayed before this node stopped. `None`: not all was.
     #[must_use]
-    pub fn resume_restoration(&self, group: u32) -> Option<Restoration> {
+    pub fn resume_restoration(&self, group: GroupId) -> Option<Restoration> {
         let group = self.group(group).clone();
         let (vote, last) = {
             let log = group.machine.log.state();
@@ -311,7 +312,7 @@ impl Restoration {
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn members(mut self, members: BTreeMap<u64, String>) -> Result<(), String> {
+    pub async fn members(mut self, members: BTreeMap<MemberId, String>) -> Result<(), String> {
         let members = Member::all(members);
         let voters = members.keys().copied().collect();
         let membership = Membership::new(vec![voters], members).map_err(|error| ReplayError::InvalidMembers {

@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 
 use super::Groups;
+use crate::ids::{GroupId, MemberId};
 use crate::peer::Message;
 use crate::replication::{
     adapter::{
@@ -41,7 +42,7 @@ struct WatchedGroup {
 
 impl LeaderChanges {
     /// Waits for a change, and returns its group. Several changes before the next call count as one.
-    pub async fn changed(&mut self) -> u32 {
+    pub async fn changed(&mut self) -> GroupId {
         let groups = &mut self.0.0;
         let ((), place, _) = select_all(groups.iter_mut().map(|watched| Box::pin(watched.server_changed()))).await;
         groups[place].group.number
@@ -51,7 +52,7 @@ impl LeaderChanges {
 impl StatusChanges {
     /// Waits for a change, and returns its group. Several changes before the next call count as one. The first call counts all since the
     /// start.
-    pub async fn changed(&mut self) -> u32 {
+    pub async fn changed(&mut self) -> GroupId {
         let ((), place, _) = select_all(self.0.iter_mut().map(|watched| Box::pin(watched.changed()))).await;
         self.0[place].group.number
     }
@@ -101,13 +102,13 @@ impl Groups {
 
     /// The status of one group.
     #[must_use]
-    pub fn status_of(&self, group: u32) -> GroupStatus {
+    pub fn status_of(&self, group: GroupId) -> GroupStatus {
         self.group(group).status()
     }
 
     /// The last entry that another member has acknowledged to this node, if it leads the group.
     #[must_use]
-    pub fn acknowledged(&self, group: u32, member: u64) -> Option<EntryId> {
+    pub fn acknowledged(&self, group: GroupId, member: MemberId) -> Option<EntryId> {
         let metrics = self.group(group).raft.metrics();
         let metrics = metrics.borrow_watched();
         let last = *metrics.replication.as_ref()?.get(&member)?;
@@ -115,14 +116,14 @@ impl Groups {
     }
 
     /// How many entries of a group its leader has reported as committed, whether or not this node has them.
-    pub(crate) fn committed_entries(&self, group: u32) -> u64 {
+    pub(crate) fn committed_entries(&self, group: GroupId) -> u64 {
         next_index(self.group(group).raft.metrics().borrow_watched().cluster_committed)
     }
 
     /// One past the last entry in the log of another member. `None`: it did not respond.
     ///
     /// Asks by a pre-vote that cannot succeed: every version responds to that with the end of its log, and changes nothing.
-    pub(crate) async fn log_entries_of(&self, group: u32, member: u64, timeout: Duration) -> Option<u64> {
+    pub(crate) async fn log_entries_of(&self, group: GroupId, member: MemberId, timeout: Duration) -> Option<u64> {
         let request = VoteRequest {
             vote: Vote::new(0, self.member_id()),
             last_log_id: None,
@@ -138,14 +139,14 @@ impl Groups {
 
     /// The entry at this index, if the log of the group has it.
     #[must_use]
-    pub fn log_entry(&self, group: u32, index: u64) -> Option<EntryId> {
+    pub fn log_entry(&self, group: GroupId, index: u64) -> Option<EntryId> {
         let log = self.group(group).machine.log.state();
         log.slot(index).map(|slot| EntryId { term: slot.term, index })
     }
 
     /// Among the last `count` entries of a log, the first two whose terms fall. A valid log has none.
     #[must_use]
-    pub fn term_regression(&self, group: u32, count: u64) -> Option<(EntryId, EntryId)> {
+    pub fn term_regression(&self, group: GroupId, count: u64) -> Option<(EntryId, EntryId)> {
         let log = self.group(group).machine.log.state();
         let mut entries = log
             .last_slots(count)

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use net::rt::{self, Instant};
 
 use super::Groups;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::group::{Group, Leader};
 
 /// How often a transfer is checked for success.
@@ -18,19 +19,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Unavailable {
     /// They are shutting down, have ended, or their disks take no writes: they lead no group.
-    pub gone: BTreeSet<u64>,
+    pub gone: BTreeSet<MemberId>,
     /// Their disks were stalled or nearly full not long ago, or have corrupt records: they lead only if there is no other node.
-    pub recovering: BTreeSet<u64>,
+    pub recovering: BTreeSet<MemberId>,
     /// Their disks are nearly full: they lead only if a node that cannot lead at all has no other successor.
-    pub full: BTreeSet<u64>,
+    pub full: BTreeSet<MemberId>,
 }
 
 impl Groups {
     /// The best member to take over a group from this node.
-    fn successor(&self, group: &Group, unavailable: &Unavailable) -> Option<u64> {
+    fn successor(&self, group: &Group, unavailable: &Unavailable) -> Option<MemberId> {
         let answer_age_max = self.answer_age_max();
         let candidates = group.voters_in_turn().into_iter().filter(|node| {
-            *node != group.node_id && !unavailable.gone.contains(node) && group.is_up_to_date(*node, answer_age_max)
+            *node != group.member_id && !unavailable.gone.contains(node) && group.is_up_to_date(*node, answer_age_max)
         });
         // `false` is less than `true`, and of equal ones the first is taken.
         candidates.min_by_key(|node| (unavailable.full.contains(node), unavailable.recovering.contains(node)))
@@ -41,13 +42,13 @@ impl Groups {
     }
 
     /// Sets which member is to lead a group whenever it can: see [`Groups::balance`]. `None`: any.
-    pub fn prefer_leader(&self, group: u32, member: Option<u64>) {
+    pub fn prefer_leader(&self, group: GroupId, member: Option<MemberId>) {
         let preferred = &self.group(group).preferred_leader;
-        preferred.store(member.unwrap_or(u64::MAX), Ordering::Relaxed);
+        preferred.store(member.map_or(u64::MAX, |member| member.0), Ordering::Relaxed);
     }
 
     /// Transfers the leadership of one group.
-    pub async fn transfer_leader(&self, group: u32, to: u64) {
+    pub async fn transfer_leader(&self, group: GroupId, to: MemberId) {
         self.group(group).transfer(to).await;
     }
 
@@ -57,7 +58,8 @@ impl Groups {
         let mut last_try = None;
         loop {
             let unavailable = unavailable();
-            let could_lead = |node: &u64| *node != self.shared.settings.node_id && !unavailable.gone.contains(node);
+            let could_lead =
+                |node: &MemberId| *node != self.shared.settings.member_id && !unavailable.gone.contains(node);
             let left: Vec<&Arc<Group>> = self
                 .led_here()
                 .filter(|group| group.voters().iter().any(could_lead))
@@ -93,7 +95,7 @@ impl Groups {
     }
 
     /// Transfers a group that this node leads to a member with free space, if there is one, without waiting.
-    pub(crate) fn transfer_to_free_space(&self, group: u32, unavailable: &Unavailable) {
+    pub(crate) fn transfer_to_free_space(&self, group: GroupId, unavailable: &Unavailable) {
         let group = self.group(group);
         let successor = self.successor(group, unavailable);
         if let Some(successor) = successor.filter(|node| !unavailable.full.contains(node)) {
@@ -112,7 +114,7 @@ impl Groups {
             let is_available = [&unavailable.gone, &unavailable.recovering, &unavailable.full]
                 .iter()
                 .all(|nodes| !nodes.contains(&preferred));
-            if preferred != group.node_id && is_available && group.is_up_to_date(preferred, answer_age_max) {
+            if preferred != group.member_id && is_available && group.is_up_to_date(preferred, answer_age_max) {
                 group.transfer(preferred).await;
                 return true;
             }

@@ -129,7 +129,7 @@ impl Group {
             Leader::ThisNode | Leader::Unknown => None,
         };
         let voters = self.voters_in_turn();
-        let place = voters.iter().position(|node| *node == self.node_id);
+        let place = voters.iter().position(|node| *node == self.member_id);
         let place = place.or_else(|| self.is_committed_voter().then_some(voters.len()))?;
         let rank = voters[..place].iter().filter(|node| Some(**node) != leader).count() as u32;
         let is_candidate = self.raft.metrics().borrow_watched().state == ServerState::Candidate;
@@ -151,7 +151,7 @@ impl Group {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut voters = metrics.committed_membership_config.membership().voter_ids();
-        voters.any(|voter| voter == self.node_id)
+        voters.any(|voter| voter == self.member_id)
     }
 
     /// Starts a pre-vote, and an election if that succeeds. `false`: the group's queue is full, this node gives no votes yet, or its disk

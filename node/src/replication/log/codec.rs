@@ -159,6 +159,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::ids::MemberId;
     use crate::replication::adapter::types::Member;
 
     fn encoded(entry: &Entry) -> Bytes {
@@ -170,8 +171,11 @@ mod tests {
     }
 
     fn membership() -> Membership {
-        let members = BTreeMap::from([(1, Member { addr: "a:1".into() }), (2, Member { addr: "b:2".into() })]);
-        Membership::new(vec![BTreeSet::from([1, 2])], members).unwrap()
+        let members = BTreeMap::from([
+            (MemberId(1), Member { addr: "a:1".into() }),
+            (MemberId(2), Member { addr: "b:2".into() }),
+        ]);
+        Membership::new(vec![BTreeSet::from([1, 2].map(MemberId))], members).unwrap()
     }
 
     /// Golden: these bytes are on disks.
@@ -198,7 +202,7 @@ mod tests {
 
     #[test]
     fn votes_keep_the_format_of_the_first_release() {
-        let vote = Vote::new_committed(7, 3);
+        let vote = Vote::new_committed(7, MemberId(3));
         assert_eq!(hex(&encode_vote(&vote)), "0107010301");
         assert_eq!(decode_vote(&encode_vote(&vote)), Ok(vote));
         assert!(decode_vote(&[]).is_err());

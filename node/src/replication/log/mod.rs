@@ -26,6 +26,7 @@ use net::rt::{Mutex, MutexGuard};
 use storage::journal::{Extent, Journal, Record, RecordKind, RecordLocation};
 use tokio::sync::Notify;
 
+use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 use crate::replication::suspects::Suspects;
 use codec::next_index;
@@ -40,7 +41,7 @@ pub(crate) struct GroupLog {
 }
 
 pub(crate) struct Shared {
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     pub(crate) journal: Journal,
     /// Bytes of the newest entries that are kept in memory.
     cache_bytes: usize,
@@ -62,7 +63,7 @@ struct Synced {
 
 impl GroupLog {
     /// A recovered log. Up to `cache_bytes` of its newest entries are kept in memory.
-    pub(crate) fn new(group: u32, journal: Journal, cache_bytes: usize, state: GroupLogState) -> Self {
+    pub(crate) fn new(group: GroupId, journal: Journal, cache_bytes: usize, state: GroupLogState) -> Self {
         let shared = Shared {
             group,
             journal,
@@ -211,7 +212,7 @@ impl GroupLog {
     fn record(&self, kind: RecordKind, id: LogId, payload: Vec<Bytes>) -> Record {
         Record {
             kind,
-            group: self.shared.group,
+            group: self.shared.group.0,
             index: id.index,
             term: id.leader_id.term,
             payload,

@@ -162,7 +162,7 @@ impl RaftLogReader<Types> for LogReader {
             Err(_) if purged => Ok(Vec::new()),
             // An error would stop openraft, and so the node.
             Err(error) => {
-                tracing::debug!(group = self.log.shared.group, start, %error, "cannot read entries for a follower");
+                tracing::debug!(group = self.log.shared.group.0, start, %error, "cannot read entries for a follower");
                 self.log.report_unreadable_entry(start);
                 Ok(Vec::new())
             }

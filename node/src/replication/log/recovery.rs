@@ -11,20 +11,21 @@ use storage::journal::{Corruption, CorruptionKind, JournalError, Position, Recor
 
 use super::codec::{body_len, decode_entry, decode_vote, next_index};
 use super::state::{GroupLogState, Slot};
+use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 use crate::stream::BadFormat;
 
 /// The logs of all groups, as far as the journal was read.
 #[derive(Default)]
 pub(crate) struct Recovery {
-    groups: BTreeMap<u32, GroupLogState>,
+    groups: BTreeMap<GroupId, GroupLogState>,
     entries: u64,
     error: Option<BadFormat>,
     corruptions: Vec<Corruption>,
     /// The latest gap of corrupt headers.
     gap: Option<Position>,
     /// By group: the latest gap that it has a later record than, and the index below which its entries are from before that gap.
-    uncertain: BTreeMap<u32, (Position, u64)>,
+    uncertain: BTreeMap<GroupId, (Position, u64)>,
 }
 
 impl Recovery {
@@ -44,8 +45,8 @@ impl Recovery {
                     body_len: 0,
                     ticket: 0,
                 };
-                self.note_replaced(record.group, record.index);
-                let log = self.groups.entry(record.group).or_default();
+                self.note_replaced(GroupId(record.group), record.index);
+                let log = self.groups.entry(GroupId(record.group)).or_default();
                 log.recover_entry(record.index, slot);
             }
             CorruptionKind::Gap => self.gap = Some(corruption.extent.from),
@@ -60,7 +61,7 @@ impl Recovery {
 
     /// Notes a record that replaces or removes the entries of a group from this index on. After a gap, the journal's checkpoint has one
     /// for every group.
-    fn note_replaced(&mut self, group: u32, from: u64) {
+    fn note_replaced(&mut self, group: GroupId, from: u64) {
         let Some(gap) = self.gap else { return };
         let known = self.uncertain.get(&group).filter(|(known, _)| *known == gap);
         let below = known.map_or(from, |(_, below)| from.min(*below));
@@ -74,7 +75,7 @@ impl Recovery {
     /// [`JournalError::Damaged`] if the index lacks some of them.
     pub(crate) fn purge_uncertain(
         &mut self,
-        group: u32,
+        group: GroupId,
         applied: Option<LogId>,
     ) -> Result<Option<LogId>, JournalError> {
         let (Some(&(gap, below)), Some(log)) = (self.uncertain.get(&group), self.groups.get_mut(&group)) else {
@@ -122,9 +123,9 @@ impl Recovery {
 
     fn add(&mut self, record: &RecoveredRecord) -> Result<(), BadFormat> {
         if matches!(record.kind, RecordKind::Entry | RecordKind::Truncate) {
-            self.note_replaced(record.group, record.index);
+            self.note_replaced(GroupId(record.group), record.index);
         }
-        let log = self.groups.entry(record.group).or_default();
+        let log = self.groups.entry(GroupId(record.group)).or_default();
         let id = log_id(record.term, record.index);
         match record.kind {
             RecordKind::Entry => {
@@ -153,7 +154,7 @@ impl Recovery {
     ///
     /// # Errors
     /// If a record is damaged, or entries are missing that were never purged.
-    pub(crate) fn finish(self) -> Result<BTreeMap<u32, GroupLogState>, BadFormat> {
+    pub(crate) fn finish(self) -> Result<BTreeMap<GroupId, GroupLogState>, BadFormat> {
         if let Some(error) = self.error {
             return Err(error);
         }
@@ -168,6 +169,7 @@ mod tests {
     use storage::journal::RecordLocation;
 
     use super::*;
+    use crate::ids::MemberId;
     use crate::replication::{
         adapter::types::{Envelope, Payload, Vote},
         log::codec::{encode_entry, encode_vote},
@@ -189,7 +191,7 @@ mod tests {
                 .concat()
                 .into()
             }
-            RecordKind::Vote => encode_vote(&Vote::new(term, 1)),
+            RecordKind::Vote => encode_vote(&Vote::new(term, MemberId(1))),
             _ => bytes::Bytes::new(),
         };
         let location = RecordLocation {
@@ -215,7 +217,7 @@ mod tests {
         for (kind, term, index) in records {
             recovery.visit(&record(*kind, *term, *index));
         }
-        Ok(recovery.finish()?.remove(&1).unwrap_or_default())
+        Ok(recovery.finish()?.remove(&GroupId(1)).unwrap_or_default())
     }
 
     use RecordKind::{Committed, Entry, Hot, Purge, Truncate, Vote as Voted};
@@ -232,7 +234,7 @@ mod tests {
             (Committed, 1, 1),
         ])
         .unwrap();
-        assert_eq!(state.vote, Some(Vote::new(2, 1)));
+        assert_eq!(state.vote, Some(Vote::new(2, MemberId(1))));
         assert_eq!(state.committed, Some(log_id(1, 1)));
         assert_eq!(state.last(), Some(log_id(2, 2)));
         let slot = state.slot(2).unwrap();
@@ -317,7 +319,7 @@ mod tests {
             for (kind, term, index) in after {
                 recovery.visit(&record(*kind, *term, *index));
             }
-            let purged = recovery.purge_uncertain(1, Some(log_id(term, applied))).ok();
+            let purged = recovery.purge_uncertain(GroupId(1), Some(log_id(term, applied))).ok();
             let expected = expected.map(|purged| purged.map(|(term, index)| log_id(term, index)));
             assert_eq!(purged, expected, "{after:?}");
             assert!(purged.is_none() || recovery.finish().is_ok(), "{after:?}");

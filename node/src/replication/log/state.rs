@@ -6,6 +6,7 @@ use storage::journal::{Position, RecordLocation};
 
 use super::codec::{damaged, next_index};
 use super::resumable::ResumableRuns;
+use crate::ids::GroupId;
 use crate::replication::adapter::types::{Entry, LogId, Vote, log_id};
 use crate::stream::BadFormat;
 
@@ -182,7 +183,7 @@ impl GroupLogState {
     ///
     /// # Errors
     /// If entries are missing that were never purged.
-    pub(super) fn finish_recovery(mut self, group: u32) -> Result<Self, BadFormat> {
+    pub(super) fn finish_recovery(mut self, group: GroupId) -> Result<Self, BadFormat> {
         let purged = self.purged.take();
         let first = next_index(purged);
         if !self.slots.is_empty() && self.first > first {

@@ -120,7 +120,7 @@ impl RaftLogStorage<Types> for GroupLog {
         }
         tracing::info!(
             event = "log_truncated",
-            group = self.shared.group,
+            group = self.shared.group.0,
             from,
             "truncating uncommitted entries of a previous leader"
         );

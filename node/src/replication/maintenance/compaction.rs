@@ -22,6 +22,7 @@ use storage::index::Batch;
 use storage::journal::{Journal, Position, Record, RecordKind, RecordLocation};
 
 use super::usage::JournalUsage;
+use crate::ids::GroupId;
 use crate::keys::{Chunk, KeyRange, Location};
 use crate::replication::{
     group::Group,
@@ -289,7 +290,7 @@ impl StateMachine {
 }
 
 /// Records that hold these chunks; and for each chunk, the number of its record and its offset in the payload.
-fn pack(group: u32, chunks: impl Iterator<Item = Bytes>) -> (Vec<Record>, Vec<(usize, usize)>) {
+fn pack(group: GroupId, chunks: impl Iterator<Item = Bytes>) -> (Vec<Record>, Vec<(usize, usize)>) {
     let (mut records, mut places) = (Vec::<Record>::new(), Vec::new());
     let mut filled = 0;
     for bytes in chunks {
@@ -297,7 +298,7 @@ fn pack(group: u32, chunks: impl Iterator<Item = Bytes>) -> (Vec<Record>, Vec<(u
             filled = 0;
             records.push(Record {
                 kind: RecordKind::Hot,
-                group,
+                group: group.0,
                 index: 0,
                 term: 0,
                 payload: Vec::new(),
@@ -318,7 +319,7 @@ mod tests {
     #[test]
     fn short_chunks_share_a_record() {
         let lens = [100, RECORD_BYTES - 100, 1, 3 * RECORD_BYTES, 5];
-        let (records, places) = pack(0, lens.into_iter().map(|len| vec![0; len].into()));
+        let (records, places) = pack(GroupId(0), lens.into_iter().map(|len| vec![0; len].into()));
         assert_eq!(places, [(0, 0), (0, 100), (1, 0), (2, 0), (3, 0)]);
         let payloads: Vec<usize> = records.iter().map(|record| record.payload_len() as usize).collect();
         assert_eq!(payloads, [RECORD_BYTES, 1, 3 * RECORD_BYTES, 5]);

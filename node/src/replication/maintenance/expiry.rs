@@ -81,7 +81,7 @@ async fn expire(group: &Group, clock: &dyn Clock, stream: StreamName) -> bool {
             false
         }
         Err(error) => {
-            tracing::debug!(group = group.number, %error, "expiry failed; retrying in the next round");
+            tracing::debug!(group = group.number.0, %error, "expiry failed; retrying in the next round");
             false
         }
     }

@@ -107,7 +107,8 @@ impl Group {
             let metrics = metrics.borrow_watched();
             for (node, matched) in metrics.replication.iter().flatten() {
                 let responded = metrics.heartbeat.as_ref().and_then(|all| *all.get(node)?);
-                if *node != self.node_id && responded.is_some_and(|at| at.0.elapsed() < self.stalled.election_timeout) {
+                if *node != self.member_id && responded.is_some_and(|at| at.0.elapsed() < self.stalled.election_timeout)
+                {
                     followers.push((*node, next_index(*matched)));
                 }
             }

@@ -14,6 +14,7 @@ use openraft::raft::Precondition;
 pub use next_change::WantedMembers;
 use next_change::{CurrentMembers, NextChange, next_change};
 
+use crate::ids::MemberId;
 use crate::replication::{
     adapter::types::{Member, Membership, Payload},
     error::GroupError,
@@ -76,7 +77,7 @@ impl Group {
             self.log_end_before.store(u64::MAX, Ordering::Relaxed);
             return None;
         }
-        let (voters, all, log_end): (_, BTreeSet<u64>, _) = {
+        let (voters, all, log_end): (_, BTreeSet<MemberId>, _) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
@@ -89,13 +90,13 @@ impl Group {
         };
         // The few entries that a member lacks may be most of the data, so it must have all that there were at the last look.
         let log_end_before = self.log_end_before.swap(log_end, Ordering::Relaxed);
-        let is_ready = |member: &u64| {
-            *member == self.node_id
+        let is_ready = |member: &MemberId| {
+            *member == self.member_id
                 || self.is_up_to_date(*member, answer_age_max)
                     && self.matched(*member).is_some_and(|matched| matched >= log_end_before)
         };
         Some(CurrentMembers {
-            leader: self.node_id,
+            leader: self.member_id,
             voters,
             ready: all.iter().copied().filter(is_ready).collect(),
             all,
@@ -108,8 +109,8 @@ impl Group {
     /// each commit a change of the same members, with majorities that share no node.
     async fn set_members(
         &self,
-        voters: Vec<BTreeSet<u64>>,
-        all: &BTreeSet<u64>,
+        voters: Vec<BTreeSet<MemberId>>,
+        all: &BTreeSet<MemberId>,
         wanted: &WantedMembers,
     ) -> Result<(), ChangeError> {
         let (before, known) = {
@@ -120,19 +121,19 @@ impl Group {
                 .membership()
                 .nodes()
                 .map(|(member, node)| (*member, node.clone()));
-            (*stored.log_id(), known.collect::<BTreeMap<u64, Member>>())
+            (*stored.log_id(), known.collect::<BTreeMap<MemberId, Member>>())
         };
-        let member = |id: &u64| {
+        let member = |id: &MemberId| {
             let address = || Member {
                 addr: wanted.all.get(id).map(String::as_str).unwrap_or_default().into(),
             };
             (*id, known.get(id).cloned().unwrap_or_else(address))
         };
-        let members: BTreeMap<u64, Member> = all.iter().map(member).collect();
+        let members: BTreeMap<MemberId, Member> = all.iter().map(member).collect();
         let membership = Membership::new(voters, members).map_err(|error| ChangeError::Rejected {
             reason: error.to_string(),
         })?;
-        tracing::info!(group = self.number, %membership, "changing group membership");
+        tracing::info!(group = self.number.0, %membership, "changing group membership");
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: before,
         };

@@ -7,17 +7,18 @@
 //! ```
 //! Nothing else is remembered, so any leader can go on from what the group's log says.
 
+use crate::ids::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The members that a group is to have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WantedMembers {
     /// Every member, with its address.
-    pub all: BTreeMap<u64, String>,
+    pub all: BTreeMap<MemberId, String>,
     /// Those that may vote.
-    pub may_vote: BTreeSet<u64>,
+    pub may_vote: BTreeSet<MemberId>,
     /// Those that do not answer. They go on voting, but no change waits until one becomes a voter.
-    pub absent: BTreeSet<u64>,
+    pub absent: BTreeSet<MemberId>,
     /// How many are to vote, if there are as many.
     pub voters: usize,
     /// Whether groups may begin changes. If not, those under way are finished.
@@ -28,13 +29,13 @@ pub struct WantedMembers {
 #[derive(Debug, Clone)]
 pub(super) struct CurrentMembers {
     /// The leader.
-    pub(super) leader: u64,
+    pub(super) leader: MemberId,
     /// One set of voters, or two in a joint configuration.
-    pub(super) voters: Vec<BTreeSet<u64>>,
+    pub(super) voters: Vec<BTreeSet<MemberId>>,
     /// All members, voters or not.
-    pub(super) all: BTreeSet<u64>,
+    pub(super) all: BTreeSet<MemberId>,
     /// Those that have what the log held a moment ago, and answer. The leader is among them.
-    pub(super) ready: BTreeSet<u64>,
+    pub(super) ready: BTreeSet<MemberId>,
 }
 
 /// The next change.
@@ -45,15 +46,15 @@ pub(super) enum NextChange {
     /// Nothing yet: the text says what the group waits for.
     Wait(String),
     /// These members: sets of voters, and all.
-    Members(Vec<BTreeSet<u64>>, BTreeSet<u64>),
+    Members(Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>),
     /// This member takes over the leadership, because the leader is not to stay a voter.
-    Transfer(u64),
+    Transfer(MemberId),
 }
 
 /// The voters that are wanted, given those that there are. Members that vote go on voting if they may. An even number of voters
 /// tolerates no more failures than one less, so it is only kept, not aimed at.
-fn wanted_voters(present: &BTreeSet<u64>, wanted: &WantedMembers) -> BTreeSet<u64> {
-    let mut voters: BTreeSet<u64> = present & &wanted.may_vote;
+fn wanted_voters(present: &BTreeSet<MemberId>, wanted: &WantedMembers) -> BTreeSet<MemberId> {
+    let mut voters: BTreeSet<MemberId> = present & &wanted.may_vote;
     let others = &(&wanted.may_vote - &voters) - &wanted.absent;
     let possible = (voters.len() + others.len()).min(wanted.voters);
     let odd = possible - usize::from(possible.is_multiple_of(2) && possible > 0);
@@ -64,13 +65,13 @@ fn wanted_voters(present: &BTreeSet<u64>, wanted: &WantedMembers) -> BTreeSet<u6
 
 impl WantedMembers {
     /// Whether a group with these sets of voters and members has what is wanted.
-    pub(crate) fn are_met_by(&self, voters: &[BTreeSet<u64>], all: &BTreeSet<u64>) -> bool {
+    pub(crate) fn are_met_by(&self, voters: &[BTreeSet<MemberId>], all: &BTreeSet<MemberId>) -> bool {
         let [voters] = voters else { return false };
         wanted_voters(voters, self) == *voters && self.all.keys().eq(all)
     }
 
     /// The voters that a group ends up with that has these now.
-    pub(crate) fn voters_after(&self, present: &BTreeSet<u64>) -> BTreeSet<u64> {
+    pub(crate) fn voters_after(&self, present: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
         wanted_voters(present, self)
     }
 }
@@ -84,8 +85,8 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
         let end = voters.iter().find(|set| **set == target).unwrap_or(&last);
         return hand_over(current, end).unwrap_or_else(|| NextChange::Members(vec![end.clone()], all.clone()));
     }
-    let members: BTreeSet<u64> = wanted.all.keys().copied().collect();
-    let superfluous: BTreeSet<u64> = &(all - &members) - &last;
+    let members: BTreeSet<MemberId> = wanted.all.keys().copied().collect();
+    let superfluous: BTreeSet<MemberId> = &(all - &members) - &last;
     if target == last && superfluous.is_empty() && members.is_subset(all) {
         return NextChange::Done;
     }
@@ -97,7 +98,7 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
     }
     if target != last {
         if let Some(member) = target.difference(&last).find(|member| !ready.contains(member)) {
-            return NextChange::Wait(format!("node {} is catching up", crate::identity::node_number(*member)));
+            return NextChange::Wait(format!("node {} is catching up", member.node()));
         }
         if (&target & ready).len() <= target.len() / 2 {
             return NextChange::Wait("a majority of the new voters is unreachable or behind".into());
@@ -109,11 +110,11 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
 }
 
 /// The transfer to a member that has voted before and will, if the leader won't.
-fn hand_over(current: &CurrentMembers, voters: &BTreeSet<u64>) -> Option<NextChange> {
+fn hand_over(current: &CurrentMembers, voters: &BTreeSet<MemberId>) -> Option<NextChange> {
     if voters.contains(&current.leader) {
         return None;
     }
-    let stays = |member: &&u64| voters.contains(member) && current.voters[0].contains(member);
+    let stays = |member: &&MemberId| voters.contains(member) && current.voters[0].contains(member);
     Some(match current.ready.iter().find(stays) {
         Some(member) => NextChange::Transfer(*member),
         None => NextChange::Wait("no remaining voter is ready to become the leader".into()),
@@ -124,14 +125,14 @@ fn hand_over(current: &CurrentMembers, voters: &BTreeSet<u64>) -> Option<NextCha
 mod tests {
     use super::*;
 
-    fn set(members: &[u64]) -> BTreeSet<u64> {
-        members.iter().copied().collect()
+    fn set(members: &[u64]) -> BTreeSet<MemberId> {
+        members.iter().copied().map(MemberId).collect()
     }
 
     fn wanted(may_vote: &[u64], others: &[u64]) -> WantedMembers {
         let all = may_vote.iter().chain(others);
         WantedMembers {
-            all: all.map(|member| (*member, format!("n{member}:1"))).collect(),
+            all: all.map(|member| (MemberId(*member), format!("n{member}:1"))).collect(),
             may_vote: set(may_vote),
             absent: BTreeSet::new(),
             voters: 3,
@@ -144,7 +145,7 @@ mod tests {
         mut current: CurrentMembers,
         wanted: &WantedMembers,
         up: &[u64],
-    ) -> (Vec<Vec<BTreeSet<u64>>>, CurrentMembers, String) {
+    ) -> (Vec<Vec<BTreeSet<MemberId>>>, CurrentMembers, String) {
         let mut way = Vec::new();
         for _ in 0..20 {
             current.ready = &current.all & &set(up);
@@ -171,7 +172,7 @@ mod tests {
 
     fn group(voters: &[u64], all: &[u64]) -> CurrentMembers {
         CurrentMembers {
-            leader: voters[0],
+            leader: MemberId(voters[0]),
             voters: vec![set(voters)],
             all: set(all),
             ready: BTreeSet::new(),
@@ -220,7 +221,7 @@ mod tests {
             assert_eq!(end, "done", "{after:?}");
             assert_eq!(way, [vec![from, set(&voters)], vec![set(&voters)]]);
             assert_eq!(after.all, wanted.all.keys().copied().collect());
-            assert!(voters.contains(&after.leader));
+            assert!(voters.contains(&after.leader.0));
         }
     }
 

@@ -11,6 +11,7 @@ use storage::journal::{CorruptionKind, Extent, Journal, JournalError, RecordLoca
 
 use super::Repairer;
 use super::exchange::{Item, Peers, REQUEST_BYTES, REQUEST_ITEMS, Wanted};
+use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location};
 use crate::replication::{
     adapter::types::LogId,
@@ -29,7 +30,7 @@ pub(super) struct Findings {
     /// Whether something was rewritten.
     pub(super) repaired: bool,
     /// For each group, the last applied entry that is still corrupt. The log can be purged up to it.
-    pub(super) applied: Vec<(u32, LogId)>,
+    pub(super) applied: Vec<(GroupId, LogId)>,
     /// Whether an entry is still corrupt that has yet to be applied.
     pub(super) has_unapplied: bool,
     /// Whether bytes of streams are still corrupt.
@@ -129,7 +130,7 @@ impl Repairer {
     async fn repair_entry(
         &self,
         suspect: Suspect,
-        group: u32,
+        group: GroupId,
         id: LogId,
         location: RecordLocation,
         findings: &mut Findings,
@@ -203,7 +204,7 @@ impl Repairer {
     }
 
     /// Fetches copies, and writes those that are verified. Returns whether all were.
-    async fn restore(&self, group: u32, wanted: &[Wanted], findings: &mut Findings) -> io::Result<bool> {
+    async fn restore(&self, group: GroupId, wanted: &[Wanted], findings: &mut Findings) -> io::Result<bool> {
         if matches!(findings.peers, Some(Peers::Unable | Peers::Unreachable)) {
             // Each further request of this attempt would wait for its deadline.
             return Ok(false);

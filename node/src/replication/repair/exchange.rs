@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use storage::journal::{JournalError, Position, with_padding};
 
 use super::Repairer;
+use crate::ids::GroupId;
 use crate::peer::{Message, NotExecuted};
 use crate::replication::{
     adapter::types::log_id,
@@ -75,7 +76,7 @@ pub(super) enum Peers {
 
 impl Repairer {
     /// Asks all other nodes, and returns the first verified copy of each item.
-    pub(super) async fn fetch(&self, group: u32, wanted: &[Wanted]) -> (Vec<Option<Bytes>>, Peers) {
+    pub(super) async fn fetch(&self, group: GroupId, wanted: &[Wanted]) -> (Vec<Option<Bytes>>, Peers) {
         let items: Vec<Item> = wanted.iter().map(|wanted| wanted.item).collect();
         let request = wire::encode(&items, Vec::new());
         let deadline = self.deadline + transmission_time(wanted.iter().map(|wanted| wanted.len as usize).sum());
@@ -123,7 +124,7 @@ pub struct RepairSource(pub(in crate::replication) Arc<Repairer>);
 
 impl RepairSource {
     /// TRANSITIONAL
-    pub async fn handle(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, String> {
+    pub async fn handle(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, String> {
         self.respond(group, payload).await.map_err(|error| error.0)
     }
 
@@ -137,8 +138,8 @@ impl RepairSource {
     ///
     /// # Errors
     /// If the request is malformed.
-    pub async fn respond(&self, group: u32, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
-        let machine = self.0.machines.get(group as usize);
+    pub async fn respond(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
+        let machine = self.0.machines.get(group.index());
         let machine = machine.ok_or(RequestError::NoSuchGroup(group))?;
         let (items, _) = wire::decode::<Vec<Item>>("repair request", &payload).map_err(RequestError::from)?;
         let mut lengths = Lengths::new();

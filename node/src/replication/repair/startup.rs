@@ -103,7 +103,7 @@ impl Repairer {
         for (suspect, mut findings) in done {
             // openraft reads applied entries, too, when it starts. The index is flushed, so it doesn't need them.
             for (group, id) in std::mem::take(&mut findings.applied) {
-                self.machines[group as usize].log.purge_flushed(id);
+                self.machines[group.index()].log.purge_flushed(id);
                 findings.repaired = true;
             }
             self.suspects.settle(suspect.extent, findings.outcome());
@@ -115,6 +115,7 @@ impl Repairer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::GroupId;
     use crate::replication::adapter::types::log_id;
 
     #[test]
@@ -143,7 +144,7 @@ mod tests {
         for (corrupt, peers, waited, expected) in table {
             let findings = Findings {
                 repaired: false,
-                applied: Vec::from_iter((corrupt == "applied").then(|| (0, log_id(1, 1)))),
+                applied: Vec::from_iter((corrupt == "applied").then(|| (GroupId(0), log_id(1, 1)))),
                 has_unapplied: corrupt == "unapplied",
                 has_chunks: corrupt == "chunk",
                 peers,

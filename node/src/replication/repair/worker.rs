@@ -11,6 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::Repairer;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     group::Group,
     log::codec::next_index,
@@ -66,7 +67,7 @@ impl Worker {
         // An applied entry is only needed for followers, which can get a snapshot instead, provided that its bytes can be read.
         if !findings.has_chunks {
             for (group, id) in std::mem::take(&mut findings.applied) {
-                if self.purge(&self.groups[group as usize], id.index).await {
+                if self.purge(&self.groups[group.index()], id.index).await {
                     findings.repaired = true;
                 } else {
                     findings.applied.push((group, id));
@@ -107,22 +108,22 @@ impl Worker {
     }
 
     /// Transfers the leadership of a group that cannot send a follower what it needs. Returns whether there was a successor.
-    async fn transfer(&self, group: u32, entry: Option<u64>) -> bool {
-        let group = &self.groups[group as usize];
+    async fn transfer(&self, group: GroupId, entry: Option<u64>) -> bool {
+        let group = &self.groups[group.index()];
         if group.leading_term().is_none() {
             return false;
         }
         // If no quorum has the entry, no follower can catch up, and nothing commits until another node leads.
         let is_stuck = entry.is_some_and(|entry| entry >= group.machine.applied_lower_bound());
-        let can_lead = |node: &u64| is_stuck || group.is_up_to_date(*node, self.response_age_max);
-        let others = group.voters().into_iter().filter(|node| *node != group.node_id);
+        let can_lead = |node: &MemberId| is_stuck || group.is_up_to_date(*node, self.response_age_max);
+        let others = group.voters().into_iter().filter(|node| *node != group.member_id);
         let Some(to) = others.filter(can_lead).max_by_key(|node| group.matched(*node)) else {
             return false;
         };
         tracing::warn!(
             event = "leader_cannot_read",
-            group = group.number,
-            to,
+            group = group.number.0,
+            to = to.0,
             "cannot read data that a follower needs; transferring leadership"
         );
         group.transfer(to).await;

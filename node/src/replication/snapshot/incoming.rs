@@ -181,7 +181,7 @@ impl IncomingSnapshot {
             }
             records.push(Record {
                 kind: RecordKind::Hot,
-                group: machine.group,
+                group: machine.group.0,
                 // After a restart these say which run it is.
                 index: run.end,
                 term: run.incarnation,
@@ -258,7 +258,7 @@ impl Drop for IncomingSnapshot {
         let mut batch = Batch::default();
         batch.delete_range(range.from, range.to);
         if let Err(error) = self.machine.index.write(batch) {
-            tracing::debug!(group = self.machine.group, %error, "failed to delete the rows of an incomplete Raft snapshot; the next start deletes them");
+            tracing::debug!(group = self.machine.group.0, %error, "failed to delete the rows of an incomplete Raft snapshot; the next start deletes them");
         }
     }
 }

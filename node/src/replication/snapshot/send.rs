@@ -126,8 +126,8 @@ impl PeerClient {
             PieceReply::Restart(why) => {
                 tracing::info!(
                     event = "snapshot_restarted",
-                    group = self.network.group,
-                    target = self.target,
+                    group = self.network.group.0,
+                    target = self.target.0,
                     why,
                     "restarting a Raft snapshot transfer"
                 );
@@ -187,8 +187,8 @@ impl PeerClient {
         if bytes > 0 {
             let (group, target) = (self.network.group, self.target);
             tracing::info!(
-                group,
-                target,
+                group = group.0,
+                target = target.0,
                 bytes,
                 "skipping Raft snapshot data that the follower already has"
             );

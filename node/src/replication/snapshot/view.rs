@@ -10,6 +10,7 @@ use std::sync::Arc;
 use net::rt;
 use storage::index::{Page, View};
 
+use crate::ids::GroupId;
 use crate::keys::{Key, KeyRange, Location, ObjectRow, number};
 use crate::replication::state_machine::{
     StateMachine,
@@ -114,7 +115,7 @@ impl SnapshotView {
         })
     }
 
-    fn cursor<T>(self: &Arc<Self>, kinds: &[fn(u32, u64) -> KeyRange], decode: Decode<T>) -> Cursor<T> {
+    fn cursor<T>(self: &Arc<Self>, kinds: &[fn(GroupId, u64) -> KeyRange], decode: Decode<T>) -> Cursor<T> {
         let ranges = kinds.iter().map(|kind| kind(self.machine.group, self.generation));
         Cursor {
             view: self.clone(),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use storage::index::{Batch, Change, Index, Page};
 
 use super::rows::Rows;
+use crate::ids::GroupId;
 use crate::keys::KeyRange;
 
 /// The queues of one generation of a group.
@@ -25,7 +26,7 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Reads the queues from the index.
     pub(crate) fn load(rows: Rows<'_>) -> io::Result<Self> {
-        let queue = |range: fn(u32, u64) -> KeyRange| Queue::load(rows, range(rows.group, rows.generation));
+        let queue = |range: fn(GroupId, u64) -> KeyRange| Queue::load(rows, range(rows.group, rows.generation));
         Ok(Self {
             garbage: queue(KeyRange::garbage)?,
             fork_intents: queue(KeyRange::fork_intents)?,

@@ -41,6 +41,7 @@ use storage::journal::Journal;
 use tokio::sync::Notify;
 
 use crate::eviction::SizedLru;
+use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location, number};
 use crate::objects::Store;
 use crate::replication::{
@@ -59,7 +60,7 @@ use tier_accounting::TierAccounting;
 
 /// The state of a group, shared by everything that applies, reads, flushes or sends it.
 pub(crate) struct StateMachine {
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     pub(crate) index: Arc<dyn Index>,
     pub(crate) journal: Journal,
     /// The cold store, if old bytes move there.
@@ -106,7 +107,7 @@ pub(crate) struct Limits {
     object.term, object.sequence
 )]
 pub(crate) struct NoColdStore {
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     pub(crate) object: ObjectId,
 }
 
@@ -227,7 +228,7 @@ impl StateMachine {
     }
 
     /// Whether a group has bytes in a cold store.
-    pub(crate) fn has_cold_bytes(index: &dyn Index, group: u32) -> io::Result<bool> {
+    pub(crate) fn has_cold_bytes(index: &dyn Index, group: GroupId) -> io::Result<bool> {
         let generation = index.get(&Key::Generation { group }.encode())?;
         let generation = generation.map_or(Ok(0), |row| number::decode(&row))?;
         let objects = KeyRange::objects(group, generation);

@@ -6,6 +6,7 @@ use openraft::storage::SnapshotMeta;
 use serde::{Deserialize, Serialize};
 use storage::index::{Batch, Index};
 
+use crate::ids::GroupId;
 use crate::keys::{Applied, Key};
 use crate::replication::adapter::{
     shapes::{self, HasShape, Shaped},
@@ -46,7 +47,7 @@ impl AppliedPosition {
     ///
     /// # Errors
     /// If the index fails, or its rows are damaged.
-    pub(crate) fn load(index: &dyn Index, group: u32) -> io::Result<Self> {
+    pub(crate) fn load(index: &dyn Index, group: GroupId) -> io::Result<Self> {
         let Some(row) = index.get(&Key::Applied { group }.encode())? else {
             return Ok(Self::default());
         };
@@ -68,7 +69,7 @@ impl AppliedPosition {
     }
 
     /// Puts the applied row, and the membership row if that has changed.
-    pub(crate) fn put(&self, batch: &mut Batch, group: u32, has_new_membership: bool) {
+    pub(crate) fn put(&self, batch: &mut Batch, group: GroupId, has_new_membership: bool) {
         if let Some(applied) = self.applied {
             let id: AppliedLogId = (applied.leader_id.term, applied.index, self.digest);
             let row = Applied {
@@ -100,6 +101,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
+    use crate::ids::MemberId;
     use crate::replication::adapter::types::{Member, Membership};
 
     /// Golden: these bytes are on disks.
@@ -109,7 +111,11 @@ mod tests {
         let id: AppliedLogId = (2, 300, 77);
         assert_eq!(hex(&versioned::encode(VERSION, &id)), "0102ac024d");
         let member = Member { addr: "a:1".into() };
-        let membership = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, member)])).unwrap();
+        let membership = Membership::new(
+            vec![BTreeSet::from([1].map(MemberId))],
+            BTreeMap::from([(MemberId(1), member)]),
+        )
+        .unwrap();
         let stored = StoredMembership::new(Some(log_id(2, 300)), membership);
         let row = versioned::encode(VERSION, &stored.shape());
         assert_eq!(hex(&row), "010102ac0201010101".to_owned() + "01" + "03613a31");

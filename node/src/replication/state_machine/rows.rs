@@ -6,6 +6,7 @@ use std::io;
 use bytes::Bytes;
 use storage::index::{Batch, Index, Page};
 
+use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, number};
 use crate::stream::{BadFormat, BlobRow, BucketRow, ObjectId, Offset, StreamName, Token};
 
@@ -25,7 +26,7 @@ impl From<BadFormat> for io::Error {
 #[derive(Clone, Copy)]
 pub(crate) struct Rows<'a> {
     pub(crate) index: &'a dyn Index,
-    pub(crate) group: u32,
+    pub(crate) group: GroupId,
     pub(crate) generation: u64,
 }
 
@@ -198,7 +199,7 @@ pub(crate) fn each_row(
 }
 
 /// Deletes all rows of a group except those of one generation.
-pub(crate) fn delete_other_generations(index: &dyn Index, group: u32, generation: u64) -> io::Result<()> {
+pub(crate) fn delete_other_generations(index: &dyn Index, group: GroupId, generation: u64) -> io::Result<()> {
     let (all, kept) = (KeyRange::group(group), KeyRange::generation(group, generation));
     let mut batch = Batch::default();
     for (from, to) in [(all.from, kept.from), (kept.to, all.to)] {
@@ -209,7 +210,7 @@ pub(crate) fn delete_other_generations(index: &dyn Index, group: u32, generation
     if !batch.is_empty() {
         tracing::info!(
             event = "snapshot_discarded",
-            group,
+            group = group.0,
             "deleting the rows of an incomplete Raft snapshot"
         );
         index.write(batch)?;

@@ -3,6 +3,7 @@
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::*;
+use crate::ids::GroupId;
 use crate::replication::maintenance::compaction::Compactor;
 use crate::replication::snapshot::view::SnapshotView;
 
@@ -42,13 +43,13 @@ async fn start(disk: MemoryDisk) -> (Node, Groups) {
 async fn scattered() -> (Node, Groups) {
     let (node, groups) = start(MemoryDisk::new()).await;
     let store = async |group, command| groups.propose(group, command, soon()).await.unwrap();
-    store(0, create("kept", b"")).await;
-    store(1, create("deleted", b"")).await;
+    store(GroupId(0), create("kept", b"")).await;
+    store(GroupId(1), create("deleted", b"")).await;
     for number in 0..APPENDS {
-        store(0, append("kept", &message(number))).await;
-        store(1, append("deleted", &[7; 20_000])).await;
+        store(GroupId(0), append("kept", &message(number))).await;
+        store(GroupId(1), append("deleted", &[7; 20_000])).await;
     }
-    store(1, delete("deleted")).await;
+    store(GroupId(1), delete("deleted")).await;
     maintain_until(&groups, "the logs are purged", || {
         let mut sealed = groups.journal().segments().into_iter().filter(|segment| segment.sealed);
         !sealed.any(|segment| groups.all().iter().any(|group| group.machine.holds_segment(segment.id)))
@@ -59,7 +60,7 @@ async fn scattered() -> (Node, Groups) {
 }
 
 fn assert_accounted(groups: &Groups) {
-    assert_eq!(groups.view(0).check_tier_accounting().unwrap(), None);
+    assert_eq!(groups.view(GroupId(0)).check_tier_accounting().unwrap(), None);
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn scattered_chunks_are_compacted_and_survive_a_crash_before_and_after_the_flush
             }
             node.stop(groups, true).await;
             let groups = node.start().await;
-            assert_eq!(content(&groups, 0, "kept").await.unwrap(), all_messages());
+            assert_eq!(content(&groups, GroupId(0), "kept").await.unwrap(), all_messages());
             assert_accounted(&groups);
             groups.shutdown().await;
         });
@@ -90,7 +91,7 @@ fn a_corrupt_chunk_is_not_copied_and_keeps_only_its_own_segment() {
         compactor(&groups).pass().await.unwrap();
         maintain(&groups).await;
         assert_eq!(groups.journal().segments().len(), 2);
-        let (view, len) = (groups.view(0), message(0).len() as u64);
+        let (view, len) = (groups.view(GroupId(0)), message(0).len() as u64);
         let incarnation = view.row(&name("kept")).unwrap().unwrap().incarnation;
         let read = view.read(incarnation, Offset(5 * len), Offset(6 * len)).await;
         assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
@@ -102,11 +103,11 @@ fn a_corrupt_chunk_is_not_copied_and_keeps_only_its_own_segment() {
 fn a_chunk_that_is_deleted_during_its_copy_stays_deleted() {
     run(async {
         let (_node, groups) = scattered().await;
-        let machine = groups.view(0).machine;
+        let machine = groups.view(GroupId(0)).machine;
         let view = SnapshotView::take(machine.clone(), 7).unwrap();
         let chunks = view.hot_chunks().take(1000).await.unwrap();
         assert_eq!(chunks.len(), APPENDS);
-        groups.propose(0, delete("kept"), soon()).await.unwrap();
+        groups.propose(GroupId(0), delete("kept"), soon()).await.unwrap();
         maintain(&groups).await;
         let copies = chunks.into_iter().zip((0..).map(|number| message(number).into()));
         assert_eq!(machine.relocate(0, copies.collect()).await.unwrap(), 0);
@@ -120,11 +121,11 @@ fn a_chunk_that_is_deleted_during_its_copy_stays_deleted() {
 fn a_view_keeps_its_rows_and_segments_while_the_state_changes() {
     run(async {
         let (_node, groups) = scattered().await;
-        let machine = groups.view(0).machine;
+        let machine = groups.view(GroupId(0)).machine;
         let mut cursor = SnapshotView::take(machine.clone(), 7).unwrap().hot_chunks();
         let mut chunks = cursor.take(10).await.unwrap();
         assert_eq!(compactor(&groups).pass().await.unwrap(), 0, "the segments are pinned");
-        groups.propose(0, delete("kept"), soon()).await.unwrap();
+        groups.propose(GroupId(0), delete("kept"), soon()).await.unwrap();
         maintain(&groups).await;
         chunks.extend(cursor.take(1000).await.unwrap());
         let chunks: Vec<_> = chunks.into_iter().map(|located| located.chunk).collect();
@@ -140,7 +141,7 @@ fn a_view_keeps_its_rows_and_segments_while_the_state_changes() {
 fn a_view_omits_chunks_that_wait_for_garbage_collection() {
     run(async {
         let (_node, groups) = scattered().await;
-        let view = groups.view(0);
+        let view = groups.view(GroupId(0));
         let live = async || {
             let snapshot = SnapshotView::take(view.machine.clone(), 7).unwrap();
             snapshot.hot_chunks().take(1000).await.unwrap().len()
@@ -148,11 +149,11 @@ fn a_view_omits_chunks_that_wait_for_garbage_collection() {
         let (row, _reader) = view.hold(&name("kept")).unwrap().unwrap();
         let below = Offset(10 * message(0).len() as u64);
         groups
-            .propose(0, trim("kept", row.incarnation, below), soon())
+            .propose(GroupId(0), trim("kept", row.incarnation, below), soon())
             .await
             .unwrap();
         assert_eq!(live().await, APPENDS - 10);
-        groups.propose(0, delete("kept"), soon()).await.unwrap();
+        groups.propose(GroupId(0), delete("kept"), soon()).await.unwrap();
         assert_eq!(live().await, 0);
         groups.shutdown().await;
     });
@@ -182,22 +183,35 @@ fn a_full_disk_is_usable_again_after_a_deletion() {
             })
             .await;
             groups.journal().reserve_space(u64::MAX);
-            groups.propose(0, create("kept", b""), soon()).await.unwrap();
-            groups.propose(1, create("deleted", b""), soon()).await.unwrap();
+            groups.propose(GroupId(0), create("kept", b""), soon()).await.unwrap();
+            groups
+                .propose(GroupId(1), create("deleted", b""), soon())
+                .await
+                .unwrap();
             let mut kept = Vec::<u8>::new();
-            while groups.propose(0, append("kept", b"small"), soon()).await.is_ok() {
+            while groups
+                .propose(GroupId(0), append("kept", b"small"), soon())
+                .await
+                .is_ok()
+            {
                 kept.extend(b"small");
-                drop(groups.propose(1, append("deleted", &[7; 20_000]), soon()).await);
+                drop(
+                    groups
+                        .propose(GroupId(1), append("deleted", &[7; 20_000]), soon())
+                        .await,
+                );
                 groups.journal().refresh_space().await.unwrap();
             }
             assert!(groups.journal().is_short_of_space());
-            groups.propose(1, delete("deleted"), soon()).await.unwrap();
+            groups.propose(GroupId(1), delete("deleted"), soon()).await.unwrap();
             idle_until(&groups, "the disk is free", || {
                 groups.journal().space().is_some_and(|space| space.free > 2 * MIB)
             })
             .await;
-            assert_eq!(content(&groups, 0, "kept").await.unwrap(), kept);
-            assert!(is_stored(&groups.propose(0, append("kept", b"more"), soon()).await));
+            assert_eq!(content(&groups, GroupId(0), "kept").await.unwrap(), kept);
+            assert!(is_stored(
+                &groups.propose(GroupId(0), append("kept", b"more"), soon()).await
+            ));
             groups.shutdown().await;
         });
     }
@@ -218,7 +232,7 @@ fn a_follower_that_is_out_of_space_is_freed_by_a_deletion() {
             three.store(append("deleted", &[7; 20_000])).await;
         }
         three.same_everywhere().await;
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         let (follower, disk) = (&three.groups[(leader + 1) % 3], &three.nodes[(leader + 1) % 3].disk);
         follower.journal().reserve_space(u64::MAX);
         let free = disk.space().await.unwrap().unwrap().free;
@@ -235,14 +249,14 @@ fn a_follower_that_is_out_of_space_is_freed_by_a_deletion() {
         maintain(&three.groups[leader]).await;
         three.store(delete("deleted")).await;
         idle_until(&three.groups[leader], "the follower has caught up", || {
-            follower.view(0).row(&name("new")).unwrap().is_some()
+            follower.view(GroupId(0)).row(&name("new")).unwrap().is_some()
         })
         .await;
         idle_until(follower, "the follower has space", || {
             !follower.journal().is_short_of_space()
         })
         .await;
-        assert_eq!(content(follower, 0, "new").await.unwrap(), b"bytes");
+        assert_eq!(content(follower, GroupId(0), "new").await.unwrap(), b"bytes");
         for groups in &three.groups {
             groups.shutdown().await;
         }

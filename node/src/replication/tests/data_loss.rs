@@ -2,20 +2,25 @@
 
 use super::one_node::{maintain_until, single_node};
 use super::*;
+use crate::ids::GroupId;
 
 #[test]
 fn a_lost_index_is_rebuilt_from_a_complete_log() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(0, create("a", b"one,"), soon()).await));
-        assert!(is_stored(&groups.propose(0, append("a", b"two"), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"one,"), soon()).await
+        ));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), append("a", b"two"), soon()).await
+        ));
         node.stop(groups, false).await;
         node.index.empty();
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-        let index = groups.read_index(0, soon()).await.unwrap();
-        groups.wait_applied(0, index).await.unwrap();
-        assert_eq!(content(&groups, 0, "a").await.unwrap(), b"one,two");
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
+        assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"one,two");
         groups.shutdown().await;
     });
 }
@@ -24,9 +29,11 @@ fn a_lost_index_is_rebuilt_from_a_complete_log() {
 fn an_index_that_ends_before_the_log_begins_is_refused() {
     run(async {
         let (node, groups) = single_node().await;
-        drop(groups.propose(0, create("a", b""), soon()).await);
+        drop(groups.propose(GroupId(0), create("a", b""), soon()).await);
         for _ in 0..40 {
-            assert!(is_stored(&groups.propose(0, append("a", b"0123456789"), soon()).await));
+            assert!(is_stored(
+                &groups.propose(GroupId(0), append("a", b"0123456789"), soon()).await
+            ));
         }
         maintain_until(&groups, "the log is purged", || groups.status()[0].purged.is_some()).await;
         let purged = groups.status()[0].purged.unwrap();
@@ -36,7 +43,7 @@ fn an_index_that_ends_before_the_log_begins_is_refused() {
         for _ in 0..2 {
             let refused = node.try_start().await.err().expect("a refusal");
             assert!(
-                matches!(refused, StartError::IndexLost { group: 0, next: 0, first } if first == purged.index + 1),
+                matches!(refused, StartError::IndexLost { group: GroupId(0), next: 0, first } if first == purged.index + 1),
                 "{refused:?}"
             );
             let message = refused.to_string();

@@ -2,6 +2,7 @@
 
 use super::one_node::single_node;
 use super::*;
+use crate::ids::GroupId;
 use crate::keys::Key;
 use crate::stream::RenewTtl;
 
@@ -10,20 +11,23 @@ use crate::stream::RenewTtl;
 fn stuck_deadlines_do_not_delay_other_streams() {
     run(async {
         let (node, groups) = single_node().await;
-        let generation = groups.view(0).machine.state().generation;
+        let generation = groups.view(GroupId(0)).machine.state().generation;
         let mut batch = Batch::default();
         // More than twice as many as are proposed at once, and all of them are due earlier.
         for number in 1..=130 {
             let stuck = name(&format!("stuck-{number}"));
-            batch.put(Key::deadline(0, generation, number, &stuck).encode(), Bytes::new());
+            batch.put(
+                Key::deadline(GroupId(0), generation, number, &stuck).encode(),
+                Bytes::new(),
+            );
         }
-        groups.view(0).machine.state().backlog.observe(&batch);
+        groups.view(GroupId(0)).machine.state().backlog.observe(&batch);
         node.index.write(batch).unwrap();
         // It expires at the time that the clock of these tests shows.
         let over = create_for("over", Lifetime::ExpiresAt { ms: 1_000 }, b"x");
-        assert!(is_stored(&groups.propose(0, over, soon()).await));
+        assert!(is_stored(&groups.propose(GroupId(0), over, soon()).await));
         until("the stream behind them has expired", || {
-            groups.view(0).row(&name("over")).unwrap().is_none()
+            groups.view(GroupId(0)).row(&name("over")).unwrap().is_none()
         })
         .await;
         groups.shutdown().await;
@@ -36,9 +40,9 @@ fn a_ttl_renewal_does_not_notify_the_observer() {
         let (node, groups) = single_node().await;
         let notified = || std::mem::take(&mut *node.observer.0.lock().unwrap()).len();
         let sliding = create_for("a", Lifetime::Ttl { ms: 60_000 }, b"");
-        assert!(is_stored(&groups.propose(0, sliding, soon()).await));
+        assert!(is_stored(&groups.propose(GroupId(0), sliding, soon()).await));
         assert_eq!(notified(), 1);
-        let row = groups.view(0).row(&name("a")).unwrap().unwrap();
+        let row = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap();
         for later in 1..=20 {
             let renew = Command {
                 now_ms: 0,
@@ -50,14 +54,17 @@ fn a_ttl_renewal_does_not_notify_the_observer() {
                 body: Bytes::new(),
             };
             // The time advances, so that each renewal is a newer one.
-            let noted = groups.group(0).propose(renew, 1_000 + later * 10_000, soon()).await;
+            let noted = groups
+                .group(GroupId(0))
+                .propose(renew, 1_000 + later * 10_000, soon())
+                .await;
             assert!(
                 matches!(noted, Ok(Outcome::Alive { last_used_ms, .. }) if last_used_ms == 1_000 + later * 10_000),
                 "{noted:?}"
             );
         }
         assert_eq!(notified(), 0);
-        let row = groups.view(0).row(&name("a")).unwrap().unwrap();
+        let row = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap();
         let below = Offset(1);
         for (change, expected) in [
             (append("a", b"more"), 1),
@@ -68,7 +75,7 @@ fn a_ttl_renewal_does_not_notify_the_observer() {
             (create("a", b""), 1),
             (create("a", b""), 0),
         ] {
-            let outcome = groups.propose(0, change.clone(), soon()).await;
+            let outcome = groups.propose(GroupId(0), change.clone(), soon()).await;
             assert_eq!(notified(), expected, "{change:?}: {outcome:?}");
         }
         groups.shutdown().await;

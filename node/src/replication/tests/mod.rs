@@ -31,6 +31,7 @@ use super::transport::wire;
 use super::*;
 use crate::cluster::GroupBootstrap;
 use crate::config;
+use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
 use crate::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
 use crate::stream::{
@@ -115,10 +116,10 @@ impl Index for LossyIndex {
 #[derive(Default)]
 pub(super) struct RecordingObserver(Mutex<Vec<StreamName>>);
 impl Observer for RecordingObserver {
-    fn changed(&self, _: u32, stream: &StreamName, _: Option<&StreamRow>) {
+    fn changed(&self, _: GroupId, stream: &StreamName, _: Option<&StreamRow>) {
         self.0.lock().unwrap().push(stream.clone());
     }
-    fn replaced(&self, _: u32) {}
+    fn replaced(&self, _: GroupId) {}
 }
 
 struct FixedClock;
@@ -131,8 +132,8 @@ impl Clock for FixedClock {
 /// A network between nodes. Calls go directly to the groups of the other node.
 #[derive(Default)]
 pub(super) struct TestNetwork {
-    nodes: Mutex<BTreeMap<u64, Groups>>,
-    cut: Mutex<Vec<u64>>,
+    nodes: Mutex<BTreeMap<MemberId, Groups>>,
+    cut: Mutex<Vec<MemberId>>,
     slow_snapshots: AtomicBool,
     /// Bytes of snapshots that still get through, if limited. Later ones get no answer.
     snapshot_room: Mutex<Option<usize>>,
@@ -158,16 +159,16 @@ impl TestNetwork {
 }
 
 struct TestTransport {
-    node_id: u64,
+    member_id: MemberId,
     network: Arc<TestNetwork>,
 }
 
 impl Transport for TestTransport {
     fn call(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
@@ -183,7 +184,7 @@ impl Transport for TestTransport {
                     .lock()
                     .unwrap()
                     .iter()
-                    .any(|node| *node == to || *node == self.node_id)
+                    .any(|node| *node == to || *node == self.member_id)
             };
             if cut {
                 return Err(lost(false));
@@ -194,7 +195,7 @@ impl Transport for TestTransport {
             if kind == Message::SnapshotPiece && self.network.slow_snapshots.load(Ordering::Relaxed) {
                 rt::sleep(Duration::from_millis(100)).await;
             }
-            if kind == Message::AppendEntries && self.network.slow.load(Ordering::Relaxed) == to {
+            if kind == Message::AppendEntries && self.network.slow.load(Ordering::Relaxed) == to.0 {
                 rt::sleep(Duration::from_millis(300)).await;
             }
             if kind == Message::SnapshotOffer && self.network.no_offers.load(Ordering::Relaxed) {
@@ -236,7 +237,7 @@ impl Transport for TestTransport {
 
 /// What remains of a node when it is stopped.
 pub(super) struct Node {
-    id: u64,
+    id: MemberId,
     disk: MemoryDisk,
     pub(super) index: Arc<LossyIndex>,
     pub(super) observer: Arc<RecordingObserver>,
@@ -264,7 +265,7 @@ impl Node {
             log_format: u64::from(LOG_FORMAT),
         };
         let settings = Settings {
-            node_id: id,
+            member_id: MemberId(id),
             groups: 2,
             identity: [7; 16],
             raft,
@@ -285,7 +286,7 @@ impl Node {
             was_member: false,
         };
         Self {
-            id,
+            id: MemberId(id),
             disk: MemoryDisk::new(),
             index: LossyIndex::new(),
             observer: Arc::default(),
@@ -299,7 +300,7 @@ impl Node {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let index: Arc<dyn Index> = self.index.clone();
         let transport = Arc::new(TestTransport {
-            node_id: self.id,
+            member_id: self.id,
             network: self.network.clone(),
         });
         let dependencies = Dependencies {
@@ -411,7 +412,7 @@ pub(super) fn soon() -> Instant {
 }
 
 /// Everything a stream holds, as this node has it.
-pub(super) async fn content(groups: &Groups, group: u32, stream: &str) -> Option<Vec<u8>> {
+pub(super) async fn content(groups: &Groups, group: GroupId, stream: &str) -> Option<Vec<u8>> {
     let view = groups.view(group);
     let row = view.row(&name(stream)).unwrap()?;
     let (mut bytes, mut at) = (Vec::new(), row.earliest);
@@ -437,9 +438,12 @@ pub(super) fn is_stored(outcome: &Result<Outcome, ProposeError>) -> bool {
 }
 
 pub(super) async fn bootstrap(groups: &Groups, members: &[u64]) {
-    for group in 0..groups.count() {
+    for group in groups.ids() {
         assert!(!groups.is_initialised(group).await.unwrap());
-        let members = members.iter().map(|id| (*id, format!("node-{id}:1"))).collect();
+        let members = members
+            .iter()
+            .map(|id| (MemberId(*id), format!("node-{id}:1")))
+            .collect();
         groups.initialise(group, members).await.unwrap();
         assert!(groups.is_initialised(group).await.unwrap());
     }

@@ -4,6 +4,7 @@ use openraft::storage::RaftStateMachine;
 use storage::journal::JournalError;
 
 use super::*;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     applier::{Applier, GroupSnapshot},
     snapshot::incoming::IncomingSnapshot,
@@ -20,7 +21,7 @@ pub(super) async fn single_node_with(set_up: impl FnOnce(&mut Node)) -> (Node, G
     let groups = node.start().await;
     bootstrap(&groups, &[1]).await;
     until("the node leads both groups", || {
-        (0..2).all(|group| groups.leader(group) == Leader::ThisNode)
+        (0..2).all(|group| groups.leader(GroupId(group)) == Leader::ThisNode)
     })
     .await;
     (node, groups)
@@ -31,7 +32,7 @@ pub(super) async fn maintain(groups: &Groups) {
     let maintenance = maintenance::Maintenance {
         asked: Arc::default(),
         groups: groups.all().to_vec(),
-        index: groups.view(0).machine.index.clone(),
+        index: groups.view(GroupId(0)).machine.index.clone(),
         journal: groups.journal().clone(),
         interval: Duration::from_secs(3600),
         due: Arc::default(),
@@ -59,19 +60,23 @@ pub(super) async fn maintain_until(groups: &Groups, what: &str, done: impl Fn() 
 fn a_quiet_group_is_purged_when_its_entries_keep_too_much_of_the_journal() {
     run(async {
         let (_, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(0, create("a", b"kept"), soon()).await));
-        assert!(is_stored(&groups.propose(1, create("b", b""), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"kept"), soon()).await
+        ));
+        assert!(is_stored(&groups.propose(GroupId(1), create("b", b""), soon()).await));
         maintain(&groups).await;
         assert_eq!(groups.status()[0].purged, None, "fewer than raft.keep_entries");
         for _ in 0..20 {
-            assert!(is_stored(&groups.propose(1, append("b", &[7; 20_000]), soon()).await));
+            assert!(is_stored(
+                &groups.propose(GroupId(1), append("b", &[7; 20_000]), soon()).await
+            ));
         }
         // More than raft.hold_bytes.
         maintain_until(&groups, "the quiet log is purged", || {
             groups.status()[0].purged.is_some()
         })
         .await;
-        assert_eq!(content(&groups, 0, "a").await.unwrap(), b"kept");
+        assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"kept");
         groups.shutdown().await;
     });
 }
@@ -81,10 +86,10 @@ fn entries_that_the_backup_lacks_stay_in_the_log() {
     run(async {
         let (_, groups) = single_node().await;
         let purged = || groups.status()[1].purged.map_or(0, |entry| entry.index);
-        groups.retain_log_from(1, Some(5));
-        assert!(is_stored(&groups.propose(1, create("b", b""), soon()).await));
+        groups.retain_log_from(GroupId(1), Some(5));
+        assert!(is_stored(&groups.propose(GroupId(1), create("b", b""), soon()).await));
         for _ in 0..40 {
-            assert!(is_stored(&groups.propose(1, append("b", b"x"), soon()).await));
+            assert!(is_stored(&groups.propose(GroupId(1), append("b", b"x"), soon()).await));
         }
         // A purge would leave the last ten entries.
         for _ in 0..10 {
@@ -92,8 +97,8 @@ fn entries_that_the_backup_lacks_stay_in_the_log() {
             rt::sleep(Duration::from_millis(5)).await;
             assert!(purged() < 5);
         }
-        let applied = groups.applied(1).unwrap().index;
-        groups.retain_log_from(1, Some(applied + 1));
+        let applied = groups.applied(GroupId(1)).unwrap().index;
+        groups.retain_log_from(GroupId(1), Some(applied + 1));
         maintain_until(&groups, "the log is purged", || purged() > 20).await;
         groups.shutdown().await;
     });
@@ -103,21 +108,25 @@ fn entries_that_the_backup_lacks_stay_in_the_log() {
 fn appends_are_read_back_and_survive_a_restart() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(0, create("a", b"one,"), soon()).await));
-        assert!(is_stored(&groups.propose(0, append("a", b"two"), soon()).await));
-        let index = groups.read_index(0, soon()).await.unwrap();
-        groups.wait_applied(0, index).await.unwrap();
-        assert_eq!(content(&groups, 0, "a").await.unwrap(), b"one,two");
-        assert_eq!(content(&groups, 0, "b").await, None);
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"one,"), soon()).await
+        ));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), append("a", b"two"), soon()).await
+        ));
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
+        assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"one,two");
+        assert_eq!(content(&groups, GroupId(0), "b").await, None);
         let before = groups.status();
 
         for crash in [false, true] {
             node.stop(groups.clone(), crash).await;
             let groups = node.start().await;
-            until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-            let index = groups.read_index(0, soon()).await.unwrap();
-            groups.wait_applied(0, index).await.unwrap();
-            assert_eq!(content(&groups, 0, "a").await.unwrap(), b"one,two");
+            until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+            let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+            groups.wait_applied(GroupId(0), index).await.unwrap();
+            assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"one,two");
             assert!(groups.status()[0].applied > before[0].applied);
             groups.shutdown().await;
         }
@@ -133,7 +142,7 @@ fn a_single_node_leads_immediately_after_a_restart() {
         node.settings.raft.election_max = Duration::from_secs(30);
         let began = Instant::now();
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
         assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
         groups.shutdown().await;
     });
@@ -145,31 +154,31 @@ fn state_after_a_replay_equals_the_state_before() {
         let (node, groups) = single_node().await;
         for number in 0..50_u64 {
             let stream = format!("s{}", number % 7);
-            drop(groups.propose(0, create(&stream, b"x"), soon()).await);
+            drop(groups.propose(GroupId(0), create(&stream, b"x"), soon()).await);
             let producer = Some(("p", 0, number / 7));
             drop(
                 groups
-                    .propose(0, append_by(&stream, &[number as u8; 100], producer), soon())
+                    .propose(GroupId(0), append_by(&stream, &[number as u8; 100], producer), soon())
                     .await,
             );
             if number % 13 == 0 {
-                drop(groups.propose(0, delete(&stream), soon()).await);
+                drop(groups.propose(GroupId(0), delete(&stream), soon()).await);
             }
         }
         let (digest, applied) = (groups.status()[0].digest, groups.status()[0].applied);
         let mut rows = Vec::new();
         for stream in 0..7 {
-            rows.push(content(&groups, 0, &format!("s{stream}")).await);
+            rows.push(content(&groups, GroupId(0), &format!("s{stream}")).await);
         }
         node.stop(groups, true).await;
 
-        node.network.cut.lock().unwrap().push(1);
+        node.network.cut.lock().unwrap().push(MemberId(1));
         let groups = node.start().await;
-        let machine = groups.view(0).machine;
+        let machine = groups.view(GroupId(0)).machine;
         // The start applies what was known to be committed. The blank entry of the new leader commits the rest.
         until("all is applied again", || groups.status()[0].applied >= applied).await;
         for (stream, row) in rows.iter().enumerate() {
-            assert_eq!(&content(&groups, 0, &format!("s{stream}")).await, row);
+            assert_eq!(&content(&groups, GroupId(0), &format!("s{stream}")).await, row);
         }
         assert_ne!(digest, 0);
         assert!(machine.state().position.last_now_ms >= 1000);
@@ -181,20 +190,20 @@ fn state_after_a_replay_equals_the_state_before() {
 fn a_duplicate_append_after_a_restart_is_stored_once() {
     run(async {
         let (node, groups) = single_node().await;
-        drop(groups.propose(0, create("a", b""), soon()).await);
+        drop(groups.propose(GroupId(0), create("a", b""), soon()).await);
         assert!(is_stored(
             &groups
-                .propose(0, append_by("a", b"once", Some(("p", 1, 0))), soon())
+                .propose(GroupId(0), append_by("a", b"once", Some(("p", 1, 0))), soon())
                 .await
         ));
         node.stop(groups, true).await;
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
         let again = groups
-            .propose(0, append_by("a", b"once", Some(("p", 1, 0))), soon())
+            .propose(GroupId(0), append_by("a", b"once", Some(("p", 1, 0))), soon())
             .await;
         assert!(matches!(again, Ok(Outcome::Duplicate { .. })), "{again:?}");
-        assert_eq!(content(&groups, 0, "a").await.unwrap(), b"once");
+        assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"once");
         groups.shutdown().await;
     });
 }
@@ -203,9 +212,11 @@ fn a_duplicate_append_after_a_restart_is_stored_once() {
 fn only_flushed_entries_are_purged() {
     run(async {
         let (node, groups) = single_node().await;
-        drop(groups.propose(0, create("a", b""), soon()).await);
+        drop(groups.propose(GroupId(0), create("a", b""), soon()).await);
         for _ in 0..40 {
-            assert!(is_stored(&groups.propose(0, append("a", b"0123456789"), soon()).await));
+            assert!(is_stored(
+                &groups.propose(GroupId(0), append("a", b"0123456789"), soon()).await
+            ));
         }
         assert_eq!(groups.status()[0].purged, None);
         maintain(&groups).await;
@@ -217,18 +228,20 @@ fn only_flushed_entries_are_purged() {
 
         // The log refuses a purge beyond that.
         use openraft::storage::RaftLogStorage;
-        assert!(is_stored(&groups.propose(0, append("a", b"more"), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), append("a", b"more"), soon()).await
+        ));
         let applied = groups.status()[0].applied.unwrap();
-        let mut log = groups.view(0).machine.log.clone();
+        let mut log = groups.view(GroupId(0)).machine.log.clone();
         assert!(log.purge(types::log_id(applied.term, applied.index)).await.is_err());
 
         node.stop(groups, true).await;
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-        let index = groups.read_index(0, soon()).await.unwrap();
-        groups.wait_applied(0, index).await.unwrap();
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
         assert_eq!(
-            content(&groups, 0, "a").await.unwrap(),
+            content(&groups, GroupId(0), "a").await.unwrap(),
             [b"0123456789".repeat(40), b"more".to_vec()].concat()
         );
         groups.shutdown().await;
@@ -239,20 +252,25 @@ fn only_flushed_entries_are_purged() {
 fn segments_of_deleted_streams_are_freed() {
     run(async {
         let (node, groups) = single_node().await;
-        drop(groups.propose(0, create("kept", b"kept"), soon()).await);
-        drop(groups.propose(0, create("gone", b""), soon()).await);
+        drop(groups.propose(GroupId(0), create("kept", b"kept"), soon()).await);
+        drop(groups.propose(GroupId(0), create("gone", b""), soon()).await);
         for _ in 0..60 {
             assert!(is_stored(
-                &groups.propose(0, append("gone", &[7; 8 << 10]), soon()).await
+                &groups.propose(GroupId(0), append("gone", &[7; 8 << 10]), soon()).await
             ));
         }
         let all = groups.journal().segments().len();
         assert!(all > 5, "{all}");
         maintain(&groups).await;
         assert_eq!(groups.journal().segments().len(), all, "everything is live");
-        assert_eq!(groups.propose(0, delete("gone"), soon()).await, Ok(Outcome::Deleted));
+        assert_eq!(
+            groups.propose(GroupId(0), delete("gone"), soon()).await,
+            Ok(Outcome::Deleted)
+        );
         for _ in 0..20 {
-            assert!(is_stored(&groups.propose(0, append("kept", b"."), soon()).await));
+            assert!(is_stored(
+                &groups.propose(GroupId(0), append("kept", b"."), soon()).await
+            ));
         }
         maintain_until(&groups, "the log is purged", || {
             groups.status()[0].purged.is_some_and(|purged| purged.index > 60)
@@ -260,7 +278,7 @@ fn segments_of_deleted_streams_are_freed() {
         .await;
         // The few entries of the other group keep the first segments of the journal.
         for _ in 0..20 {
-            drop(groups.propose(1, create("other", b""), soon()).await);
+            drop(groups.propose(GroupId(1), create("other", b""), soon()).await);
         }
         maintain_until(&groups, "the other log is purged", || {
             groups.status()[1].purged.is_some()
@@ -273,12 +291,12 @@ fn segments_of_deleted_streams_are_freed() {
 
         node.stop(groups, true).await;
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-        let index = groups.read_index(0, soon()).await.unwrap();
-        groups.wait_applied(0, index).await.unwrap();
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
         let expected = [b"kept".to_vec(), b".".repeat(20)].concat();
-        assert_eq!(content(&groups, 0, "kept").await.unwrap(), expected);
-        assert_eq!(content(&groups, 0, "gone").await, None);
+        assert_eq!(content(&groups, GroupId(0), "kept").await.unwrap(), expected);
+        assert_eq!(content(&groups, GroupId(0), "gone").await, None);
         groups.shutdown().await;
     });
 }
@@ -287,18 +305,22 @@ fn segments_of_deleted_streams_are_freed() {
 fn segments_of_trimmed_bytes_are_freed() {
     run(async {
         let (node, groups) = single_node().await;
-        drop(groups.propose(0, create("log", b""), soon()).await);
+        drop(groups.propose(GroupId(0), create("log", b""), soon()).await);
         for number in 0..60_u8 {
             let body = [number; 8 << 10];
-            assert!(is_stored(&groups.propose(0, append("log", &body), soon()).await));
+            assert!(is_stored(
+                &groups.propose(GroupId(0), append("log", &body), soon()).await
+            ));
         }
         let all = groups.journal().segments().len();
-        let row = groups.view(0).row(&name("log")).unwrap().unwrap();
+        let row = groups.view(GroupId(0)).row(&name("log")).unwrap().unwrap();
         let below = Offset(50 * (8 << 10) + 5);
-        let trimmed = groups.propose(0, trim("log", row.incarnation, below), soon()).await;
+        let trimmed = groups
+            .propose(GroupId(0), trim("log", row.incarnation, below), soon())
+            .await;
         assert!(matches!(trimmed, Ok(Outcome::Trimmed { .. })), "{trimmed:?}");
         for number in 0..20 {
-            drop(groups.propose(number % 2, create("other", b""), soon()).await);
+            drop(groups.propose(GroupId(number % 2), create("other", b""), soon()).await);
         }
         maintain_until(&groups, "the log is purged", || {
             groups.status()[0].purged.is_some_and(|purged| purged.index > 50)
@@ -311,10 +333,10 @@ fn segments_of_trimmed_bytes_are_freed() {
 
         node.stop(groups, true).await;
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-        let index = groups.read_index(0, soon()).await.unwrap();
-        groups.wait_applied(0, index).await.unwrap();
-        let bytes = content(&groups, 0, "log").await.unwrap();
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
+        let bytes = content(&groups, GroupId(0), "log").await.unwrap();
         let expected: Vec<u8> = (50..60_u8).flat_map(|number| [number; 8 << 10]).skip(5).collect();
         assert!(bytes == expected, "{} bytes instead of {}", bytes.len(), expected.len());
         groups.shutdown().await;
@@ -341,15 +363,17 @@ fn large_bodies_are_read_in_verified_pieces() {
         };
         let groups = node.start().await;
         bootstrap(&groups, &[1]).await;
-        until("it leads", || groups.leader(0) == Leader::ThisNode).await;
+        until("it leads", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
         let body: Vec<u8> = (0..700_000_u32).map(|number| (number % 251) as u8).collect();
-        drop(groups.propose(0, create("big", b"head"), soon()).await);
-        assert!(is_stored(&groups.propose(0, append("big", &body), soon()).await));
+        drop(groups.propose(GroupId(0), create("big", b"head"), soon()).await);
+        assert!(is_stored(
+            &groups.propose(GroupId(0), append("big", &body), soon()).await
+        ));
         assert_eq!(
-            content(&groups, 0, "big").await.unwrap(),
+            content(&groups, GroupId(0), "big").await.unwrap(),
             [b"head".to_vec(), body].concat()
         );
-        let view = groups.view(0);
+        let view = groups.view(GroupId(0));
         let row = view.row(&name("big")).unwrap().unwrap();
         let part = view
             .read(row.incarnation, Offset(300_000), Offset(300_010))
@@ -368,11 +392,11 @@ fn a_node_that_does_not_lead_refuses_proposals_and_reads() {
         let node = Node::new(1, &Arc::default());
         let groups = node.start().await;
         assert_eq!(
-            groups.propose(0, create("a", b""), soon()).await,
+            groups.propose(GroupId(0), create("a", b""), soon()).await,
             Err(ProposeError::NotLeader)
         );
-        assert!(groups.read_index(0, soon()).await.is_err());
-        assert_eq!(groups.leader(0), Leader::Unknown);
+        assert!(groups.read_index(GroupId(0), soon()).await.is_err());
+        assert_eq!(groups.leader(GroupId(0)), Leader::Unknown);
         groups.shutdown().await;
     });
 }
@@ -415,11 +439,15 @@ fn a_flipped_bit_is_never_served() {
         let node = Node { settings, ..node };
         let groups = node.start().await;
         bootstrap(&groups, &[1]).await;
-        until("it leads", || groups.leader(0) == Leader::ThisNode).await;
-        drop(groups.propose(0, create("a", b"whole,"), soon()).await);
-        drop(groups.propose(0, append("a", b"the damaged part"), soon()).await);
+        until("it leads", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        drop(groups.propose(GroupId(0), create("a", b"whole,"), soon()).await);
+        drop(
+            groups
+                .propose(GroupId(0), append("a", b"the damaged part"), soon())
+                .await,
+        );
         damage(&node, b"the damaged part").await;
-        let view = groups.view(0);
+        let view = groups.view(GroupId(0));
         let row = view.row(&name("a")).unwrap().unwrap();
         let whole = view.read(row.incarnation, Offset(0), Offset(6)).await.unwrap().concat();
         assert_eq!(whole, b"whole,");
@@ -437,7 +465,7 @@ fn a_flipped_bit_is_never_served() {
 fn a_snapshot_that_finds_the_journal_closed_after_a_shutdown_is_no_failure() {
     run(async {
         let (_node, groups) = single_node().await;
-        let group = groups.group(0);
+        let group = groups.group(GroupId(0));
         let position = group.machine.state().position.clone();
         let incoming = Box::new(IncomingSnapshot::begin(&group.machine, 0, position));
         let mut applier = Applier {

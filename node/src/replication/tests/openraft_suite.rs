@@ -7,6 +7,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, StorageError};
 
 use super::*;
+use crate::ids::GroupId;
 use crate::replication::{
     adapter::types::{LogId, Payload, StoredMembership, Types},
     log::GroupLog,
@@ -106,7 +107,7 @@ impl StoreBuilder<Types, GroupLog, MinimalStateMachine, JournalGuard> for Builde
             "journal",
             async move { commit_loop.run().await.unwrap() },
         ));
-        let log = GroupLog::new(0, journal.clone(), 1 << 10, Default::default());
+        let log = GroupLog::new(GroupId(0), journal.clone(), 1 << 10, Default::default());
         // The suite purges without a flush.
         log.set_flushed(Some(types::log_id(u64::MAX, u64::MAX - 1)));
         Ok((JournalGuard(journal), log, MinimalStateMachine::default()))

@@ -5,6 +5,7 @@ use storage::journal::{Position, RecordLocation};
 use super::one_node::{maintain_until, single_node};
 use super::three_nodes::Three;
 use super::*;
+use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location};
 
 /// Appends in the snapshot.
@@ -29,7 +30,7 @@ async fn one_stopped_after(known: u64) -> (Three, usize) {
         three.store(append("a", &body(number))).await;
     }
     three.same_everywhere().await;
-    let stopped = (three.leader(0).await + 1) % 3;
+    let stopped = (three.leader(GroupId(0)).await + 1) % 3;
     let last = three.groups[stopped].status()[0].last_log.unwrap().index;
     three.nodes[stopped].stop(three.groups[stopped].clone(), false).await;
     for number in known..APPENDS {
@@ -61,14 +62,17 @@ async fn receive_half(three: &mut Three, stopped: usize) -> u64 {
 async fn check_complete(groups: &Groups) {
     until("the snapshot is installed", || groups.status()[0].snapshots == 1).await;
     let expected = (0..APPENDS).flat_map(body).collect::<Vec<_>>();
-    assert!(content(groups, 0, "a").await.unwrap() == expected);
-    let view = groups.view(0);
+    assert!(content(groups, GroupId(0), "a").await.unwrap() == expected);
+    let view = groups.view(GroupId(0));
     assert_eq!(view.check_tier_accounting().unwrap(), None);
     assert!(view.machine.log.state().resumable.segments().is_empty());
     assert!(view.machine.state().pins.is_empty());
     // There are no rows of failed attempts.
     let generation = view.machine.state().generation;
-    let (all, kept) = (KeyRange::group(0), KeyRange::generation(0, generation));
+    let (all, kept) = (
+        KeyRange::group(GroupId(0)),
+        KeyRange::generation(GroupId(0), generation),
+    );
     for (from, to) in [(all.from, kept.from), (kept.to, all.to)] {
         assert!(view.machine.index.scan(&from, &to, 1).unwrap().is_empty());
     }
@@ -93,7 +97,7 @@ fn after_a_crash_of_the_receiver_only_the_rest_is_sent() {
         three.groups[stopped] = three.nodes[stopped].start().await;
         three.same_everywhere().await;
         assert_eq!(received(&three.groups[stopped]), 0);
-        let content = content(&three.groups[stopped], 0, "a").await.unwrap();
+        let content = content(&three.groups[stopped], GroupId(0), "a").await.unwrap();
         assert_eq!(content.len() as u64, APPENDS * BODY);
         three.shutdown().await;
     });
@@ -104,10 +108,10 @@ fn after_the_sender_is_lost_the_next_leader_sends_only_the_rest() {
     run(async {
         let (mut three, stopped) = one_stopped_after(0).await;
         receive_half(&mut three, stopped).await;
-        let sender = three.leader(0).await;
+        let sender = three.leader(GroupId(0)).await;
         three.network.cut.lock().unwrap().push(three.nodes[sender].id);
         *three.network.snapshot_room.lock().unwrap() = None;
-        assert_ne!(three.leader(0).await, sender);
+        assert_ne!(three.leader(GroupId(0)).await, sender);
         let groups = &three.groups[stopped];
         check_complete(groups).await;
         let all = received(groups);
@@ -124,7 +128,7 @@ fn a_follower_with_most_of_the_history_is_sent_the_rest_and_damaged_bytes() {
         let (mut three, stopped) = one_stopped_after(40).await;
         // The row of one append refers to the bytes of another.
         let index = &three.nodes[stopped].index;
-        let chunks = KeyRange::all_chunks(0, 0);
+        let chunks = KeyRange::all_chunks(GroupId(0), 0);
         let rows = index.scan(&chunks.from, &chunks.to, 2).unwrap();
         let location = Chunk::decode(&rows[0].1).unwrap().location;
         assert!(matches!(
@@ -165,7 +169,7 @@ fn a_node_of_an_early_version_is_sent_everything() {
 fn bytes_of_an_unfinished_snapshot_are_freed_when_the_group_continues_by_its_log() {
     run(async {
         let (_node, groups) = single_node().await;
-        let machine = groups.view(0).machine;
+        let machine = groups.view(GroupId(0)).machine;
         let position = Position {
             segment: 1_000,
             offset: 64,
@@ -176,7 +180,7 @@ fn bytes_of_an_unfinished_snapshot_are_freed_when_the_group_continues_by_its_log
         };
         machine.log.state().resumable.add(7, 5, placed);
         assert!(machine.needs_segment(1_000));
-        assert!(is_stored(&groups.propose(0, create("a", b"on"), soon()).await));
+        assert!(is_stored(&groups.propose(GroupId(0), create("a", b"on"), soon()).await));
         assert!(!machine.needs_segment(1_000));
         drop(machine);
         groups.shutdown().await;

@@ -2,6 +2,7 @@
 
 use super::one_node::{maintain, maintain_until};
 use super::*;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::adapter::shapes::Shaped;
 use crate::stream::{Publish, SnapshotOutcome};
 
@@ -27,12 +28,12 @@ impl Three {
         }
         bootstrap(&groups[0], &[1, 2, 3]).await;
         let three = Self { nodes, groups, network };
-        three.leader(0).await;
+        three.leader(GroupId(0)).await;
         three
     }
 
     /// The place of the leader, among the nodes that are not cut off.
-    pub(super) async fn leader(&self, group: u32) -> usize {
+    pub(super) async fn leader(&self, group: GroupId) -> usize {
         let cut = self.network.cut.lock().unwrap().clone();
         let leads = |place: &usize| {
             !cut.contains(&self.nodes[*place].id) && self.groups[*place].leader(group) == Leader::ThisNode
@@ -47,8 +48,8 @@ impl Three {
     /// Proposes to the leader until there is an outcome.
     pub(super) async fn store(&self, command: Command) -> Outcome {
         for _ in 0..200 {
-            let leader = self.leader(0).await;
-            match self.groups[leader].propose(0, command.clone(), soon()).await {
+            let leader = self.leader(GroupId(0)).await;
+            match self.groups[leader].propose(GroupId(0), command.clone(), soon()).await {
                 Ok(outcome) => return outcome,
                 Err(ProposeError::NotLeader) => rt::sleep(Duration::from_millis(10)).await,
                 Err(error) => panic!("{error}"),
@@ -102,7 +103,7 @@ fn all_nodes_have_the_same_content() {
             three.store(append("a", format!("{number},").as_bytes())).await;
         }
         three.same_everywhere().await;
-        let first = content(&three.groups[0], 0, "a").await.unwrap();
+        let first = content(&three.groups[0], GroupId(0), "a").await.unwrap();
         assert_eq!(
             first,
             (0..20)
@@ -111,12 +112,12 @@ fn all_nodes_have_the_same_content() {
                 .into_bytes()
         );
         for groups in &three.groups[1..] {
-            assert_eq!(content(groups, 0, "a").await.unwrap(), first);
+            assert_eq!(content(groups, GroupId(0), "a").await.unwrap(), first);
         }
-        let leader = three.leader(0).await;
-        let index = three.groups[leader].read_index(0, soon()).await.unwrap();
+        let leader = three.leader(GroupId(0)).await;
+        let index = three.groups[leader].read_index(GroupId(0), soon()).await.unwrap();
         for groups in &three.groups {
-            groups.wait_applied(0, index).await.unwrap();
+            groups.wait_applied(GroupId(0), index).await.unwrap();
         }
         three.shutdown().await;
     });
@@ -127,23 +128,23 @@ fn a_leader_that_is_cut_off_is_replaced_and_stores_nothing() {
     run(async {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
-        let old = three.leader(0).await;
+        let old = three.leader(GroupId(0)).await;
         three.network.cut.lock().unwrap().push(three.nodes[old].id);
         let soon = Instant::now() + Duration::from_millis(400);
-        let lost = three.groups[old].propose(0, append("a", b"lost"), soon).await;
+        let lost = three.groups[old].propose(GroupId(0), append("a", b"lost"), soon).await;
         assert!(matches!(lost, Err(ProposeError::Unknown(_))), "{lost:?}");
-        let new = three.leader(0).await;
+        let new = three.leader(GroupId(0)).await;
         assert_ne!(new, old);
         three.store(append("a", b"kept")).await;
         let stale = Instant::now() + Duration::from_millis(300);
         assert!(
-            three.groups[old].read_index(0, stale).await.is_err(),
+            three.groups[old].read_index(GroupId(0), stale).await.is_err(),
             "it cannot be sure that it leads"
         );
 
         three.network.cut.lock().unwrap().clear();
         three.same_everywhere().await;
-        assert_eq!(content(&three.groups[old], 0, "a").await.unwrap(), b"kept");
+        assert_eq!(content(&three.groups[old], GroupId(0), "a").await.unwrap(), b"kept");
         three.shutdown().await;
     });
 }
@@ -153,8 +154,8 @@ fn the_log_is_kept_while_a_snapshot_is_sent() {
     run(async {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
-        let leader = three.leader(0).await;
-        let machine = three.groups[leader].view(0).machine;
+        let leader = three.leader(GroupId(0)).await;
+        let machine = three.groups[leader].view(GroupId(0)).machine;
         let held = machine.keep_log();
         for number in 0..40_u64 {
             three.store(append_by("a", b"x", Some(("p", 0, number)))).await;
@@ -178,8 +179,8 @@ fn a_log_that_grows_too_large_is_purged_despite_a_snapshot() {
     run(async {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
-        let leader = three.leader(0).await;
-        let machine = three.groups[leader].view(0).machine;
+        let leader = three.leader(GroupId(0)).await;
+        let machine = three.groups[leader].view(GroupId(0)).machine;
         let held = machine.keep_log();
         assert!(machine.is_log_kept());
         for _ in 0..20 {
@@ -204,9 +205,9 @@ fn a_slow_follower_does_not_keep_the_log() {
     run(async {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         let slow = three.nodes[(leader + 1) % 3].id;
-        three.network.slow.store(slow, Ordering::Relaxed);
+        three.network.slow.store(slow.0, Ordering::Relaxed);
         let began = Instant::now();
         while three.groups[leader].status()[0].purged.is_none_or(|id| id.index < 200) {
             assert!(began.elapsed() < Duration::from_secs(20), "the log is kept for it");
@@ -228,14 +229,14 @@ fn an_old_leader_that_is_down_does_not_keep_the_log_of_a_busy_group() {
     run(async {
         let mut three = Three::start().await;
         three.store(create("a", b"")).await;
-        let gone = three.leader(0).await;
+        let gone = three.leader(GroupId(0)).await;
         for _ in 0..30 {
             three.store(append("a", b"small")).await;
         }
         three.nodes[gone].stop(three.groups[gone].clone(), true).await;
         three.network.cut.lock().unwrap().push(three.nodes[gone].id);
         let began = Instant::now();
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         while three.groups[leader].status()[0].purged.is_none_or(|id| id.index < 60) {
             assert!(began.elapsed() < Duration::from_secs(20), "the log is kept for it");
             // More than `raft.hold_bytes`, in fewer entries than `raft.keep_entries`.
@@ -265,7 +266,7 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
         let mut three = Three::start().await;
         three.store(create("a", b"begin,")).await;
         three.store(create("old", b"deleted while it is down")).await;
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         let stopped = (leader + 1) % 3;
         three.nodes[stopped].stop(three.groups[stopped].clone(), true).await;
         let published = three.upload("a", &[7; 300_000]).await;
@@ -298,7 +299,7 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
             if round < 2 {
                 // It stops again in the middle of the transfer: nothing of that may stay.
                 three.network.slow_snapshots.store(true, Ordering::Relaxed);
-                let machine = three.groups[stopped].view(0).machine;
+                let machine = three.groups[stopped].view(GroupId(0)).machine;
                 until("the transfer has begun", || {
                     let state = machine.state();
                     state.generation_max > state.generation
@@ -323,12 +324,12 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
         let expected = (0..60).map(|number| format!("{number},")).collect::<String>();
         let groups = &three.groups[stopped];
         assert_eq!(
-            content(groups, 0, "a").await.unwrap(),
+            content(groups, GroupId(0), "a").await.unwrap(),
             format!("begin,{expected}").into_bytes()
         );
-        assert_eq!(content(groups, 0, "b").await.unwrap(), [9; 20_000]);
-        assert_eq!(content(groups, 0, "old").await, None);
-        let view = groups.view(0);
+        assert_eq!(content(groups, GroupId(0), "b").await.unwrap(), [9; 20_000]);
+        assert_eq!(content(groups, GroupId(0), "old").await, None);
+        let view = groups.view(GroupId(0));
         assert_eq!(view.uploads().iter().map(|(blob, _)| *blob).collect::<Vec<_>>(), [open]);
         let newest = view.row(&name("a")).unwrap().unwrap().snapshot.clone().unwrap();
         assert_eq!((newest.offset, newest.blob), (Offset(3), published));
@@ -352,30 +353,35 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
             "it is durable"
         );
         for groups in &three.groups {
-            let view = groups.view(0);
+            let view = groups.view(GroupId(0));
             let generation = view.machine.state().generation;
-            let all = crate::keys::KeyRange::all_producers(0, generation);
+            let all = crate::keys::KeyRange::all_producers(GroupId(0), generation);
             assert_eq!(view.machine.index.scan(&all.from, &all.to, 10).unwrap().len(), 1);
         }
 
         // It becomes the leader, and knows the producer.
-        let leader = three.leader(0).await;
-        three.groups[leader].transfer_leader(0, three.nodes[stopped].id).await;
+        let leader = three.leader(GroupId(0)).await;
+        three.groups[leader]
+            .transfer_leader(GroupId(0), three.nodes[stopped].id)
+            .await;
         until("the restarted node leads", || {
-            three.groups[stopped].leader(0) == Leader::ThisNode
+            three.groups[stopped].leader(GroupId(0)) == Leader::ThisNode
         })
         .await;
         let again = append_by("a", b"59,", Some(("p", 0, 59)));
         let mut outcome = Err(ProposeError::NotLeader);
         while outcome == Err(ProposeError::NotLeader) {
-            outcome = three.groups[stopped].propose(0, again.clone(), soon()).await;
+            outcome = three.groups[stopped].propose(GroupId(0), again.clone(), soon()).await;
         }
         assert!(matches!(outcome, Ok(Outcome::Duplicate { .. })), "{outcome:?}");
 
         // The state survives a crash of the receiver.
         three.nodes[stopped].stop(three.groups[stopped].clone(), true).await;
         three.groups[stopped] = three.nodes[stopped].start().await;
-        assert_eq!(content(&three.groups[stopped], 0, "b").await.unwrap(), [9; 20_000]);
+        assert_eq!(
+            content(&three.groups[stopped], GroupId(0), "b").await.unwrap(),
+            [9; 20_000]
+        );
         three.same_everywhere().await;
         three.shutdown().await;
     });
@@ -387,7 +393,7 @@ fn a_snapshot_waits_until_the_index_has_space() {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
         three.same_everywhere().await;
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         let behind = (leader + 1) % 3;
         three.network.cut.lock().unwrap().push(three.nodes[behind].id);
         for _ in 0..60 {
@@ -418,10 +424,12 @@ fn a_snapshot_waits_until_the_index_has_space() {
 fn leadership_is_balanced_and_transferred() {
     run(async {
         let three = Three::start().await;
-        three.leader(1).await;
+        three.leader(GroupId(1)).await;
         // Node 1 should lead group 0 and node 2 group 1, once they have caught up.
         until("leadership is spread", || {
-            three.groups[0].leader(0) == Leader::ThisNode && { three.groups[1].leader(1) == Leader::ThisNode } || {
+            three.groups[0].leader(GroupId(0)) == Leader::ThisNode && {
+                three.groups[1].leader(GroupId(1)) == Leader::ThisNode
+            } || {
                 for groups in &three.groups {
                     let groups = groups.clone();
                     drop(rt::spawn("balance", async move {
@@ -437,7 +445,7 @@ fn leadership_is_balanced_and_transferred() {
                 .transfer_all(rt::Instant::now() + Duration::from_secs(10), &Unavailable::default)
                 .await
         );
-        assert_ne!(three.leader(0).await, 0);
+        assert_ne!(three.leader(GroupId(0)).await, 0);
         three.shutdown().await;
     });
 }
@@ -447,23 +455,23 @@ fn a_node_that_restarted_gives_no_vote_for_the_length_of_a_lease() {
     run(async {
         let mut three = Three::start().await;
         three.store(create("a", b"")).await;
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         let other = (leader + 1) % 3;
         three.nodes[other].stop(three.groups[other].clone(), false).await;
         three.nodes[other].settings.raft.election_max = Duration::from_secs(3);
         let began = Instant::now();
         three.groups[other] = three.nodes[other].start().await;
         let ask = openraft::raft::VoteRequest::<types::Types>::new(
-            types::Vote::new(1_000, 9),
+            types::Vote::new(1_000, MemberId(9)),
             Some(types::log_id(1_000, 1_000)),
         );
         let payload = || Bytes::from(wire::encode(&Shaped(ask.clone()), Vec::new()).concat());
         for kind in [Message::Vote, Message::PreVote] {
-            assert!(three.groups[other].respond(kind, 0, payload()).await.is_err());
+            assert!(three.groups[other].respond(kind, GroupId(0), payload()).await.is_err());
         }
         // It votes again some time after the lease, later on a busy machine, but never before.
         while three.groups[other]
-            .respond(Message::PreVote, 0, payload())
+            .respond(Message::PreVote, GroupId(0), payload())
             .await
             .is_err()
         {

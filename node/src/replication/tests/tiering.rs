@@ -13,6 +13,7 @@ use storage::memory::MemoryColdStore;
 use super::one_node::{maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::*;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::TieringLimits;
 use crate::stream::ObjectId;
 use crate::stream::{ExternalBody, NEW_INCARNATION, PIECE_BYTES, Refusal, Tiered};
@@ -51,7 +52,7 @@ fn store_in(backend: Arc<dyn ColdStore>, patience: Duration) -> Arc<Store> {
 
 /// Moves all bytes of group 0 into one object, by commands of two runs each.
 async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Result<Outcome, ProposeError>> {
-    let view = groups.view(0);
+    let view = groups.view(GroupId(0));
     let mut filling = ObjectBuilder::default();
     for incarnation in view.streams_to_tier(u64::MAX, EVERYTHING, 100).unwrap() {
         let chunks = view.hot_chunks(incarnation, u64::MAX).unwrap();
@@ -61,8 +62,8 @@ async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Resul
             rest = left;
         }
     }
-    let (packed, runs) = filling.packed(CLUSTER, 0, object, 1);
-    let put = store.put(&key_of(CLUSTER, 0, object), &packed, soon()).await;
+    let (packed, runs) = filling.packed(CLUSTER, GroupId(0), object, 1);
+    let put = store.put(&key_of(CLUSTER, GroupId(0), object), &packed, soon()).await;
     assert_eq!(put, Ok(Put::Stored));
     let mut outcomes = Vec::new();
     for runs in runs.concat().chunks(2) {
@@ -75,7 +76,7 @@ async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Resul
             stream: Tiered::placeholder_stream(),
             ..command("any", Op::Tiered(moved), b"")
         };
-        outcomes.push(groups.propose(0, command, soon()).await);
+        outcomes.push(groups.propose(GroupId(0), command, soon()).await);
     }
     outcomes
 }
@@ -83,17 +84,17 @@ async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Resul
 /// Two streams of ten bytes each.
 async fn create_a_and_b(groups: &Groups) {
     for stream in ["a", "b"] {
-        let created = groups.propose(0, create(stream, b"1234567890"), soon()).await;
+        let created = groups.propose(GroupId(0), create(stream, b"1234567890"), soon()).await;
         assert!(is_stored(&created));
     }
 }
 
 fn term(groups: &Groups) -> u64 {
-    groups.leading_term(0).expect("it leads")
+    groups.leading_term(GroupId(0)).expect("it leads")
 }
 
 fn ends(groups: &Groups, stream: &str) -> Vec<Offset> {
-    let view = groups.view(0);
+    let view = groups.view(GroupId(0));
     let row = view.row(&name(stream)).unwrap().expect("it is there");
     let (mut all, mut at) = (Vec::new(), row.earliest);
     while at < row.tail {
@@ -137,7 +138,7 @@ fn reads_from_a_hanging_store_hold_no_threads() {
             sequence: 0,
         };
         move_all(&groups, &store, object).await;
-        let view = groups.view(0);
+        let view = groups.view(GroupId(0));
         let row = view.row(&name("a")).unwrap().expect("it is there");
         // More than there are threads for blocking work.
         let readers = join_all((0..600).map(|_| view.read(row.incarnation, Offset(0), row.tail)));
@@ -164,7 +165,7 @@ fn tiered_bytes_are_read_as_before_and_the_journal_is_freed() {
             } else {
                 append(&format!("s{stream}"), &body)
             };
-            assert!(is_stored(&groups.propose(0, command, soon()).await));
+            assert!(is_stored(&groups.propose(GroupId(0), command, soon()).await));
             written[stream].extend(&body);
         }
         let ends_before: Vec<_> = (0..3).map(|stream| ends(&groups, &format!("s{stream}"))).collect();
@@ -179,14 +180,14 @@ fn tiered_bytes_are_read_as_before_and_the_journal_is_freed() {
         for outcome in move_all(&groups, &store, object).await {
             assert_eq!(outcome, Ok(Outcome::Tiered { is_valid: true }));
         }
-        let view = groups.view(0);
+        let view = groups.view(GroupId(0));
         for (stream, ends) in ends_before.iter().enumerate() {
             let row = view.row(&name(&format!("s{stream}"))).unwrap().expect("it is there");
             let within = Offset(ends[0].0 + 5);
             assert_eq!(view.append_end(row.incarnation, within).unwrap(), Some(ends[1]));
         }
         let all: u64 = written.iter().map(|bytes| bytes.len() as u64).sum();
-        let tiers = groups.view(0).tier_sizes();
+        let tiers = groups.view(GroupId(0)).tier_sizes();
         assert_eq!(
             (tiers.hot_bytes, tiers.hot_streams, tiers.cold_bytes, tiers.objects),
             (0, 0, all, 1)
@@ -196,24 +197,29 @@ fn tiered_bytes_are_read_as_before_and_the_journal_is_freed() {
             groups.journal().segments().len() <= 3
         })
         .await;
-        assert!(is_stored(&groups.propose(0, append("s0", b"new"), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), append("s0", b"new"), soon()).await
+        ));
         written[0].extend(b"new");
-        assert_eq!(groups.view(0).tier_sizes().hot_streams, 1);
+        assert_eq!(groups.view(GroupId(0)).tier_sizes().hot_streams, 1);
 
         // Without the caches, and then without the unflushed part of the index.
         for crash in [false, true] {
             node.stop(groups.clone(), crash).await;
             let groups = node.start().await;
-            until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-            let index = groups.read_index(0, soon()).await.unwrap();
-            groups.wait_applied(0, index).await.unwrap();
+            until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+            let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+            groups.wait_applied(GroupId(0), index).await.unwrap();
             for (number, bytes) in written.iter().enumerate() {
                 let stream = format!("s{number}");
-                assert!(content(&groups, 0, &stream).await.as_ref() == Some(bytes), "{stream}");
+                assert!(
+                    content(&groups, GroupId(0), &stream).await.as_ref() == Some(bytes),
+                    "{stream}"
+                );
                 let appends = ends_before[number].len();
                 assert_eq!(ends(&groups, &stream)[..appends], ends_before[number], "{stream}");
             }
-            assert_eq!(groups.view(0).tier_sizes().hot_streams, 1);
+            assert_eq!(groups.view(GroupId(0)).tier_sizes().hot_streams, 1);
             groups.shutdown().await;
         }
     });
@@ -225,7 +231,7 @@ fn a_few_old_bytes_wait_for_more_but_not_forever() {
         let store = store();
         let (_, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
         create_a_and_b(&groups).await;
-        let (view, written_ms) = (groups.view(0), groups.now_ms(0));
+        let (view, written_ms) = (groups.view(GroupId(0)), groups.now_ms(GroupId(0)));
         let bounds = TieringLimits {
             age_ms: 1_000_000,
             stream_bytes: 1000,
@@ -271,13 +277,25 @@ fn an_object_is_needed_as_long_as_chunks_refer_to_it() {
             sequence: 0,
         };
         move_all(&groups, &store, object).await;
-        let of = |groups: &Groups| groups.view(0).objects().get(&object).map(|row| (row.live, row.len));
+        let of = |groups: &Groups| {
+            groups
+                .view(GroupId(0))
+                .objects()
+                .get(&object)
+                .map(|row| (row.live, row.len))
+        };
         assert_eq!(of(&groups), Some((20, 20)));
-        assert_eq!(groups.propose(0, delete("a"), soon()).await, Ok(Outcome::Deleted));
+        assert_eq!(
+            groups.propose(GroupId(0), delete("a"), soon()).await,
+            Ok(Outcome::Deleted)
+        );
         maintain(&groups).await;
         assert_eq!(of(&groups), Some((10, 20)));
-        assert_eq!(groups.view(0).tier_sizes().dead_bytes, 10);
-        assert_eq!(groups.propose(0, delete("b"), soon()).await, Ok(Outcome::Deleted));
+        assert_eq!(groups.view(GroupId(0)).tier_sizes().dead_bytes, 10);
+        assert_eq!(
+            groups.propose(GroupId(0), delete("b"), soon()).await,
+            Ok(Outcome::Deleted)
+        );
         maintain(&groups).await;
         assert_eq!(of(&groups), None);
         groups.shutdown().await;
@@ -289,7 +307,9 @@ fn an_object_of_another_term_is_ignored() {
     run(async {
         let store = store();
         let (_, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(&groups.propose(0, create("a", b"bytes"), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"bytes"), soon()).await
+        ));
         for wrong in [term(&groups) + 1, term(&groups) - 1] {
             let object = ObjectId {
                 term: wrong,
@@ -299,7 +319,7 @@ fn an_object_of_another_term_is_ignored() {
                 assert_eq!(outcome, Ok(Outcome::Tiered { is_valid: false }));
             }
         }
-        let tiers = groups.view(0).tier_sizes();
+        let tiers = groups.view(GroupId(0)).tier_sizes();
         assert_eq!((tiers.hot_bytes, tiers.cold_bytes, tiers.objects), (5, 0, 0));
         groups.shutdown().await;
     });
@@ -309,16 +329,18 @@ fn an_object_of_another_term_is_ignored() {
 fn bytes_from_before_there_was_a_cold_store_are_counted() {
     run(async {
         let (mut node, groups) = single_node_with(|_| {}).await;
-        assert!(is_stored(&groups.propose(0, create("a", b"bytes"), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"bytes"), soon()).await
+        ));
         assert_eq!(
-            groups.view(0).tier_sizes().hot_streams,
+            groups.view(GroupId(0)).tier_sizes().hot_streams,
             0,
             "not counted without a cold store"
         );
         node.stop(groups, false).await;
         node.cold = Some(store());
         let groups = node.start().await;
-        assert_eq!(groups.view(0).tier_sizes().hot_streams, 1);
+        assert_eq!(groups.view(GroupId(0)).tier_sizes().hot_streams, 1);
         groups.shutdown().await;
     });
 }
@@ -328,7 +350,9 @@ fn a_node_with_tiered_bytes_does_not_start_without_the_cold_store() {
     run(async {
         let store = store();
         let (mut node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(&groups.propose(0, create("a", b"bytes"), soon()).await));
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"bytes"), soon()).await
+        ));
         let object = ObjectId {
             term: term(&groups),
             sequence: 0,
@@ -345,10 +369,10 @@ fn a_node_with_tiered_bytes_does_not_start_without_the_cold_store() {
 fn a_node_without_the_cold_store_does_not_install_a_snapshot_with_tiered_bytes() {
     run(async {
         let store = store();
-        let three = Three::start_with(|node| node.cold = (node.id != 3).then(|| store.clone())).await;
-        three.network.cut.lock().unwrap().push(3);
+        let three = Three::start_with(|node| node.cold = (node.id != MemberId(3)).then(|| store.clone())).await;
+        three.network.cut.lock().unwrap().push(MemberId(3));
         three.store(create("a", b"bytes")).await;
-        let leader = &three.groups[three.leader(0).await];
+        let leader = &three.groups[three.leader(GroupId(0)).await];
         let object = ObjectId {
             term: term(leader),
             sequence: 0,
@@ -381,9 +405,9 @@ fn the_roster_is_never_tiered() {
             ..create("any", b"members")
         };
         for command in [roster, create("a", b"bytes")] {
-            assert!(is_stored(&groups.propose(0, command, soon()).await));
+            assert!(is_stored(&groups.propose(GroupId(0), command, soon()).await));
         }
-        let view = groups.view(0);
+        let view = groups.view(GroupId(0));
         let other = view.row(&name("a")).unwrap().expect("it exists").incarnation;
         assert_eq!(view.streams_to_tier(u64::MAX, EVERYTHING, 100).unwrap(), [other]);
     });
@@ -400,19 +424,19 @@ fn a_full_journal_refuses_appends_until_bytes_have_moved() {
         let (_, groups) = single_node_with(set_up).await;
         let body = [7; 1000];
         for stored in [create("a", &body), append("a", &body), append("a", &body)] {
-            assert!(is_stored(&groups.propose(0, stored, soon()).await));
+            assert!(is_stored(&groups.propose(GroupId(0), stored, soon()).await));
         }
-        let refused = groups.propose(0, append("a", &body), soon()).await;
+        let refused = groups.propose(GroupId(0), append("a", &body), soon()).await;
         assert_eq!(refused, Err(ProposeError::ColdBehind));
         // Commands without a body are accepted.
-        let other = groups.propose(0, create("b", b""), soon()).await;
+        let other = groups.propose(GroupId(0), create("b", b""), soon()).await;
         assert!(is_stored(&other), "{other:?}");
         let object = ObjectId {
             term: term(&groups),
             sequence: 0,
         };
         move_all(&groups, &store, object).await;
-        assert!(is_stored(&groups.propose(0, append("a", &body), soon()).await));
+        assert!(is_stored(&groups.propose(GroupId(0), append("a", &body), soon()).await));
         groups.shutdown().await;
     });
 }
@@ -423,7 +447,7 @@ async fn upload_ahead(store: &Store, object: ObjectId, incarnation: u64, body: &
         head: Bytes::from_static(b"head"),
         data: vec![Bytes::copy_from_slice(body)],
     };
-    let put = store.put(&key_of(CLUSTER, 0, object), &packed, soon()).await;
+    let put = store.put(&key_of(CLUSTER, GroupId(0), object), &packed, soon()).await;
     assert_eq!(put, Ok(Put::Stored));
     Arc::new(ExternalBody {
         object,
@@ -439,8 +463,10 @@ fn a_body_uploaded_ahead_is_read_like_others_and_takes_no_space_in_the_journal()
     run(async {
         let store = store();
         let (node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(&groups.propose(0, create("a", b"before"), soon()).await));
-        let incarnation = groups.view(0).row(&name("a")).unwrap().unwrap().incarnation;
+        assert!(is_stored(
+            &groups.propose(GroupId(0), create("a", b"before"), soon()).await
+        ));
+        let incarnation = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap().incarnation;
         let large: Vec<u8> = (0..600_000_u32).map(|at| (at % 251) as u8).collect();
         let object = ObjectId {
             term: term(&groups),
@@ -450,17 +476,19 @@ fn a_body_uploaded_ahead_is_read_like_others_and_takes_no_space_in_the_journal()
             external_body: Some(upload_ahead(&store, object, incarnation, &large).await),
             ..append("a", b"")
         };
-        let appended = groups.propose(0, command, soon()).await;
+        let appended = groups.propose(GroupId(0), command, soon()).await;
         assert!(
             matches!(&appended, Ok(Outcome::Appended { position, .. }) if position.tail == Offset(600_006)),
             "{appended:?}"
         );
-        assert!(is_stored(&groups.propose(0, append("a", b"behind"), soon()).await));
-        let tiers = groups.view(0).tier_sizes();
+        assert!(is_stored(
+            &groups.propose(GroupId(0), append("a", b"behind"), soon()).await
+        ));
+        let tiers = groups.view(GroupId(0)).tier_sizes();
         assert_eq!((tiers.hot_bytes, tiers.cold_bytes, tiers.objects), (12, 600_000, 1));
-        assert_eq!(groups.view(0).check_tier_accounting().unwrap(), None);
+        assert_eq!(groups.view(GroupId(0)).check_tier_accounting().unwrap(), None);
         let all = [b"before", &large[..], b"behind"].concat();
-        assert!(content(&groups, 0, "a").await == Some(all.clone()));
+        assert!(content(&groups, GroupId(0), "a").await == Some(all.clone()));
         assert_eq!(ends(&groups, "a"), [6, 600_006, 600_012].map(Offset));
 
         // The bytes around it move, and it stays in its object.
@@ -470,18 +498,21 @@ fn a_body_uploaded_ahead_is_read_like_others_and_takes_no_space_in_the_journal()
         }
         let rest = ObjectId { sequence: 2, ..object };
         move_all(&groups, &store, rest).await;
-        assert_eq!(groups.view(0).tier_sizes().hot_bytes, 0);
-        assert_eq!(groups.view(0).check_tier_accounting().unwrap(), None);
+        assert_eq!(groups.view(GroupId(0)).tier_sizes().hot_bytes, 0);
+        assert_eq!(groups.view(GroupId(0)).check_tier_accounting().unwrap(), None);
 
         node.stop(groups, true).await;
         let groups = node.start().await;
-        until("it leads again", || groups.leader(0) == Leader::ThisNode).await;
-        let index = groups.read_index(0, soon()).await.unwrap();
-        groups.wait_applied(0, index).await.unwrap();
-        assert!(content(&groups, 0, "a").await == Some(all));
-        assert_eq!(groups.propose(0, delete("a"), soon()).await, Ok(Outcome::Deleted));
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
+        assert!(content(&groups, GroupId(0), "a").await == Some(all));
+        assert_eq!(
+            groups.propose(GroupId(0), delete("a"), soon()).await,
+            Ok(Outcome::Deleted)
+        );
         maintain(&groups).await;
-        assert_eq!(groups.view(0).tier_sizes().objects, 0);
+        assert_eq!(groups.view(GroupId(0)).tier_sizes().objects, 0);
         groups.shutdown().await;
     });
 }
@@ -491,8 +522,8 @@ fn a_body_uploaded_ahead_is_valid_only_in_its_term_and_for_its_stream() {
     run(async {
         let store = store();
         let (_, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(&groups.propose(0, create("a", b""), soon()).await));
-        let incarnation = groups.view(0).row(&name("a")).unwrap().unwrap().incarnation;
+        assert!(is_stored(&groups.propose(GroupId(0), create("a", b""), soon()).await));
+        let incarnation = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap().incarnation;
         let now = term(&groups);
         for (sequence, term, incarnation) in [
             (0, now + 1, incarnation),
@@ -504,7 +535,7 @@ fn a_body_uploaded_ahead_is_valid_only_in_its_term_and_for_its_stream() {
                 external_body: Some(upload_ahead(&store, object, incarnation, b"large").await),
                 ..append("a", b"")
             };
-            let outcome = groups.propose(0, command, soon()).await;
+            let outcome = groups.propose(GroupId(0), command, soon()).await;
             assert_eq!(outcome, Ok(Outcome::Tiered { is_valid: false }), "{object:?}");
         }
         // A command that creates an incarnation knows only the lowest index that it may have.
@@ -514,11 +545,14 @@ fn a_body_uploaded_ahead_is_valid_only_in_its_term_and_for_its_stream() {
                 external_body: Some(upload_ahead(&store, object, NEW_INCARNATION | from, b"large").await),
                 ..create(name, b"")
             };
-            let outcome = groups.propose(0, command, soon()).await;
+            let outcome = groups.propose(GroupId(0), command, soon()).await;
             assert_eq!(is_stored(&outcome), is_valid, "{outcome:?}");
         }
-        assert_eq!(content(&groups, 0, "b").await, Some(b"large".to_vec()));
-        assert_eq!(groups.propose(0, delete("b"), soon()).await, Ok(Outcome::Deleted));
+        assert_eq!(content(&groups, GroupId(0), "b").await, Some(b"large".to_vec()));
+        assert_eq!(
+            groups.propose(GroupId(0), delete("b"), soon()).await,
+            Ok(Outcome::Deleted)
+        );
         maintain(&groups).await;
         // Refusals are the same as for other bodies.
         let object = ObjectId { term: now, sequence: 3 };
@@ -527,11 +561,11 @@ fn a_body_uploaded_ahead_is_valid_only_in_its_term_and_for_its_stream() {
             ..append("missing", b"")
         };
         assert_eq!(
-            groups.propose(0, command, soon()).await,
+            groups.propose(GroupId(0), command, soon()).await,
             Ok(Outcome::Refused(Refusal::NotFound))
         );
-        assert_eq!(groups.view(0).tier_sizes().objects, 0);
-        assert_eq!(content(&groups, 0, "a").await, Some(Vec::new()));
+        assert_eq!(groups.view(GroupId(0)).tier_sizes().objects, 0);
+        assert_eq!(content(&groups, GroupId(0), "a").await, Some(Vec::new()));
         groups.shutdown().await;
     });
 }

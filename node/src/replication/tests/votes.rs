@@ -4,14 +4,18 @@ use openraft::entry::RaftEntry;
 
 use super::three_nodes::Three;
 use super::*;
+use crate::ids::{GroupId, MemberId};
 use crate::replication::adapter::shapes::Shaped;
 
 /// Asks a node whether it would vote for node 9 with a log that is longer than all others.
 async fn would_vote(groups: &Groups) -> bool {
-    let (vote, last) = (types::Vote::new(1_000, 9), types::log_id(1_000, 1_000));
+    let (vote, last) = (types::Vote::new(1_000, MemberId(9)), types::log_id(1_000, 1_000));
     let ask = wire::VoteRequest::new(vote, Some(last));
     let payload = Bytes::from(wire::encode(&Shaped(ask), Vec::new()).concat());
-    let answer = groups.respond(Message::PreVote, 0, payload).await.expect("it answers");
+    let answer = groups
+        .respond(Message::PreVote, GroupId(0), payload)
+        .await
+        .expect("it answers");
     let answer: Shaped<wire::VoteResponse> = wire::decode_answer("answer", &answer.concat()).expect("it is understood");
     answer.0.vote_granted
 }
@@ -22,14 +26,14 @@ fn a_voter_that_heard_a_leader_votes_for_no_other_until_its_lease_has_expired() 
     run(async {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
-        let leader = three.leader(0).await;
+        let leader = three.leader(GroupId(0)).await;
         let place = (leader + 1) % 3;
         let voter = &three.groups[place];
         assert!(!would_vote(voter).await, "it hears the leader");
         // It must hear no new one.
-        let others = (1..=3).filter(|id| *id != three.nodes[place].id);
+        let others = (1..=3).map(MemberId).filter(|id| *id != three.nodes[place].id);
         three.network.cut.lock().unwrap().extend(others);
-        let last_heard = voter.group(0).last_heard.get().expect("it was heard");
+        let last_heard = voter.group(GroupId(0)).last_heard.get().expect("it was heard");
         while !would_vote(voter).await {
             assert!(last_heard.elapsed() < Duration::from_secs(20), "it votes again");
             rt::sleep(Duration::from_millis(1)).await;
@@ -43,13 +47,13 @@ fn a_voter_that_heard_a_leader_votes_for_no_other_until_its_lease_has_expired() 
 /// Sends entries as the leader of a term.
 async fn append(groups: &Groups, term: u64, entries: Vec<types::Entry>) -> Result<Vec<Bytes>, NotExecuted> {
     let request = wire::AppendRequest {
-        vote: types::Vote::new_committed(term, 2),
+        vote: types::Vote::new_committed(term, MemberId(2)),
         prev_log_id: None,
         entries,
         leader_commit: None,
     };
     let payload = wire::encode_append(&request).concat().into();
-    groups.respond(Message::AppendEntries, 0, payload).await
+    groups.respond(Message::AppendEntries, GroupId(0), payload).await
 }
 
 fn entry(body_len: usize) -> types::Entry {

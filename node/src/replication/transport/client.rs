@@ -11,6 +11,7 @@ use openraft::network::RPCOption;
 use serde::de::DeserializeOwned;
 
 use super::{Transport, pipeline::Window, transmission_time, wire};
+use crate::ids::{GroupId, MemberId};
 use crate::peer::{Message, PeerError, PeerErrorKind};
 use crate::replication::{
     adapter::{
@@ -23,8 +24,8 @@ use crate::replication::{
 /// What all clients of one group share.
 #[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) node_id: u64,
-    pub(crate) group: u32,
+    pub(crate) member_id: MemberId,
+    pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
     /// The deadline of calls that are not repeated soon.
     pub(crate) deadline: Duration,
@@ -44,7 +45,7 @@ pub(crate) struct Network {
 #[derive(Clone)]
 pub(crate) struct PeerClient {
     pub(crate) network: Network,
-    pub(crate) target: u64,
+    pub(crate) target: MemberId,
     /// Whether its calls go before others.
     pub(crate) is_urgent: bool,
 }
@@ -72,7 +73,7 @@ impl PeerClient {
                 kind: PeerErrorKind::Deadline,
             }) => Err(RPCError::Timeout(Timeout {
                 action,
-                id: self.network.node_id,
+                id: self.network.member_id,
                 target: self.target,
                 timeout,
             })),

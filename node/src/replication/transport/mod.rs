@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::Instant;
 
+use crate::ids::{GroupId, MemberId};
 use crate::peer::{Lane, Message, PeerError, Peers};
 
 /// The way to other nodes: their connections, or something simpler in a test.
@@ -26,9 +27,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Sends a request. As [`Peers::call`].
     fn call(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>>;
@@ -36,9 +37,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Sends a request before others that wait. As [`Peers::call_urgent`].
     fn call_urgent(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
@@ -48,9 +49,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Sends a message in its lane. As [`Peers::request`].
     fn request(
         &self,
-        to: u64,
+        to: MemberId,
         message: Message,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
@@ -61,12 +62,12 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// When a node last refused a connection. As [`Peers::refused_at`].
-    fn refused_at(&self, _node: u64) -> Option<Instant> {
+    fn refused_at(&self, _node: MemberId) -> Option<Instant> {
         None
     }
 
     /// The other nodes of the cluster, whether or not they are reachable.
-    fn peers(&self) -> Vec<u64> {
+    fn peers(&self) -> Vec<MemberId> {
         Vec::new()
     }
 }
@@ -74,9 +75,9 @@ pub trait Transport: Send + Sync + 'static {
 impl Transport for Peers {
     fn call(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
@@ -85,20 +86,20 @@ impl Transport for Peers {
 
     fn call_urgent(
         &self,
-        to: u64,
+        to: MemberId,
         kind: u8,
-        group: u32,
+        group: GroupId,
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         Box::pin(Peers::call_urgent(self, to, kind, group, parts, deadline))
     }
 
-    fn refused_at(&self, node: u64) -> Option<Instant> {
+    fn refused_at(&self, node: MemberId) -> Option<Instant> {
         Peers::refused_at(self, node)
     }
 
-    fn peers(&self) -> Vec<u64> {
+    fn peers(&self) -> Vec<MemberId> {
         self.known().into_keys().collect()
     }
 }

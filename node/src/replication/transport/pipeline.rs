@@ -231,6 +231,7 @@ mod tests {
     use tokio::sync::{mpsc, oneshot};
 
     use super::*;
+    use crate::ids::MemberId;
     use crate::replication::adapter::types::{Envelope, Vote, log_id};
 
     const WINDOW: Window = Window {
@@ -245,7 +246,7 @@ mod tests {
             body: vec![0; bytes].into(),
         };
         AppendRequest {
-            vote: Vote::new_committed(1, 1),
+            vote: Vote::new_committed(1, MemberId(1)),
             prev_log_id: Some(log_id(1, at - 1)),
             entries: vec![Entry::new(log_id(1, at), Payload::Normal(envelope))],
             leader_commit: None,
@@ -398,7 +399,7 @@ mod tests {
     #[test]
     fn a_skipped_answer_is_not_passed_on_if_the_next_one_is_a_refusal() {
         for refusal in [
-            Ok(AppendResponse::HigherVote(Vote::new(9, 2))),
+            Ok(AppendResponse::HigherVote(Vote::new(9, MemberId(2)))),
             Ok(AppendResponse::Conflict),
             Err(lost()),
         ] {
@@ -480,9 +481,9 @@ mod tests {
     fn a_higher_vote_ends_the_stream() {
         let (follower, mut pipeline) = pipeline(stream::iter((1..=3).map(|at| request(at, 10))));
         assert!(pipeline.next().now_or_never().is_none());
-        answer(&follower, 1, Ok(AppendResponse::HigherVote(Vote::new(9, 2))));
+        answer(&follower, 1, Ok(AppendResponse::HigherVote(Vote::new(9, MemberId(2)))));
         let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
-        assert_eq!(result, Err(StreamAppendError::HigherVote(Vote::new(9, 2))));
+        assert_eq!(result, Err(StreamAppendError::HigherVote(Vote::new(9, MemberId(2)))));
         assert!(pipeline.next().now_or_never().unwrap().is_none());
     }
 }

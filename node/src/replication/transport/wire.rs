@@ -208,6 +208,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::ids::MemberId;
     use crate::replication::adapter::shapes::Shaped;
     use crate::replication::adapter::types::{Entry, Envelope, Member, Membership, Payload, StoredMembership, log_id};
 
@@ -224,7 +225,7 @@ mod tests {
             body: body.clone(),
         });
         let request = AppendRequest {
-            vote: Vote::new_committed(2, 1),
+            vote: Vote::new_committed(2, MemberId(1)),
             prev_log_id: Some(log_id(1, 6)),
             entries: vec![
                 Entry::new(log_id(2, 7), command),
@@ -245,12 +246,12 @@ mod tests {
             (request.vote, request.prev_log_id, None)
         );
 
-        let ask = VoteRequest::new(Vote::new(3, 2), Some(log_id(2, 8)));
+        let ask = VoteRequest::new(Vote::new(3, MemberId(2)), Some(log_id(2, 8)));
         assert_eq!(
             hex(&encode(&Shaped(ask), Vec::new())),
             "0108030102000102 0800".replace(' ', "")
         );
-        let answer = VoteResponse::new(Vote::new(3, 2), None, true);
+        let answer = VoteResponse::new(Vote::new(3, MemberId(2)), None, true);
         assert_eq!(hex(&encode_answer(&Shaped(answer))), "01030102000100");
     }
 
@@ -272,8 +273,8 @@ mod tests {
     /// Golden.
     #[test]
     fn elections_and_transfers_keep_the_format_of_the_first_release() {
-        let vote = Vote::new(3, 2);
-        let leader = Vote::new_committed(300, 1);
+        let vote = Vote::new(3, MemberId(2));
+        let leader = Vote::new_committed(300, MemberId(1));
         let last = Some(log_id(2, 300));
         let mut ask = VoteRequest::new(vote, last);
         ask.leadership_transfer = true;
@@ -284,10 +285,13 @@ mod tests {
             "01ac02010101000102ac02",
         );
         check_request(
-            &Shaped(TransferRequest::new(leader, 2, last)),
+            &Shaped(TransferRequest::new(leader, MemberId(2), last)),
             "010aac02010101020102ac02",
         );
-        check_request(&Shaped(TransferRequest::new(leader, 2, None)), "0107ac020101010200");
+        check_request(
+            &Shaped(TransferRequest::new(leader, MemberId(2), None)),
+            "0107ac020101010200",
+        );
         let changed = TransferRefusal::VoteChanged {
             expected: leader,
             actual: vote,
@@ -311,15 +315,22 @@ mod tests {
             "01010102ac02",
         );
         check_answer(&Shaped(AppendResponse::Conflict), "0102");
-        check_answer(&Shaped(AppendResponse::HigherVote(Vote::new(9, 1))), "010309010100");
+        check_answer(
+            &Shaped(AppendResponse::HigherVote(Vote::new(9, MemberId(1)))),
+            "010309010100",
+        );
     }
 
     /// Golden.
     #[test]
     fn pieces_of_snapshots_keep_the_format_of_the_first_release() {
         let member = |addr: &str| Member { addr: addr.into() };
-        let members = BTreeMap::from([(1, member("a:1")), (2, member("b:2")), (3, member("c:3"))]);
-        let joint = vec![BTreeSet::from([1]), BTreeSet::from([1, 2])];
+        let members = BTreeMap::from([
+            (MemberId(1), member("a:1")),
+            (MemberId(2), member("b:2")),
+            (MemberId(3), member("c:3")),
+        ]);
+        let joint = vec![BTreeSet::from([1].map(MemberId)), BTreeSet::from([1, 2].map(MemberId))];
         let membership = Membership::new(joint, members).unwrap();
         let position = AppliedPosition {
             applied: Some(log_id(2, 300)),
@@ -327,7 +338,7 @@ mod tests {
             digest: 77,
             last_now_ms: 1_000,
         };
-        let vote = Vote::new_committed(300, 1);
+        let vote = Vote::new_committed(300, MemberId(1));
         for (content, golden) in [
             (
                 PieceContent::Begin(position),
@@ -353,7 +364,7 @@ mod tests {
         }
         check_answer(&PieceReply::Next, "0100");
         check_answer(&PieceReply::Done(vote), "0101ac02010101");
-        check_answer(&PieceReply::Higher(Vote::new(9, 1)), "010209010100");
+        check_answer(&PieceReply::Higher(Vote::new(9, MemberId(1))), "010209010100");
         check_answer(&PieceReply::Restart("no".into()), "0103026e6f");
     }
 
@@ -366,7 +377,7 @@ mod tests {
                 body: body.clone(),
             });
             let request = AppendRequest {
-                vote: Vote::new_committed(2, 1),
+                vote: Vote::new_committed(2, MemberId(1)),
                 prev_log_id: None,
                 entries: vec![Entry::new(log_id(2, 1), command)],
                 leader_commit: None,
@@ -437,7 +448,7 @@ mod tests {
 
     #[test]
     fn answers_and_pieces_survive_a_round_trip() {
-        let higher = AppendResponse::HigherVote(Vote::new(9, 1));
+        let higher = AppendResponse::HigherVote(Vote::new(9, MemberId(1)));
         for answer in [
             AppendResponse::Success,
             AppendResponse::Conflict,
@@ -448,7 +459,7 @@ mod tests {
             assert_eq!(decode_answer("answer", &bytes), Ok(Shaped(answer)));
         }
         let piece = Piece {
-            vote: Vote::new_committed(1, 1),
+            vote: Vote::new_committed(1, MemberId(1)),
             id: 7,
             number: 3,
             content: PieceContent::Bytes {

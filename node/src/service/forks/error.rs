@@ -2,6 +2,7 @@
 
 use std::io;
 
+use crate::ids::GroupId;
 use crate::{
     service::error::{ReadError, WriteError},
     stream::{Outcome, StreamName},
@@ -19,5 +20,5 @@ pub(crate) enum CleanupError {
     #[error("unexpected outcome of a fork command: {0:?}")]
     UnexpectedOutcome(Box<Outcome>),
     #[error("the reference to fork {fork} names the wrong group ({group})")]
-    WrongGroup { fork: StreamName, group: u32 },
+    WrongGroup { fork: StreamName, group: GroupId },
 }

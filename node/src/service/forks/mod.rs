@@ -20,6 +20,7 @@ use super::{
     error::WriteError,
     reader::Reader,
 };
+use crate::ids::GroupId;
 use crate::stream::{
     AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRequest, Op,
     Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate, StreamName, Token, group_of,
@@ -40,7 +41,7 @@ impl Forks {
         Self { reader, buckets }
     }
 
-    fn group_of(&self, stream: &StreamName) -> u32 {
+    fn group_of(&self, stream: &StreamName) -> GroupId {
         group_of(stream, self.reader.leaders.groups.count())
     }
 

@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 use net::rt::{self, Instant};
 
 use super::{Forks, error::CleanupError};
+use crate::ids::GroupId;
 use crate::service::leftovers::Leftovers;
 use crate::{
     replication::{Leader, UnconfirmedReference},
@@ -34,11 +35,11 @@ const FAILURES: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Item {
     /// The group's open intent with this token.
-    Open(u32, u64),
+    Open(GroupId, u64),
     /// The group's due release with this token.
-    Release(u32, u64),
+    Release(GroupId, u64),
     /// The group's reference to this incarnation with this token.
-    UnconfirmedReference(u32, u64, Token),
+    UnconfirmedReference(GroupId, u64, Token),
 }
 
 /// The state of the fork that a token belongs to.
@@ -58,18 +59,18 @@ pub(crate) async fn reconcile(forks: Arc<Forks>) {
     loop {
         rt::sleep(EVERY).await;
         leftovers.next_round();
-        for group in 0..groups.count() {
+        for group in groups.ids() {
             if groups.leader(group) == Leader::ThisNode
                 && let Err(because) = forks.reconcile_group(group, &mut leftovers).await
             {
-                tracing::debug!(group, %because, "fork reconciliation incomplete; will retry");
+                tracing::debug!(group = group.0, %because, "fork reconciliation incomplete; will retry");
             }
         }
     }
 }
 
 impl Forks {
-    async fn reconcile_group(&self, group: u32, leftovers: &mut Leftovers<Item>) -> Result<(), CleanupError> {
+    async fn reconcile_group(&self, group: GroupId, leftovers: &mut Leftovers<Item>) -> Result<(), CleanupError> {
         let view = self.reader.leaders.groups.view(group);
         let (mut after, mut failed) = ((0, None), Vec::new());
         for _ in 0..PAGES {

@@ -230,10 +230,10 @@ impl Quotas {
             includes = used.tally().finished;
             let deadline = Instant::now() + CATCH_UP;
             // Of a group that fails or is out of reach, the copy counts as it is.
-            let within_reach = (0..groups.count()).filter(|group| !leaders.is_out_of_reach(*group));
+            let within_reach = groups.ids().filter(|group| !leaders.is_out_of_reach(*group));
             join_all(within_reach.map(|group| leaders.barrier(group, deadline))).await;
         }
-        let views: Vec<_> = (0..groups.count()).map(|group| groups.view(group)).collect();
+        let views: Vec<_> = groups.ids().map(|group| groups.view(group)).collect();
         let quota = quota.clone();
         let counting = rt::blocking(move || {
             let began = Instant::now();

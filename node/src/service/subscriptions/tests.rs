@@ -3,6 +3,7 @@
 use std::task::{Context, Poll, Waker};
 
 use super::*;
+use crate::ids::GroupId;
 use crate::stream::{Lifetime, Offset, Retention};
 
 fn tails() -> Arc<Subscriptions> {
@@ -47,10 +48,10 @@ fn topics(tails: &Subscriptions) -> usize {
 #[test]
 fn a_change_between_the_read_and_the_wait_ends_the_wait() {
     let tails = tails();
-    let mut waiter = tails.wait(0, &name("a")).unwrap();
+    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
     assert_eq!(waiter.last_change(), StreamChange::Unknown);
     // Here the reader looks at the stream, and finds nothing new.
-    tails.changed(0, &name("a"), Some(&row(1, 5)));
+    tails.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert_eq!(waiter.last_change(), StreamChange::At(row(1, 5).position()));
     assert_eq!(poll(&mut waiter), Poll::Pending);
@@ -59,35 +60,41 @@ fn a_change_between_the_read_and_the_wait_ends_the_wait() {
 #[test]
 fn a_new_reader_ignores_earlier_changes() {
     let tails = tails();
-    let mut early = tails.wait(0, &name("a")).unwrap();
-    tails.changed(0, &name("a"), None);
-    let mut late = tails.wait(0, &name("a")).unwrap();
+    let mut early = tails.wait(GroupId(0), &name("a")).unwrap();
+    tails.changed(GroupId(0), &name("a"), None);
+    let mut late = tails.wait(GroupId(0), &name("a")).unwrap();
     assert_eq!(early.last_change(), StreamChange::Gone);
     // It was created again before the late one looked, and that is yet to be told.
     assert_eq!(late.last_change(), StreamChange::Unknown);
     assert_eq!(late.last_change(), StreamChange::Unknown);
-    tails.changed(0, &name("a"), Some(&row(2, 0)));
+    tails.changed(GroupId(0), &name("a"), Some(&row(2, 0)));
     assert_eq!(late.last_change(), StreamChange::At(row(2, 0).position()));
 }
 
 #[test]
 fn only_the_readers_of_that_stream_wake() {
     let tails = tails();
-    let (mut a, mut b) = (tails.wait(0, &name("a")).unwrap(), tails.wait(0, &name("b")).unwrap());
+    let (mut a, mut b) = (
+        tails.wait(GroupId(0), &name("a")).unwrap(),
+        tails.wait(GroupId(0), &name("b")).unwrap(),
+    );
     a.last_change();
     b.last_change();
-    tails.changed(0, &name("a"), Some(&row(1, 5)));
+    tails.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
     assert_eq!((poll(&mut a), poll(&mut b)), (Poll::Ready(()), Poll::Pending));
 }
 
 #[test]
 fn a_snapshot_wakes_all_readers_of_its_group() {
     let tails = tails();
-    let (mut a, mut b) = (tails.wait(3, &name("a")).unwrap(), tails.wait(4, &name("b")).unwrap());
+    let (mut a, mut b) = (
+        tails.wait(GroupId(3), &name("a")).unwrap(),
+        tails.wait(GroupId(4), &name("b")).unwrap(),
+    );
     a.last_change();
     b.last_change();
-    tails.changed(3, &name("a"), Some(&row(1, 5)));
-    tails.replaced(3);
+    tails.changed(GroupId(3), &name("a"), Some(&row(1, 5)));
+    tails.replaced(GroupId(3));
     assert_eq!((poll(&mut a), poll(&mut b)), (Poll::Ready(()), Poll::Pending));
     assert_eq!(a.last_change(), StreamChange::Unknown);
 }
@@ -95,26 +102,29 @@ fn a_snapshot_wakes_all_readers_of_its_group() {
 #[test]
 fn a_shutdown_ends_all_waits() {
     let tails = tails();
-    let mut waiter = tails.wait(0, &name("a")).unwrap();
+    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
     waiter.last_change();
     tails.end();
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert_eq!(waiter.last_change(), StreamChange::Shutdown);
-    assert_eq!(tails.wait(0, &name("a")).unwrap().last_change(), StreamChange::Shutdown);
+    assert_eq!(
+        tails.wait(GroupId(0), &name("a")).unwrap().last_change(),
+        StreamChange::Shutdown
+    );
 }
 
 #[test]
 fn readers_are_bounded_and_a_dropped_one_leaves_nothing_behind() {
     let tails = Arc::new(Subscriptions::new(3));
     let mut waiters: Vec<Waiter> = (0..3)
-        .map(|n| tails.wait(0, &name(["a", "b"][n % 2])).unwrap())
+        .map(|n| tails.wait(GroupId(0), &name(["a", "b"][n % 2])).unwrap())
         .collect();
-    assert!(tails.wait(0, &name("c")).is_err());
+    assert!(tails.wait(GroupId(0), &name("c")).is_err());
     assert_eq!(topics(&tails), 2);
     waiters.clear();
     assert_eq!(topics(&tails), 0);
     for _ in 0..10 {
-        drop(tails.wait(0, &name("c")).unwrap());
+        drop(tails.wait(GroupId(0), &name("c")).unwrap());
     }
     assert_eq!((topics(&tails), tails.waiters.load(Ordering::Relaxed)), (0, 0));
 }
@@ -139,11 +149,11 @@ fn an_event_is_encoded_once_for_all_readers_and_not_kept_for_a_single_one() {
             last: false,
         })
     };
-    let one = tails.wait(0, &name("a")).unwrap();
+    let one = tails.wait(GroupId(0), &name("a")).unwrap();
     one.shared(place, make).unwrap();
     one.shared(place, make).unwrap();
     assert_eq!(made.get(), 2);
-    let other = tails.wait(0, &name("a")).unwrap();
+    let other = tails.wait(GroupId(0), &name("a")).unwrap();
     one.shared(place, make).unwrap();
     other.shared(place, make).unwrap();
     assert_eq!(made.get(), 3);

@@ -8,6 +8,7 @@ use std::{
 use net::rt::{Mutex, MutexGuard};
 
 use super::shared::{Event, EventPlace, Shared};
+use crate::ids::GroupId;
 use crate::stream::{StreamName, StreamPosition};
 
 /// What is known of a stream.
@@ -26,7 +27,7 @@ pub(crate) enum StreamChange {
 /// A stream, and its readers.
 pub(super) struct Topic {
     pub(super) stream: StreamName,
-    pub(super) group: u32,
+    pub(super) group: GroupId,
     changes: Mutex<Changes>,
     shared: Mutex<Shared>,
 }
@@ -43,7 +44,7 @@ struct Changes {
 }
 
 impl Topic {
-    pub(super) fn new(stream: StreamName, group: u32, shared_bytes: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(stream: StreamName, group: GroupId, shared_bytes: Arc<AtomicUsize>) -> Self {
         Self {
             stream,
             group,
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn an_append_wakes_each_of_many_readers_once_runs_none_of_them_and_spawns_nothing() {
         let stream = StreamName::flat("a").expect("a name");
-        let topic = Arc::new(Topic::new(stream, 0, Arc::default()));
+        let topic = Arc::new(Topic::new(stream, GroupId(0), Arc::default()));
         let counting_waker = Arc::new(CountingWaker {
             topic: topic.clone(),
             woken: AtomicUsize::new(0),

@@ -7,8 +7,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use net::rt::Instant;
 
 use super::attempt::AttemptError;
+use crate::ids::{GroupId, MemberId};
 use crate::{
-    identity::node_number,
     peer::{Message, NotExecuted, PeerError, Peers, detach_short},
     service::error::WriteError,
     stream::{Command, Outcome},
@@ -28,8 +28,8 @@ const DISK_FULL: u8 = 4;
 /// Sends a command to `leader`, and waits for its outcome.
 pub(super) async fn send(
     peers: &Peers,
-    leader: u64,
-    group: u32,
+    leader: MemberId,
+    group: GroupId,
     command: &Command,
     deadline: Instant,
 ) -> Result<Outcome, AttemptError> {
@@ -79,8 +79,8 @@ pub(super) fn encode_response(attempt: Result<Outcome, AttemptError>) -> Result<
     Ok(vec![Bytes::copy_from_slice(&[status])])
 }
 
-fn decode_response(leader: u64, response: Result<Bytes, PeerError>) -> Result<Outcome, AttemptError> {
-    let node = node_number(leader);
+fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Result<Outcome, AttemptError> {
+    let node = leader.node();
     let unknown = |because: String| AttemptError::Failed(WriteError::Unknown { because });
     match response {
         Ok(response) => match response.split_first() {
@@ -104,7 +104,7 @@ mod tests {
         stream::{Append, LOG_FORMAT_SEQUENCED, Op, StreamName},
     };
 
-    const LEADER: u64 = 2;
+    const LEADER: MemberId = MemberId(2);
 
     #[test]
     fn a_request_round_trips_and_a_truncated_one_is_rejected() {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 fn hex(bytes: &[u8]) -> String {
@@ -290,7 +291,10 @@ fn snapshots_are_written_as_they_were_by_the_first_release() {
 fn forks_are_written_as_they_were_by_the_first_release() {
     let source = StreamName::flat("src").expect("legal");
     let fork = StreamName::flat("log").expect("legal");
-    let token = Token { group: 5, index: 300 };
+    let token = Token {
+        group: GroupId(5),
+        index: 300,
+    };
     let intent = ForkIntent {
         fork: fork.clone(),
         source: source.clone(),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::ids::GroupId;
 
 pub(super) const GROUPS: u32 = 3;
 
@@ -66,7 +67,7 @@ pub(super) fn name(text: &str) -> StreamName {
 }
 
 pub(super) fn group_index(stream: &StreamName) -> usize {
-    group_of(stream, GROUPS) as usize
+    group_of(stream, GROUPS).index()
 }
 
 pub(super) fn request(source: &str) -> ForkRequest {
@@ -194,7 +195,7 @@ impl Groups {
                 assert!(!row.is_tombstone || row.refs > 0, "{stream} is kept without need");
                 let Some(base) = &row.base else { continue };
                 let token = Token {
-                    group: number as u32,
+                    group: GroupId(number as u32),
                     index: base.token,
                 };
                 let source = self.row(&base.source).expect("a fork has its source");
@@ -288,7 +289,7 @@ impl Groups {
     }
 
     fn check_reference(&mut self, incarnation: u64, token: Token, reference: &Reference) {
-        let group = &self.groups[token.group as usize];
+        let group = &self.groups[token.group.index()];
         if group
             .intents
             .get(&token.index)

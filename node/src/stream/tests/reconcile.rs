@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::fork::{GROUPS, Group, Groups, any_event, group_index, name, request, run, ten};
 use super::*;
+use crate::ids::GroupId;
 
 /// Most rounds of repairs.
 const ROUNDS: usize = 8;
@@ -63,8 +64,8 @@ fn reconciled(groups: &mut Groups) -> Vec<LostRange> {
             group.index = group.index.max(*index);
         }
         for (group, command) in &reconciliation.commands {
-            assert_eq!(*group as usize, group_index(&command.stream));
-            groups.groups[*group as usize].apply(command);
+            assert_eq!(group.index(), group_index(&command.stream));
+            groups.groups[group.index()].apply(command);
         }
         lost.extend(reconciliation.lost);
     }
@@ -84,7 +85,7 @@ fn read(groups: &Groups, stream: &StreamName, from: Offset, to: Offset) -> Vec<u
         let source = groups.row(&base.source).expect("a fork has its source");
         assert_eq!(source.incarnation, base.incarnation, "the source of {stream}");
         let token = Token {
-            group: group_index(stream) as u32,
+            group: GroupId(group_index(stream) as u32),
             index: base.token,
         };
         let references = &groups.groups[group_index(&base.source)].references;

@@ -83,7 +83,7 @@ fn the_longest_legal_name_is_accepted_by_the_state_machine() {
 /// Golden: streams are found by this hash.
 #[test]
 fn the_group_of_a_stream_never_changes() {
-    let group = |path: &str, groups| group_of(&StreamName::flat(path).expect("legal"), groups);
+    let group = |path: &str, groups| group_of(&StreamName::flat(path).expect("legal"), groups).0;
     let found =
         ["mystream", "a/b", "a/b/c", "ab/c", "日本"].map(|path| (group(path, 16), group(path, 3), group(path, 1)));
     assert_eq!(found, [(4, 0, 0), (11, 0, 0), (0, 2, 0), (4, 2, 0), (0, 2, 0)]);

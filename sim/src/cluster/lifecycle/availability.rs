@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use net::rt::Instant;
 use node::Node;
 use node::config::WriteRouting;
+use node::ids::{GroupId, NodeId};
 use node::operations::Order;
 use node::stream::{self, Append, Command, Create, Lifetime, Op, Retention, StreamName, group_of};
 use rand::seq::SliceRandom;
@@ -129,7 +130,7 @@ impl Cluster {
         let leaving = voters[self.member_for(&target) as usize % voters.len()];
         self.state().lifecycle.may_exit.insert(leaving);
         let order = Order::Remove {
-            node: leaving.into(),
+            node: NodeId(leaving.into()),
             lost: false,
         };
         self.place_order(leaving, &order).await;
@@ -183,9 +184,9 @@ impl Cluster {
     /// The node that handles a client's write to node `id`. A client reaches the leader even where the other nodes do not.
     fn after_redirect(&self, id: u32, group: u32) -> u32 {
         let node = self.machine(id).node();
-        let leader = node.and_then(|node| node.groups().status_of(group).leader);
+        let leader = node.and_then(|node| node.groups().status_of(GroupId(group)).leader);
         match (self.0.shape.config.http.write_routing, leader) {
-            (WriteRouting::Redirect, Some(leader)) => node::identity::node_number(leader) as u32,
+            (WriteRouting::Redirect, Some(leader)) => leader.node().0 as u32,
             _ => id,
         }
     }
@@ -212,7 +213,7 @@ impl Cluster {
 /// A stream of this group that no client uses.
 fn stream_in(group: u32, groups: u32) -> StreamName {
     let mut names = (0_u32..).filter_map(|number| StreamName::flat(&format!("probe-{number}")).ok());
-    let name = names.find(|name| group_of(name, groups) == group);
+    let name = names.find(|name| group_of(name, groups) == GroupId(group));
     name.expect("names are spread over all groups")
 }
 

@@ -1,6 +1,7 @@
 //! Procedures that change the members: `docs/clusters.md`, and "A node is lost" in `docs/operations.md`.
 
 use node::config::ColdBackend;
+use node::ids::NodeId;
 use node::operations::Order;
 
 use super::{Cluster, Outcome, Target, VOTERS, require};
@@ -59,10 +60,13 @@ impl Cluster {
     /// Orders the removal of a node until it is done, and wipes its machine.
     pub(super) async fn remove(&self, id: u32, lost: bool) {
         self.state().lifecycle.may_exit.insert(id);
-        let order = Order::Remove { node: id.into(), lost };
+        let order = Order::Remove {
+            node: NodeId(id.into()),
+            lost,
+        };
         let has_forgotten = |other: u32| {
             let node = self.machine(other).node();
-            node.is_some_and(|node| !node.status().membership.members.contains(&id.into()))
+            node.is_some_and(|node| !node.status().membership.members.contains(&NodeId(id.into())))
         };
         while !self.deployed().into_iter().all(|it| it == id || has_forgotten(it)) {
             if self.open_operation().is_none() {
@@ -106,7 +110,13 @@ impl Cluster {
         while !self.has_joined(id) {
             self.wait_for(format!("n{id} has not rejoined")).await;
             if self.open_operation().is_none() {
-                self.place_order(id, &Order::Replace { node: id.into() }).await;
+                self.place_order(
+                    id,
+                    &Order::Replace {
+                        node: NodeId(id.into()),
+                    },
+                )
+                .await;
             }
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use net::rt;
 use node::config::{Cluster as ClusterSection, Config};
+use node::ids::NodeId;
 use node::{Ending, Node};
 use rand::RngExt;
 
@@ -51,12 +52,12 @@ impl Cluster {
         let mut config = self.config(id);
         let section = config.cluster.clone().unwrap_or_else(|| ClusterSection {
             name: "sim".into(),
-            bootstrap_node_id: id.into(),
+            bootstrap_node_id: NodeId(id.into()),
             ..ClusterSection::default()
         });
         let mistake = self.rng().random_range(0..3);
         match mistake {
-            0 => config.server.node_id += 10,
+            0 => config.server.node_id.0 += 10,
             1 if self.deployed().len() > 1 => {
                 let name = "other".into();
                 config.cluster = Some(ClusterSection { name, ..section });

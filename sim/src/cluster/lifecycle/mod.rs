@@ -25,6 +25,7 @@ use super::Cluster;
 use super::fault::{Fault, Target};
 use crate::engine::{Down, HostId};
 use mistakes::DirectoryCopy;
+use node::ids::{GroupId, MemberId};
 pub use recovery::Rollback;
 
 /// The pause between two polls of the operator.
@@ -164,7 +165,7 @@ impl Cluster {
             };
             nodes.push((id, node));
         }
-        let wanted: BTreeSet<u64> = nodes.iter().map(|(_, node)| node.member_id()).collect();
+        let wanted: BTreeSet<MemberId> = nodes.iter().map(|(_, node)| node.member_id()).collect();
         let voters_min = if wanted.len() >= VOTERS { VOTERS } else { 1 };
         for (id, node) in &nodes {
             if !node.status().membership.bootstrapped {
@@ -181,7 +182,7 @@ impl Cluster {
                 if status.leader.is_none() {
                     return Some(format!("group {group} has no leader on n{id}"));
                 }
-                if status.applied.map(|entry| entry.index) < marks.get(&group).copied() {
+                if status.applied.map(|entry| entry.index) < marks.get(&group.0).copied() {
                     return Some(format!("n{id} is behind in group {group}"));
                 }
             }
@@ -213,8 +214,8 @@ impl Cluster {
     /// The machines that vote in group 0, as a running node has it.
     fn voters(&self) -> Vec<u32> {
         let node = self.0.machines.iter().find_map(|machine| machine.node());
-        let voters = node.map(|node| node.groups().status_of(0).voters);
-        let number = |member| node::identity::node_number(member) as u32;
+        let voters = node.map(|node| node.groups().status_of(GroupId(0)).voters);
+        let number = |member: MemberId| member.node().0 as u32;
         voters.into_iter().flatten().map(number).collect()
     }
 

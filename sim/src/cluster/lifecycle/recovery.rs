@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use node::config::{ColdBackend, Config};
+use node::ids::GroupId;
 use node::keys::Key;
 use node::recovery::{self, Site};
 use node::replication::applied_index;
@@ -37,7 +38,7 @@ impl Cluster {
     pub fn applied_bound(&self, group: u32) -> u64 {
         let nodes = self.0.machines.iter().filter_map(|machine| machine.node());
         let nodes = nodes.filter(|node| group < node.groups().count());
-        let logged = nodes.filter_map(|node| node.groups().status_of(group).last_log);
+        let logged = nodes.filter_map(|node| node.groups().status_of(GroupId(group)).last_log);
         let observed = self.state().applied_marks.get(&group).copied();
         logged.map(|entry| entry.index).chain(observed).max().unwrap_or(0)
     }
@@ -163,11 +164,13 @@ impl Cluster {
         let last = |group| {
             let row = machine.index.durable_row(&Key::Applied { group }.encode());
             let applied = row.and_then(|row| applied_index(&row).ok());
-            let entries = logs.get(&group).into_iter().flat_map(|log| &log.entries);
-            let committed = entries.filter(|(index, term)| state.applied_terms.get(&(group, **index)) == Some(term));
+            let entries = logs.get(&group.0).into_iter().flat_map(|log| &log.entries);
+            let committed = entries.filter(|(index, term)| state.applied_terms.get(&(group.0, **index)) == Some(term));
             committed.map(|(index, _)| *index).chain(applied).max().unwrap_or(0)
         };
-        (0..self.0.shape.groups).map(|group| (group, last(group))).collect()
+        (0..self.0.shape.groups)
+            .map(|group| (group, last(GroupId(group))))
+            .collect()
     }
 
     /// Runs `holdfast recover` on a stopped node.

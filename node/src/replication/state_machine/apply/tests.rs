@@ -11,6 +11,7 @@ use storage::journal::Journal;
 use storage::memory::{MemoryDisk, MemoryIndex};
 
 use super::*;
+use crate::ids::GroupId;
 use crate::replication::{
     Observer,
     adapter::types::{Envelope, log_id},
@@ -25,8 +26,8 @@ use crate::stream::{
 
 struct NoObserver;
 impl Observer for NoObserver {
-    fn changed(&self, _: u32, _: &StreamName, _: Option<&StreamRow>) {}
-    fn replaced(&self, _: u32) {}
+    fn changed(&self, _: GroupId, _: &StreamName, _: Option<&StreamRow>) {}
+    fn replaced(&self, _: GroupId) {}
 }
 
 /// Runs a test on a state machine with this index, and on the entries of a log with these commands.
@@ -41,7 +42,7 @@ pub(crate) fn with_log<T>(
             .unwrap();
         let (journal, commit_loop) = (opened.journal.clone(), opened.commit_loop);
         let running = rt::dedicated("journal", async move { commit_loop.run().await.unwrap() });
-        let mut log = GroupLog::new(0, opened.journal, 1 << 20, Default::default());
+        let mut log = GroupLog::new(GroupId(0), opened.journal, 1 << 20, Default::default());
         let limits = Limits {
             flush_entries: 1000,
             hold_bytes: u64::MAX,

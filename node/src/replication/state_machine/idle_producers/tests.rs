@@ -8,6 +8,7 @@ use storage::index::{Batch, Index};
 use storage::memory::MemoryIndex;
 
 use super::*;
+use crate::ids::GroupId;
 use crate::replication::state_machine::apply::tests::{append, command, with_log};
 use crate::stream::{Command, EvictProducer, Op, Outcome, PRODUCERS_MAX, Refusal, StreamName, StreamRow};
 
@@ -21,7 +22,7 @@ fn put_full_stream(index: &dyn Index, producers: u64) {
     };
     let mut batch = Batch::default();
     batch.put(
-        Key::stream(0, 0, &StreamName::flat("log").unwrap()).encode(),
+        Key::stream(GroupId(0), 0, &StreamName::flat("log").unwrap()).encode(),
         row.encode(),
     );
     for producer in 0..producers {
@@ -35,7 +36,7 @@ fn put_full_stream(index: &dyn Index, producers: u64) {
         };
         let id = &format!("old-{producer}");
         let key = Key::Producer {
-            group: 0,
+            group: GroupId(0),
             generation: 0,
             incarnation: INCARNATION,
             id,
