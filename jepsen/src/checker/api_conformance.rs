@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Event, History};
-use crate::single_client::{Moment, PREFIX, Span, Worlds};
+use crate::single_client::{Moment, PREFIX, Span, WORLDS_MAX, Worlds};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -20,6 +20,7 @@ fn check(history: &History) -> Verdict {
             .and_then(|rest| rest.split('-').next());
         users.entry(user.unwrap_or_default()).or_default().push(event);
     }
+    let mut verdict = Verdict::Holds;
     for events in users.into_values() {
         let mut worlds = Worlds::new();
         for event in events {
@@ -36,7 +37,44 @@ fn check(history: &History) -> Verdict {
             if let Err(why) = worlds.observe(&event.stream, call, &event.ending, &moment) {
                 return PROPERTY.broken(format!("{}: request {event} ({call}): {why}", event.stream), [event.id]);
             }
+            if worlds.is_inconclusive() {
+                let stream = &event.stream;
+                verdict = Verdict::unknown(format!(
+                    "{stream}: more than {WORLDS_MAX} candidate states at request {event}"
+                ));
+                break;
+            }
         }
     }
-    Verdict::Holds
+    verdict
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checker::history_builder::HistoryBuilder;
+    use crate::history::Ending;
+    use crate::single_client::tests::{append, create_plain, read, shows, status};
+
+    /// A read returns `body` after this many indeterminate appends.
+    fn read_after(indeterminate: u8, body: &str) -> Verdict {
+        let mut run = HistoryBuilder::new();
+        run.own(create_plain(), status(201, 0));
+        for letter in (b'a'..).take(indeterminate.into()) {
+            let request = run.begin_own(append(&char::from(letter).to_string()));
+            run.end(request, Ending::Unknown("timeout".into()));
+        }
+        check(&run.own(read(), shows(body.len() as u64, body)).history())
+    }
+
+    #[test]
+    fn hundreds_of_candidate_states_are_checked() {
+        assert_eq!(read_after(5, "edcba"), Verdict::Holds);
+        assert!(matches!(read_after(5, "edcbb"), Verdict::Broken { .. }));
+    }
+
+    #[test]
+    fn too_many_candidate_states_are_inconclusive() {
+        assert!(matches!(read_after(12, "wrong"), Verdict::Unknown { .. }));
+    }
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::client::BEGINNING;
 use crate::history::{
-    Answer, Append, Create, Ending, History, Live, Op, Producer, Read, Recorder, Refusal, Seen, Stored, Track,
+    Action, Answer, Append, BucketOp, Create, Ending, History, Live, Op, OwnCall, OwnReply, Producer, Read, Recorder,
+    Refusal, Seen, Stored, Track,
 };
 use crate::record::{Content, Format, LEN_MIN, Tag};
 
@@ -117,6 +118,17 @@ impl HistoryBuilder {
     pub(crate) fn begin(&mut self, op: Op) -> u32 {
         self.now_ns += 1_000_000;
         self.recorder.invoke(1, 0, &self.stream, op, self.now_ns)
+    }
+
+    /// Begins a request of a model client.
+    pub(crate) fn begin_own(&mut self, action: Action) -> u32 {
+        self.stream = "own-1-0".into();
+        self.begin(Op::Bucket(BucketOp::OfSoleUser(Box::new(OwnCall::of(action)))))
+    }
+
+    pub(crate) fn own(&mut self, action: Action, reply: OwnReply) -> &mut Self {
+        let id = self.begin_own(action);
+        self.end(id, Ending::Done(Answer::Own(Box::new(reply))))
     }
 
     pub(crate) fn begin_append(&mut self, number: u32) -> u32 {

@@ -54,7 +54,7 @@ impl Stream {
     /// Stores a write that is accepted.
     fn store(&mut self, write: &Write, moment: &Moment<'_>) {
         self.push(write.stored.clone(), moment.span);
-        self.used = moment.span;
+        self.renew(moment.span);
         if write.stored.is_empty() && !write.close {
             return;
         }
@@ -84,7 +84,7 @@ impl Stream {
             if !is_repeat {
                 return Expected::at(409, self).with_code("stream_closed");
             }
-            self.used = moment.span;
+            self.renew(moment.span);
             let producer = self.last_accepted(producer);
             return Expected {
                 producer,
@@ -95,7 +95,7 @@ impl Stream {
             return Expected::refused(409, TYPE_MISMATCH);
         }
         if let Some(producer) = producer.filter(|producer| self.is_repeat(producer)) {
-            self.used = moment.span;
+            self.renew(moment.span);
             let producer = self.last_accepted(Some(producer));
             return Expected {
                 producer,
@@ -145,7 +145,7 @@ impl Stream {
         }
         self.snapshot = Some((at, Arc::new(blob.to_vec())));
         self.covered = self.covered.max(at);
-        self.used = moment.span;
+        self.renew(moment.span);
         refused(204, "")
     }
 

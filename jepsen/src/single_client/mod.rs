@@ -24,7 +24,7 @@ mod mismatch;
 mod reads;
 mod stream;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub(crate) use contents::Kind;
 pub(crate) use mismatch::Mismatch;
@@ -33,8 +33,12 @@ pub(crate) use stream::{Span, Stream};
 /// The prefix of the names of such streams. The number of their user follows.
 pub(crate) const PREFIX: &str = "own-";
 
-/// The most worlds that are told apart. Beyond them nothing can be said of the user's later calls.
-const WORLDS_MAX: usize = 200;
+/// The maximum number of candidate states. Beyond it, the check of a client's later requests is inconclusive.
+pub(crate) const WORLDS_MAX: usize = 2000;
+
+/// Beyond this number of candidate states, a client switches to new streams. The margin to [`WORLDS_MAX`] covers the growth from one
+/// more request and from the final reads.
+const WORLDS_CROWDED: usize = 40;
 
 /// What servers' clocks may have shown.
 pub(crate) trait Clocks {
@@ -137,7 +141,7 @@ pub(crate) struct Moment<'a> {
 }
 
 /// A write that may take effect yet.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug)]
 struct Pending {
     name: Arc<str>,
     call: OwnCall,
@@ -146,20 +150,43 @@ struct Pending {
 }
 
 /// A possible state of all streams of one user.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct World {
     pub(crate) streams: BTreeMap<Arc<str>, Stream>,
     pending: Vec<Arc<Pending>>,
 }
 
-/// All that may be the case, as far as one user can know.
+impl World {
+    /// Whether every future of the other state is also a future of this one. A pending write need not take effect, so additional
+    /// ones only add futures.
+    fn subsumes(&self, other: &Self) -> bool {
+        let is_pending = |write: &Arc<Pending>| self.pending.iter().any(|own| own.event == write.event);
+        other.pending.iter().all(is_pending) && self.streams == other.streams
+    }
+
+    /// Whether a pending write can affect the response to a request.
+    fn affects(&self, pending: &Pending, name: &str, call: &OwnCall) -> bool {
+        let stream = self.streams.get(&pending.name);
+        let frees_its_source =
+            matches!(pending.call.action, Action::Delete) && stream.is_some_and(|stream| stream.base.is_some());
+        // A late fork inherits late appends to its source.
+        let is_inherited = self
+            .pending
+            .iter()
+            .any(|fork| source(&fork.call) == Some(&pending.name) && concerns(&fork.name, &fork.call, name, call));
+        frees_its_source || is_inherited || concerns(&pending.name, &pending.call, name, call)
+    }
+}
+
+/// The candidate states of one client's streams.
 #[derive(Debug)]
 pub(crate) struct Worlds {
     possible: Vec<World>,
     tags: Tags,
     /// When the last request ended that may have renewed the TTL of a name; `None` once one may still do so.
     used_ns: BTreeMap<Arc<str>, Option<u64>>,
-    is_unclear: bool,
+    is_crowded: bool,
+    is_inconclusive: bool,
 }
 
 impl Worlds {
@@ -168,13 +195,24 @@ impl Worlds {
             possible: vec![World::default()],
             tags: BTreeMap::new(),
             used_ns: BTreeMap::new(),
-            is_unclear: false,
+            is_crowded: false,
+            is_inconclusive: false,
         }
     }
 
     /// The most likely one.
     pub(crate) fn likely(&self) -> &World {
         &self.possible[0]
+    }
+
+    /// Whether indeterminate writes have left so many candidate states that the client should abandon these streams.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.is_crowded
+    }
+
+    /// Whether the number of candidate states has exceeded [`WORLDS_MAX`]. No response is checked from then on.
+    pub(crate) fn is_inconclusive(&self) -> bool {
+        self.is_inconclusive
     }
 
     /// Whether it can be predicted how a condition with this tag turns out.
@@ -198,7 +236,7 @@ impl Worlds {
         }
         let used_ns = self.note_use(name, call, ending, moment);
         match ending {
-            _ if self.is_unclear => Ok(()),
+            _ if self.is_inconclusive => Ok(()),
             Ending::Done(Answer::Own(reply)) => {
                 self.answered(name, call, reply, moment)?;
                 self.check_expiry(name, reply, used_ns, moment)
@@ -213,6 +251,8 @@ impl Worlds {
                 self.possible
                     .iter_mut()
                     .for_each(|world| world.pending.push(pending.clone()));
+                let expanded = self.expand(self.possible.clone(), name, call, moment, WORLDS_CROWDED);
+                self.is_crowded |= expanded.is_none();
                 Ok(())
             }
             _ => Ok(()),
@@ -260,6 +300,52 @@ impl Worlds {
         }
     }
 
+    /// Adds the states in which pending writes have taken effect before a request, in any order. `None` if there are more than `limit`.
+    fn expand(
+        &self,
+        mut worlds: Vec<World>,
+        name: &str,
+        call: &OwnCall,
+        moment: &Moment<'_>,
+        limit: usize,
+    ) -> Option<Vec<World>> {
+        let mut next = 0;
+        while next < worlds.len() {
+            for place in 0..worlds[next].pending.len() {
+                if !worlds[next].affects(&worlds[next].pending[place], name, call) {
+                    continue;
+                }
+                let mut after = worlds[next].clone();
+                let pending = after.pending.remove(place);
+                let late = Moment {
+                    event: pending.event,
+                    span: Span {
+                        began_ns: pending.began_ns,
+                        ended_ns: moment.span.ended_ns,
+                    },
+                    ..*moment
+                };
+                after.respond(&pending.name, &pending.call, None, &self.tags, &late);
+                if !worlds.iter().any(|world| world.subsumes(&after)) {
+                    worlds.push(after);
+                }
+            }
+            next += 1;
+            if worlds.len() > limit {
+                return None;
+            }
+        }
+        Some(worlds)
+    }
+
+    /// Adds a candidate state, and drops those that it subsumes.
+    fn keep(&mut self, world: World) {
+        if !self.possible.iter().any(|known| known.subsumes(&world)) {
+            self.possible.retain(|known| !world.subsumes(known));
+            self.possible.push(world);
+        }
+    }
+
     fn answered(
         &mut self,
         name: &Arc<str>,
@@ -267,48 +353,18 @@ impl Worlds {
         reply: &OwnReply,
         moment: &Moment<'_>,
     ) -> Result<(), Mismatch> {
-        let mut before = std::mem::take(&mut self.possible);
-        let mut next = 0;
-        while next < before.len() {
-            for place in 0..before[next].pending.len() {
-                let pending = before[next].pending[place].clone();
-                let stream = before[next].streams.get(&pending.name);
-                let frees_its_source =
-                    matches!(pending.call.action, Action::Delete) && stream.is_some_and(|stream| stream.base.is_some());
-                // A late fork has what was appended to its source late.
-                let is_inherited = before[next].pending.iter().any(|fork| {
-                    source(&fork.call) == Some(&pending.name) && concerns(&fork.name, &fork.call, name, call)
-                });
-                if !frees_its_source && !is_inherited && !concerns(&pending.name, &pending.call, name, call) {
-                    continue;
-                }
-                let late = Moment {
-                    event: pending.event,
-                    span: Span {
-                        began_ns: pending.began_ns,
-                        ended_ns: moment.span.ended_ns,
-                    },
-                    clocks: moment.clocks,
-                };
-                let mut after = before[next].clone();
-                after.pending.remove(place);
-                after.respond(&pending.name, &pending.call, None, &self.tags, &late);
-                if !before.contains(&after) {
-                    before.push(after);
-                }
-            }
-            next += 1;
-            if before.len() > WORLDS_MAX {
-                self.is_unclear = true;
-                self.possible = vec![World::default()];
-                return Ok(());
-            }
-        }
+        let before = std::mem::take(&mut self.possible);
+        let Some(before) = self.expand(before, name, call, moment, WORLDS_MAX) else {
+            self.is_crowded = true;
+            self.is_inconclusive = true;
+            self.possible = vec![World::default()];
+            return Ok(());
+        };
+        self.is_crowded |= before.len() > WORLDS_CROWDED;
         let mut objection = None;
         for mut world in before {
             match world.respond(name, call, Some(reply), &self.tags, moment).check(reply) {
-                Ok(()) if !self.possible.contains(&world) => self.possible.push(world),
-                Ok(()) => {}
+                Ok(()) => self.keep(world),
                 Err(why) => drop(objection.get_or_insert(why)),
             }
         }

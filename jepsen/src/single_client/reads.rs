@@ -81,7 +81,7 @@ impl Stream {
         if self.kind() == Kind::Json && !self.begins_a_message(start) {
             return Expected::refused(400, "bad_offset");
         }
-        self.used = moment.span;
+        self.renew(moment.span);
         let Some(reply) = reply else { return Expected::default() };
         let next = reply.next.unwrap_or(u64::MAX);
         let status = match options.1 {

@@ -17,7 +17,7 @@ pub(crate) struct Span {
 }
 
 /// The bytes of one append, or what a fork began with.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
     pub(crate) start: u64,
     pub(crate) bytes: Vec<u8>,
@@ -61,7 +61,8 @@ pub(crate) struct Stream {
     pub(crate) snapshot: Option<(u64, Arc<Vec<u8>>)>,
     /// Snapshots allow to delete what lies before this.
     pub(super) covered: u64,
-    pub(super) used: Span,
+    /// The latest request that has certainly renewed its TTL.
+    used: Span,
 }
 
 impl Stream {
@@ -115,6 +116,13 @@ impl Stream {
 
     pub(crate) fn kind(&self) -> Kind {
         Kind::of(&self.content_type)
+    }
+
+    /// Renews the TTL. A write that takes effect late never shortens it.
+    pub(super) fn renew(&mut self, request: Span) {
+        if self.ttl_s.is_some() && request.began_ns >= self.used.began_ns {
+            self.used = request;
+        }
     }
 
     pub(super) fn push(&mut self, bytes: Vec<u8>, at: Span) {

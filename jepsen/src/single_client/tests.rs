@@ -55,7 +55,7 @@ impl Play {
     }
 }
 
-fn text(body: &str) -> Write {
+pub(crate) fn text(body: &str) -> Write {
     Write {
         content_type: "text/plain".into(),
         sent: body.into(),
@@ -64,16 +64,20 @@ fn text(body: &str) -> Write {
     }
 }
 
-fn append(body: &str) -> Action {
+pub(crate) fn append(body: &str) -> Action {
     Action::Append(text(body))
 }
 
-fn create(options: NewStream) -> Action {
+pub(crate) fn create(options: NewStream) -> Action {
     let write = text("");
     Action::Create(NewStream { write, ..options })
 }
 
-fn read_by(live: Option<Live>, from: &str, max_bytes: Option<u64>) -> Action {
+pub(crate) fn create_plain() -> Action {
+    create(NewStream::default())
+}
+
+pub(crate) fn read_by(live: Option<Live>, from: &str, max_bytes: Option<u64>) -> Action {
     Action::Read {
         from: from.into(),
         max_bytes,
@@ -82,11 +86,11 @@ fn read_by(live: Option<Live>, from: &str, max_bytes: Option<u64>) -> Action {
     }
 }
 
-fn read() -> Action {
+pub(crate) fn read() -> Action {
     read_by(None, crate::client::BEGINNING, None)
 }
 
-fn status(status: u16, next: u64) -> OwnReply {
+pub(crate) fn status(status: u16, next: u64) -> OwnReply {
     let next = Some(next);
     OwnReply {
         status,
@@ -95,7 +99,7 @@ fn status(status: u16, next: u64) -> OwnReply {
     }
 }
 
-fn refused(status: u16, code: &str) -> OwnReply {
+pub(crate) fn refused(status: u16, code: &str) -> OwnReply {
     let code = code.into();
     OwnReply {
         status,
@@ -104,7 +108,7 @@ fn refused(status: u16, code: &str) -> OwnReply {
     }
 }
 
-fn shows(next: u64, body: &str) -> OwnReply {
+pub(crate) fn shows(next: u64, body: &str) -> OwnReply {
     OwnReply {
         up_to_date: true,
         body: body.into(),
@@ -349,4 +353,20 @@ fn a_refused_head_says_nothing_of_snapshots() {
     play.observe("own-1-0", &conditional, &Ending::Done(Answer::Own(Box::new(failed))))
         .unwrap();
     play.call("own-1-0", Action::Head, head).unwrap();
+}
+
+#[test]
+fn only_indeterminate_writes_that_can_take_effect_crowd_the_model() {
+    for (content_type, is_crowded) in [("text/plain", true), ("application/x-other", false)] {
+        let mut play = Play::new();
+        play.call("own-1-0", create_plain(), status(201, 0)).unwrap();
+        for number in 0..12 {
+            let write = Write {
+                content_type: content_type.into(),
+                ..text(&number.to_string())
+            };
+            play.lost("own-1-0", Action::Append(write));
+        }
+        assert_eq!(play.worlds.is_crowded(), is_crowded);
+    }
 }

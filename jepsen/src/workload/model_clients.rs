@@ -1,5 +1,5 @@
-//! Clients with streams of their own, created with every option drawn at random, and used in every way. Whatever options meet on one
-//! stream, its only user knows each answer: see [`single_client`](crate::single_client).
+//! Model clients: each has private streams with random options, and sends them random requests. As their only client, it can predict every
+//! response: see [`single_client`](crate::single_client).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +31,8 @@ const HEADER_BYTES_MAX: usize = 256;
 const EPOCH_MAX: u64 = (1 << 53) - 1;
 
 struct User {
+    /// The names of its streams, without the number at the end.
+    prefix: String,
     worlds: Worlds,
     tags: Vec<(Arc<str>, String)>,
     /// Until when each stream is left alone, in nanoseconds of the run.
@@ -38,13 +40,14 @@ struct User {
 }
 
 pub(super) async fn run(mut task: ClientTask) {
-    let mut user = User {
-        worlds: Worlds::new(),
-        tags: Vec::new(),
-        rests: BTreeMap::new(),
-    };
+    let mut generation = 0;
+    let mut user = User::new(task.client.id, generation);
     while task.next_turn().await {
-        let name: Arc<str> = format!("{PREFIX}{}-{}", task.client.id, task.rng.random_range(0..STREAMS)).into();
+        if user.worlds.is_crowded() {
+            generation += 1;
+            user = User::new(task.client.id, generation);
+        }
+        let name: Arc<str> = format!("{}{}", user.prefix, task.rng.random_range(0..STREAMS)).into();
         let began_ns = task.client.transport.now_ns();
         if user.rests.get(&name).is_some_and(|until_ns| began_ns < *until_ns) {
             continue;
@@ -74,6 +77,19 @@ pub(super) async fn run(mut task: ClientTask) {
 }
 
 impl User {
+    /// Each generation has its own streams, which the checker treats as those of another client.
+    fn new(client: u32, generation: u32) -> Self {
+        Self {
+            prefix: match generation {
+                0 => format!("{PREFIX}{client}-"),
+                _ => format!("{PREFIX}{client}g{generation}-"),
+            },
+            worlds: Worlds::new(),
+            tags: Vec::new(),
+            rests: BTreeMap::new(),
+        }
+    }
+
     /// A stream with a short TTL is often left alone for most of it: then a single call must renew it.
     fn may_rest(&mut self, task: &mut ClientTask, name: &Arc<str>, now_ns: u64) {
         let ttl_s = self.worlds.likely().streams.get(name).and_then(|stream| stream.ttl_s);
