@@ -77,6 +77,8 @@ mod compat;
 
 pub mod checker;
 pub mod client;
+pub mod context;
+pub mod exemption;
 mod exercised;
 pub mod history;
 pub mod linear;

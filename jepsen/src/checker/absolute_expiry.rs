@@ -5,6 +5,8 @@
 //! absent before some clock has shown M; if it is unknown, nothing is checked. That an expired stream doesn't come back is part of
 //! linearizability.
 
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Event, History, Op, StreamHistory};
 use crate::verdict::{Property, Verdict};
 
@@ -19,10 +21,11 @@ const MS: u64 = 1_000_000;
 const ROUNDED_MS: u64 = 2;
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let error_ms = history.clock_error_ms;
-    if error_ms.is_none() && history.clocks.is_empty() {
-        return Verdict::Holds;
-    }
     for StreamHistory { stream, events, .. } in history.by_stream() {
         // Every attempt to create the stream, with its expiry time.
         let creates: Vec<(&Event, u64)> = events
@@ -31,6 +34,9 @@ fn check(history: &History) -> Verdict {
             .collect();
         if creates.is_empty() || events.iter().any(|event| event.op == Op::Delete) {
             continue;
+        }
+        if error_ms.is_none() {
+            context.exempt(Exemption::UnboundedClockError);
         }
         for event in events {
             let violation = match error_ms {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::context::Context;
 use crate::history::{Event, History};
 use crate::single_client::{Moment, PREFIX, Span, WORLDS_MAX, Worlds};
 use crate::verdict::{Property, Verdict};
@@ -12,6 +13,10 @@ use crate::verdict::{Property, Verdict};
 pub const PROPERTY: Property = Property::new("api-conformance", check);
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let mut users: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
     for event in &history.events {
         let user = event
@@ -34,8 +39,12 @@ fn check(history: &History) -> Verdict {
                 },
                 clocks: history,
             };
-            if let Err(why) = worlds.observe(&event.stream, call, &event.ending, &moment) {
-                return PROPERTY.broken(format!("{}: request {event} ({call}): {why}", event.stream), [event.id]);
+            match worlds.observe(&event.stream, call, &event.ending, &moment) {
+                Ok(None) => {}
+                Ok(Some(exemption)) => context.exempt(exemption),
+                Err(why) => {
+                    return PROPERTY.broken(format!("{}: request {event} ({call}): {why}", event.stream), [event.id]);
+                }
             }
             if worlds.is_inconclusive() {
                 let stream = &event.stream;

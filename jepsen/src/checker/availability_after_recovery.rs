@@ -1,10 +1,11 @@
-//! In the recovery phase every call is answered, and no call of the whole run stays open.
+//! In the recovery phase no request fails, and every request of the run completes.
 //!
-//! After all faults were healed, no outcome may be unknown, and no call refused for lack of a leader. For a short time a client may still
-//! find that a connection it kept is dead. A read whose stream is deleted meanwhile is aborted, so that no client takes a part for the
-//! whole.
+//! Once all faults are healed, no outcome may be indeterminate, and no request may be rejected for lack of a leader, except under an
+//! [`Exemption`].
 
 use crate::client::BEGINNING;
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Action, Answer, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
@@ -16,13 +17,14 @@ deprecated_names!(property);
 /// How long after the beginning of the recovery phase a call may still fail, in nanoseconds.
 pub const GRACE_NS: u64 = 3_000_000_000;
 
-/// Refusals that are no fault of the server: the source of a fork was created again, or the last node was never upgraded.
-pub(super) const OF_OTHERS: [&str; 2] = ["fork_source_changed", "upgrade_unfinished"];
-
 /// A call, and what distinguishes it from one with the same id in the other list.
 type Call<'a> = (&'a Event, &'static str);
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let all = || {
         let events = history.events.iter().map(|event| (event, ""));
         events.chain(history.forks.iter().map(|event| (event, " (fork workload)")))
@@ -34,9 +36,11 @@ fn check(history: &History) -> Verdict {
     for call in all() {
         if let Ending::Refused(Refusal::Other { status: 400, code }) = &call.0.ending
             && (code.starts_with("bad_") || ["empty_body", "too_long"].contains(&code.as_str()))
-            && !may_have_old_offset(call, history)
         {
-            return broken(call, &format!("was valid, but was rejected with {code}"));
+            if !may_have_old_offset(call, history) {
+                return broken(call, &format!("was valid, but was rejected with {code}"));
+            }
+            context.exempt(Exemption::StaleOffset);
         }
     }
     let Some(calm_from) = history.calm_from else {
@@ -46,25 +50,45 @@ fn check(history: &History) -> Verdict {
     let Some(recovery_ns) = after().map(|(event, _)| event.invoked.ns).min() else {
         return Verdict::unknown("the recovery phase had no requests");
     };
-    for call in after().filter(|(event, _)| event.invoked.ns > recovery_ns + GRACE_NS) {
-        let why = match &call.0.ending {
-            Ending::Unknown(_) if is_aborted_read(call.0, history) => continue,
-            Ending::Unknown(_) if awaits_predecessor(call.0, history) => continue,
-            Ending::Unknown(why) => why.as_str(),
-            Ending::Refused(Refusal::Unavailable { code }) if OF_OTHERS.contains(&code.as_str()) => continue,
-            Ending::Refused(Refusal::Unavailable { code }) => code.as_str(),
-            Ending::Refused(Refusal::NotSent) => "the request could not be sent",
-            Ending::Done(Answer::Read(Seen {
-                broke_off: Some(why), ..
-            })) if !lost_its_stream(call.0, history) => {
-                let why = format!("got a truncated response in the recovery phase: {why}");
-                return broken(call, &why);
-            }
-            _ => continue,
+    for call in after() {
+        let (event, _) = call;
+        let Some(why) = failure(event) else { continue };
+        let exemption = match &event.ending {
+            _ if event.invoked.ns <= recovery_ns + GRACE_NS => Some(Exemption::RecoveryGrace),
+            Ending::Unknown(_) if is_aborted_read(event, history) => Some(Exemption::AbortedRead),
+            Ending::Unknown(_) if awaits_predecessor(event, history) => Some(Exemption::MissingPredecessor),
+            Ending::Refused(Refusal::Unavailable { code }) => exemption_of_code(code),
+            Ending::Done(_) if lost_its_stream(event, history) => Some(Exemption::AbortedRead),
+            _ => None,
         };
-        return broken(call, &format!("failed in the recovery phase: {why}"));
+        match exemption {
+            Some(exemption) => context.exempt(exemption),
+            None if event.is_done() => {
+                return broken(call, &format!("got a truncated response in the recovery phase: {why}"));
+            }
+            None => return broken(call, &format!("failed in the recovery phase: {why}")),
+        }
     }
     Verdict::Holds
+}
+
+/// Why a request has no complete response.
+fn failure(event: &Event) -> Option<&str> {
+    match &event.ending {
+        Ending::Unknown(why) | Ending::Refused(Refusal::Unavailable { code: why }) => Some(why),
+        Ending::Refused(Refusal::NotSent) => Some("the request could not be sent"),
+        Ending::Done(Answer::Read(Seen { broke_off, .. })) => broke_off.as_deref(),
+        _ => None,
+    }
+}
+
+/// The exemption for an error code that a healthy server may return.
+pub(super) fn exemption_of_code(code: &str) -> Option<Exemption> {
+    match code {
+        "fork_source_changed" => Some(Exemption::ForkSourceChanged),
+        "upgrade_unfinished" => Some(Exemption::UpgradeUnfinished),
+        _ => None,
+    }
 }
 
 /// Whether a call may contain an offset that was valid only before the stream was deleted and created again.
@@ -162,7 +186,9 @@ mod tests {
         let mut run = HistoryBuilder::new();
         run.create().begin_recovery().stored(1).unknown(2);
         let mut history = run.history();
-        assert_eq!(check(&history), Verdict::Holds);
+        let context = Context::default();
+        assert_eq!(check_in(&history, &context), Verdict::Holds);
+        assert_eq!(context.exemptions(), [(Exemption::RecoveryGrace, 1)].into());
         for ending in [Ending::Unknown("deadline".into()), unavailable()] {
             let last = history.events.last_mut().unwrap();
             last.invoked.ns += GRACE_NS;

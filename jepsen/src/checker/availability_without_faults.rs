@@ -1,6 +1,8 @@
 //! Before the first fault, no request times out or fails with a server error.
 
-use super::availability_after_recovery::{OF_OTHERS, is_aborted_read};
+use super::availability_after_recovery::{exemption_of_code, is_aborted_read};
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Ending, Event, History, Refusal, node_name};
 use crate::names::PROPERTY_NAMES;
 use crate::verdict::Verdict;
@@ -11,11 +13,17 @@ pub const NAME: &str = PROPERTY_NAMES.original("availability-without-faults");
 /// Checks the calls that ended before this time of the run, in nanoseconds.
 #[must_use]
 pub fn check(history: &History, first_fault_ns: u64) -> Verdict {
+    check_in(history, first_fault_ns, &Context::default())
+}
+
+/// [`check`] with a context, which counts exemptions.
+#[must_use]
+pub fn check_in(history: &History, first_fault_ns: u64, context: &Context) -> Verdict {
     let is_before = |event: &&Event| event.returned.is_some_and(|returned| returned.ns < first_fault_ns);
     let failed = history
         .all_events()
         .filter(is_before)
-        .find_map(|event| Some((event, failure(event, history)?)));
+        .find_map(|event| Some((event, failure(event, history, context)?)));
     let Some((event, why)) = failed else {
         return Verdict::Holds;
     };
@@ -28,22 +36,19 @@ pub fn check(history: &History, first_fault_ns: u64) -> Verdict {
     )
 }
 
-/// Why a call failed for the server's sake.
-fn failure(event: &Event, history: &History) -> Option<String> {
-    match &event.ending {
-        // It was stored, if perhaps by an earlier attempt.
-        ending if ending.is_ambiguous_duplicate() => None,
-        Ending::Unknown(_) if is_aborted_read(event, history) => None,
-        Ending::Unknown(why) => Some(why.clone()),
-        // Others may delete the bucket at the same time.
-        Ending::Refused(Refusal::Unavailable { code })
-            if code != "bucket_busy" && !OF_OTHERS.contains(&code.as_str()) =>
-        {
-            Some(code.clone())
-        }
-        Ending::Refused(Refusal::NotSent) => Some("the request could not be sent".into()),
-        _ => None,
-    }
+/// Why a request failed, unless an exemption applies.
+fn failure<'a>(event: &'a Event, history: &History, context: &Context) -> Option<&'a str> {
+    let (why, exemption) = match &event.ending {
+        Ending::Unknown(why) if event.ending.is_ambiguous_duplicate() => (why, Some(Exemption::AmbiguousDuplicate)),
+        Ending::Unknown(why) => (why, is_aborted_read(event, history).then_some(Exemption::AbortedRead)),
+        Ending::Refused(Refusal::Unavailable { code }) if code == "bucket_busy" => (code, Some(Exemption::BucketBusy)),
+        Ending::Refused(Refusal::Unavailable { code }) => (code, exemption_of_code(code)),
+        Ending::Refused(Refusal::NotSent) => return Some("the request could not be sent"),
+        _ => return None,
+    };
+    let Some(exemption) = exemption else { return Some(why) };
+    context.exempt(exemption);
+    None
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Checkers: one property per file. Each is a function from a history to a [`Verdict`](crate::verdict::Verdict).
+//! Checkers: one property per file. Each is a function from a history to a [`Verdict`].
 //!
 //! | property | description |
 //! |---|---|
@@ -58,9 +58,11 @@ pub mod sessions;
 pub mod snapshot_consistency;
 pub mod ttl_expiry;
 
+use crate::context::Context;
+use crate::history::History;
 use crate::linear;
 use crate::names::PROPERTY_NAMES;
-use crate::verdict::Property;
+use crate::verdict::{Property, Verdict};
 
 deprecated_names!(checker);
 
@@ -94,4 +96,23 @@ pub fn property(name: &str) -> Option<Property> {
     PROPERTIES
         .into_iter()
         .find(|property| PROPERTY_NAMES.same(property.name, name))
+}
+
+type ContextualChecker = fn(&History, &Context) -> Verdict;
+
+/// The checker of a property that has [exemptions](crate::exemption).
+pub(crate) fn contextual(property: &Property) -> Option<ContextualChecker> {
+    const CHECKERS: [(Property, ContextualChecker); 6] = [
+        (absolute_expiry::PROPERTY, absolute_expiry::check_in),
+        (api_conformance::PROPERTY, api_conformance::check_in),
+        (
+            availability_after_recovery::PROPERTY,
+            availability_after_recovery::check_in,
+        ),
+        (read_integrity::PROPERTY, read_integrity::check_in),
+        (retention_enforced::PROPERTY, retention_enforced::check_in),
+        (ttl_expiry::PROPERTY, ttl_expiry::check_in),
+    ];
+    let found = CHECKERS.into_iter().find(|(known, _)| known.name == property.name);
+    found.map(|(_, checker)| checker)
 }

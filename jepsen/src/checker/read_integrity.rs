@@ -4,6 +4,8 @@
 
 use rustc_hash::FxHashMap;
 
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Event, History};
 use crate::record::Tag;
 use crate::verdict::{Property, Verdict};
@@ -20,6 +22,10 @@ struct Attempts<'a> {
 }
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let mut written: FxHashMap<Tag, Attempts<'_>> = FxHashMap::default();
     for event in &history.events {
         let Some(tag) = event.tag() else { continue };
@@ -42,6 +48,8 @@ fn check(history: &History) -> Verdict {
                 if seen.up_to_date && seen.inside_a_record {
                     return broken("reached the tail inside a record".into(), &[event.id]);
                 }
+            } else if seen.garbage.is_some() || (seen.up_to_date && seen.inside_a_record) {
+                context.exempt(Exemption::StaleOffset);
             }
             for tag in &seen.tags {
                 let attempts = written

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use crate::client::BEGINNING;
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Answer, Ending, Event, History, Op, Policy, Read, Refusal, Seen};
 use crate::record::{LEN_MIN, Tag};
 use crate::verdict::{Property, Verdict};
@@ -28,10 +30,17 @@ const MS: u64 = 1_000_000;
 const DELETED_WITHIN_NS: u64 = 3_000 * MS;
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     if !history.offsets_are_bytes {
         return Verdict::Holds;
     }
     for part in history.by_stream().iter().filter(|part| part.lives_once) {
+        if history.clock_error_ms.is_none() && part.policy.is_some_and(|policy| policy.age_s.is_some()) {
+            context.exempt(Exemption::UnboundedClockError);
+        }
         let result = earliest_offset_grows(&part.events).and_then(|()| match part.policy {
             None => Ok(()),
             Some(policy) => Positions::of(&part.events, policy, history)?.check(),

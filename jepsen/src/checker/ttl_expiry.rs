@@ -11,6 +11,8 @@
 //!
 //! That an expired stream doesn't come back is part of linearizability.
 
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Answer, Ending, Event, History, Op, Refusal, StreamHistory};
 use crate::verdict::{Property, Verdict};
 
@@ -34,6 +36,10 @@ const ROUNDED_MS: i64 = 2;
 const GRACE_NS: u64 = 1_000 * MS;
 
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let recovery_ns = history
         .first_of_recovery()
         .map_or(u64::MAX, |event| event.invoked.ns.saturating_add(GRACE_NS));
@@ -42,6 +48,9 @@ fn check(history: &History) -> Verdict {
         let Some(ttl_s) = part.ttl_s else { continue };
         if events.iter().any(|event| event.op == Op::Delete) {
             continue;
+        }
+        if history.clock_error_ms.is_none() {
+            context.exempt(Exemption::UnboundedClockError);
         }
         let ttl_ms = u64::from(ttl_s) * 1000;
         for event in &events {

@@ -121,14 +121,11 @@ impl Stream {
         if self.forbids(call, tags) {
             return precondition_failed(self);
         }
-        let reply_status = tags.1.map(|reply| reply.status);
         self.store(write, moment);
-        // A server that lost track of a first attempt finds it when it tries again, and answers like to a repeated one.
-        let found_again = reply_status == Some(204);
-        let is_numbered = producer.is_some() && !write.stored.is_empty() && !found_again;
-        let producer = self.last_accepted(producer);
+        let is_numbered = producer.is_some() && !write.stored.is_empty();
         Expected {
-            producer,
+            producer: self.last_accepted(producer),
+            status_after_retry: is_numbered.then_some(204),
             ..Expected::at(if is_numbered { 200 } else { 204 }, self)
         }
     }

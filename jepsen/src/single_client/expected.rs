@@ -8,6 +8,8 @@ use crate::history::OwnReply;
 #[derive(Debug, Default)]
 pub(super) struct Expected {
     pub(super) status: u16,
+    /// The status if the server has retried the request internally, where that is possible and makes a difference.
+    pub(super) status_after_retry: Option<u16>,
     pub(super) code: &'static str,
     pub(super) next: Option<u64>,
     pub(super) closed: Option<bool>,
@@ -46,7 +48,8 @@ impl Expected {
     /// Compares it with the answer that came.
     pub(super) fn check(&self, reply: &OwnReply) -> Result<(), Mismatch> {
         let Self { status, code, .. } = self;
-        if (reply.status, &*reply.code) != (*status, code) {
+        let is_status = reply.status == *status || Some(reply.status) == self.status_after_retry;
+        if !is_status || reply.code != *code {
             return Err(Mismatch::Status { status: *status, code });
         }
         if let Some(next) = self.next

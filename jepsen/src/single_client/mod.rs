@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::exemption::Exemption;
 use crate::history::{Action, Answer, Ending, History, NewStream, OwnCall, OwnReply};
 
 mod answers;
@@ -220,26 +221,27 @@ impl Worlds {
         self.tags.get(name).is_some_and(|tags| tags.contains_key(etag))
     }
 
-    /// Takes the next call of the user.
+    /// Processes the client's next request. Returns the exemption that its response needs, if any.
     ///
     /// # Errors
-    /// What is wrong with the answer.
+    /// If the response contradicts every candidate state.
     pub(crate) fn observe(
         &mut self,
         name: &Arc<str>,
         call: &OwnCall,
         ending: &Ending,
         moment: &Moment<'_>,
-    ) -> Result<(), Mismatch> {
+    ) -> Result<Option<Exemption>, Mismatch> {
         if !matches!(ending, Ending::Done(_)) {
             self.may_have_forked(call);
         }
         let used_ns = self.note_use(name, call, ending, moment);
         match ending {
-            _ if self.is_inconclusive => Ok(()),
+            _ if self.is_inconclusive => Ok(None),
             Ending::Done(Answer::Own(reply)) => {
-                self.answered(name, call, reply, moment)?;
-                self.check_expiry(name, reply, used_ns, moment)
+                let exemption = self.answered(name, call, reply, moment)?;
+                self.check_expiry(name, reply, used_ns, moment)?;
+                Ok(exemption)
             }
             Ending::Unknown(_) | Ending::Open if call.writes() => {
                 let pending = Arc::new(Pending {
@@ -253,9 +255,9 @@ impl Worlds {
                     .for_each(|world| world.pending.push(pending.clone()));
                 let expanded = self.expand(self.possible.clone(), name, call, moment, WORLDS_CROWDED);
                 self.is_crowded |= expanded.is_none();
-                Ok(())
+                Ok(None)
             }
-            _ => Ok(()),
+            _ => Ok(None),
         }
     }
 
@@ -352,26 +354,35 @@ impl Worlds {
         call: &OwnCall,
         reply: &OwnReply,
         moment: &Moment<'_>,
-    ) -> Result<(), Mismatch> {
+    ) -> Result<Option<Exemption>, Mismatch> {
         let before = std::mem::take(&mut self.possible);
         let Some(before) = self.expand(before, name, call, moment, WORLDS_MAX) else {
             self.is_crowded = true;
             self.is_inconclusive = true;
             self.possible = vec![World::default()];
-            return Ok(());
+            return Ok(None);
         };
         self.is_crowded |= before.len() > WORLDS_CROWDED;
         let mut objection = None;
+        let mut needs_retry = true;
         for mut world in before {
-            match world.respond(name, call, Some(reply), &self.tags, moment).check(reply) {
-                Ok(()) => self.keep(world),
+            let expected = world.respond(name, call, Some(reply), &self.tags, moment);
+            match expected.check(reply) {
+                Ok(()) => {
+                    needs_retry &= reply.status != expected.status;
+                    self.keep(world);
+                }
                 Err(why) => drop(objection.get_or_insert(why)),
             }
         }
         if let Some(mismatch) = objection.filter(|_| self.possible.is_empty()) {
             return Err(mismatch);
         }
-        self.learn_tag(name, call, reply)
+        let mut etags = call.if_match.iter().chain(&call.if_none_match);
+        let has_unknown_etag = etags.any(|etag| etag != "*" && !self.knows(name, etag));
+        self.learn_tag(name, call, reply)?;
+        let retried = needs_retry.then_some(Exemption::RetriedAppend);
+        Ok(retried.or(has_unknown_etag.then_some(Exemption::UnknownEtag)))
     }
 
     /// Remembers what the entity tag of an answer stands for.

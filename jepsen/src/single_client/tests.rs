@@ -43,7 +43,7 @@ impl Play {
             },
             clocks: &self.history,
         };
-        self.worlds.observe(&name.into(), call, ending, &moment)
+        self.worlds.observe(&name.into(), call, ending, &moment).map(drop)
     }
 
     fn call(&mut self, name: &str, action: Action, reply: OwnReply) -> Result<(), Mismatch> {

@@ -1,0 +1,61 @@
+//! Exemptions: cases in which a checker accepts a failure or skips a check, because the documented guarantee ends there.
+//!
+//! [`Context`](crate::context::Context) counts how often each one applied, so that an exemption that hides a bug can be noticed.
+
+/// Defines [`Exemption`] with the name and the reason of each.
+macro_rules! exemptions {
+    ($($variant:ident $name:literal $reason:literal,)*) => {
+        /// See the [module](self).
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum Exemption {
+            $(#[doc = $reason] $variant,)*
+        }
+
+        impl Exemption {
+            /// All exemptions.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The name in reports.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+
+            /// Why it is not a violation.
+            #[must_use]
+            pub fn reason(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $reason,)*
+                }
+            }
+        }
+    };
+}
+
+exemptions! {
+    RecoveryGrace "recovery-grace-period"
+        "A request may fail in the first 3 s of the recovery phase, for example on a stale connection.",
+    AbortedRead "aborted-read"
+        "The server aborts a read if the data is deleted while it is being sent.",
+    MissingPredecessor "missing-predecessor"
+        "An append waits for its predecessor again at each new leader, which can exceed the client's timeout.",
+    AmbiguousDuplicate "ambiguous-duplicate"
+        "If two producers share a sequence number, a duplicate response does not say whose record is stored.",
+    ForkSourceChanged "fork-source-changed"
+        "A fork fails if another client recreates its source concurrently.",
+    BucketBusy "bucket-busy"
+        "A request to a bucket fails while another client is deleting the bucket.",
+    UpgradeUnfinished "upgrade-unfinished"
+        "A new feature is unavailable while a node runs an older version.",
+    StaleOffset "stale-offset"
+        "An offset from a deleted incarnation of a stream may point into the middle of a record.",
+    UnknownEtag "unknown-etag"
+        "The model cannot predict a precondition on an ETag whose state it does not know.",
+    RetriedAppend "retried-append"
+        "A server that retries a producer's append after a failover reports its own first attempt as a duplicate.",
+    UnboundedClockError "unbounded-clock-error"
+        "Without a bound on the clock error, the latest time of expiry or deletion of a shared stream is not checked.",
+}
