@@ -17,6 +17,9 @@ deprecated_names!(property);
 /// How long after the beginning of the recovery phase a call may still fail, in nanoseconds.
 pub const GRACE_NS: u64 = 3_000_000_000;
 
+/// How long each leader lets an append wait for its predecessor, in nanoseconds.
+const PREDECESSOR_WAIT_NS: u64 = 2_000_000_000;
+
 /// A call, and what distinguishes it from one with the same id in the other list.
 type Call<'a> = (&'a Event, &'static str);
 
@@ -56,7 +59,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
         let exemption = match &event.ending {
             _ if event.invoked.ns <= recovery_ns + GRACE_NS => Some(Exemption::RecoveryGrace),
             Ending::Unknown(_) if is_aborted_read(event, history) => Some(Exemption::AbortedRead),
-            Ending::Unknown(_) if awaits_predecessor(event, history) => Some(Exemption::MissingPredecessor),
+            Ending::Unknown(_) if awaits_predecessor(event, history, context) => Some(Exemption::MissingPredecessor),
             Ending::Refused(Refusal::Unavailable { code }) => exemption_of_code(code),
             Ending::Done(_) if lost_its_stream(event, history) => Some(Exemption::AbortedRead),
             _ => None,
@@ -113,27 +116,29 @@ pub(super) fn is_aborted_read(call: &Event, history: &History) -> bool {
     is_brief(call) && lost_its_stream(call, history)
 }
 
-/// Whether this is a producer's append whose predecessor was not acknowledged since the stream was created. Each leader lets it wait, which
-/// together may take longer than the client does.
-fn awaits_predecessor(call: &Event, history: &History) -> bool {
-    fn producer(event: &Event) -> Option<&Producer> {
-        match &event.op {
-            Op::Append(append) => append.producer.as_ref(),
-            _ => None,
-        }
-    }
-    let Some(own) = producer(call).filter(|own| own.seq > 0) else {
+/// Whether a producer's append timed out while it could still be waiting for its predecessor. One leader's wait is shorter than any
+/// client's timeout, so this requires a leader change. If leader changes are unknown, one is assumed.
+fn awaits_predecessor(call: &Event, history: &History, context: &Context) -> bool {
+    let (Some(own), Some(returned)) = (call.producer().filter(|own| own.seq > 0), call.returned) else {
         return false;
     };
+    let changes = context.leader_changes(call.invoked.ns, returned.ns).unwrap_or(1);
+    // One wait at each leader, and as long again for the election and the commit.
+    let waits = PREDECESSOR_WAIT_NS..=(changes + 2) * PREDECESSOR_WAIT_NS;
+    if changes == 0 || !waits.contains(&returned.ns.saturating_sub(call.invoked.ns)) {
+        return false;
+    }
     let is_predecessor = |other: &Producer| (&other.id, other.epoch, other.seq) == (&own.id, own.epoch, own.seq - 1);
-    let earlier = history
-        .events
-        .iter()
-        .rev()
-        .filter(|event| event.stream == call.stream && event.precedes(call));
-    !earlier
+    let ended_in_time = |event: &Event| {
+        event
+            .returned
+            .is_some_and(|at| at.ns + PREDECESSOR_WAIT_NS < returned.ns)
+    };
+    let calls = history.events.iter().rev();
+    !calls
+        .filter(|event| event.stream == call.stream && (event.precedes(call) || ended_in_time(event)))
         .take_while(|event| !matches!(event.ending, Ending::Done(Answer::Created { new: true, .. })))
-        .any(|event| matches!(event.ending, Ending::Done(_)) && producer(event).is_some_and(is_predecessor))
+        .any(|event| event.is_done() && event.producer().is_some_and(is_predecessor))
 }
 
 fn is_brief(call: &Event) -> bool {
@@ -157,7 +162,7 @@ fn lost_its_stream(read: &Event, history: &History) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, append, seen};
+    use crate::checker::history_builder::{HistoryBuilder, append, producing, seen};
     use crate::history::Op;
 
     #[test]
@@ -197,21 +202,41 @@ mod tests {
         }
     }
 
+    /// Ten seconds into the recovery phase, the append with sequence number 1 times out after `lasted_ms`.
+    fn timed_out(acknowledged_seq: u64, lasted_ms: u64) -> History {
+        let mut run = HistoryBuilder::new();
+        run.create().begin_recovery().stores(producing(1, 0, acknowledged_seq));
+        let append = run.pass(10_000).begin(Op::Append(producing(2, 0, 1)));
+        run.pass(lasted_ms)
+            .end(append, Ending::Unknown("timeout".into()))
+            .history()
+    }
+
     #[test]
-    fn an_append_may_stay_unanswered_only_while_its_predecessor_is_missing() {
-        for (first_seq, is_valid) in [(0, false), (7, true)] {
-            let mut run = HistoryBuilder::new();
-            run.create().begin_recovery().stored(1).unknown(2);
-            let mut history = run.history();
-            for (event, seq) in history.events[1..].iter_mut().zip([first_seq, 1]) {
-                let Op::Append(append) = &mut event.op else {
-                    panic!("it is an append")
-                };
-                let id = "p".to_owned();
-                append.producer = Some(Producer { id, epoch: 0, seq });
-            }
-            history.events[2].invoked.ns += 2 * GRACE_NS;
-            assert_eq!(check(&history) == Verdict::Holds, is_valid);
+    fn an_append_may_time_out_only_while_a_new_leader_waits_for_its_predecessor() {
+        for (acknowledged_seq, lasted_ms, leader_change_s, is_valid) in [
+            (7, 4000, Some(11), true),
+            (7, 4000, None, true),
+            (0, 4000, Some(11), false),
+            (7, 4000, Some(2), false),
+            (7, 100, Some(10), false),
+            (7, 9000, Some(11), false),
+            (7, 9000, None, false),
+        ] {
+            let context = match leader_change_s {
+                Some(at_s) => Context::default().with_leader_changes([at_s * 1_000_000_000]),
+                None => Context::default(),
+            };
+            let verdict = check_in(&timed_out(acknowledged_seq, lasted_ms), &context);
+            assert_eq!(
+                verdict.passes(),
+                is_valid,
+                "{acknowledged_seq} {lasted_ms} {leader_change_s:?}"
+            );
+            assert_eq!(
+                context.exemptions().contains_key(&Exemption::MissingPredecessor),
+                is_valid
+            );
         }
     }
 
