@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::context::Context;
 use crate::history::{Event, History};
-use crate::single_client::{Moment, PREFIX, Span, WORLDS_MAX, Worlds};
+use crate::single_client::{Moment, WORLDS_MAX, Worlds, owner};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -19,26 +19,17 @@ fn check(history: &History) -> Verdict {
 pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let mut users: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
     for event in &history.events {
-        let user = event
-            .stream
-            .strip_prefix(PREFIX)
-            .and_then(|rest| rest.split('-').next());
-        users.entry(user.unwrap_or_default()).or_default().push(event);
+        users
+            .entry(owner(&event.stream).unwrap_or_default())
+            .or_default()
+            .push(event);
     }
     let mut verdict = Verdict::Holds;
     for events in users.into_values() {
         let mut worlds = Worlds::new();
         for event in events {
             let Some(call) = event.of_sole_user() else { continue };
-            let began_ns = event.invoked.ns;
-            let moment = Moment {
-                event: event.id,
-                span: Span {
-                    began_ns,
-                    ended_ns: event.returned.map_or(began_ns, |returned| returned.ns),
-                },
-                clocks: history,
-            };
+            let moment = Moment::of(event, history);
             match worlds.observe(&event.stream, call, &event.ending, &moment) {
                 Ok(None) => {}
                 Ok(Some(exemption)) => context.exempt(exemption),

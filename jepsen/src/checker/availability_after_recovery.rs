@@ -7,6 +7,7 @@ use crate::client::BEGINNING;
 use crate::context::Context;
 use crate::exemption::Exemption;
 use crate::history::{Action, Answer, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
+use crate::single_client::may_lose_data;
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -152,9 +153,8 @@ fn lost_its_stream(read: &Event, history: &History) -> bool {
         other.stream == read.stream && matches!(other.op, Op::Delete | Op::Trim { .. }) && !other.is_refused()
     };
     let meanwhile = |other: &Event| !other.precedes(read) && !read.precedes(other);
-    // Streams of a sole user may forget any of their bytes at any time.
     if let Some(call) = read.of_sole_user() {
-        return matches!(call.action, Action::Read { .. });
+        return matches!(call.action, Action::Read { .. }) && may_lose_data(read, history);
     }
     matches!(read.op, Op::Read(_)) && history.all_events().any(|other| removes(other) && meanwhile(other))
 }
@@ -163,7 +163,8 @@ fn lost_its_stream(read: &Event, history: &History) -> bool {
 mod tests {
     use super::*;
     use crate::checker::history_builder::{HistoryBuilder, append, producing, seen};
-    use crate::history::Op;
+    use crate::history::{NewStream, Policy};
+    use crate::single_client::tests as model;
 
     #[test]
     fn failures_in_the_fault_phase_are_valid() {
@@ -283,6 +284,43 @@ mod tests {
                 event.invoked.ns += GRACE_NS;
             }
             assert_eq!(check(&history) == Verdict::Holds, is_valid, "{deleted}");
+        }
+    }
+
+    #[test]
+    fn a_read_of_a_model_client_may_be_aborted_only_if_its_data_can_be_deleted() {
+        let retained = |age_s, bytes| NewStream {
+            keeps: Policy { age_s, bytes },
+            ..NewStream::default()
+        };
+        let expiring = |ttl_s| NewStream {
+            ttl_s: Some(ttl_s),
+            ..NewStream::default()
+        };
+        for (options, indeterminate, is_valid) in [
+            (NewStream::default(), None, false),
+            (NewStream::default(), Some(model::append("b")), false),
+            (NewStream::default(), Some(Action::Delete), true),
+            (retained(None, Some(1)), None, false),
+            (retained(None, Some(1)), Some(model::append("b")), true),
+            (retained(Some(60), None), None, false),
+            (retained(Some(4), None), None, true),
+            (expiring(60), None, false),
+            (expiring(4), None, true),
+        ] {
+            let case = format!("{options:?} {indeterminate:?}");
+            let mut run = HistoryBuilder::new();
+            run.clock_error(0).own(model::create(options), model::status(201, 0));
+            run.own(model::append("a"), model::status(204, 1));
+            if let Some(action) = indeterminate {
+                let write = run.begin_own(action);
+                run.end(write, Ending::Unknown("timeout".into()));
+            }
+            let first = run.begin_recovery().begin_own(Action::Head);
+            run.end(first, Ending::Refused(Refusal::NotSent));
+            let read = run.pass(5000).begin_own(model::read());
+            run.end(read, Ending::Unknown("response truncated".into()));
+            assert_eq!(check(&run.history()).passes(), is_valid, "{case}");
         }
     }
 

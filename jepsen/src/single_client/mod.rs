@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::exemption::Exemption;
-use crate::history::{Action, Answer, Ending, History, NewStream, OwnCall, OwnReply};
+use crate::history::{Action, Answer, Ending, Event, History, NewStream, OwnCall, OwnReply};
 
 mod answers;
 mod contents;
@@ -139,6 +139,49 @@ pub(crate) struct Moment<'a> {
     pub(crate) event: u32,
     pub(crate) span: Span,
     pub(crate) clocks: &'a dyn Clocks,
+}
+
+impl<'a> Moment<'a> {
+    pub(crate) fn of(event: &Event, history: &'a History) -> Self {
+        let began_ns = event.invoked.ns;
+        Self {
+            event: event.id,
+            span: Span {
+                began_ns,
+                ended_ns: event.returned.map_or(began_ns, |returned| returned.ns),
+            },
+            clocks: history,
+        }
+    }
+}
+
+/// The client that a stream belongs to, if it is a model client.
+pub(crate) fn owner(stream: &str) -> Option<&str> {
+    stream.strip_prefix(PREFIX)?.split('-').next()
+}
+
+/// Whether data of a model client's stream may have been deleted during one of its requests. `true` if the model cannot tell, in which
+/// case `api-conformance` does not hold.
+pub(crate) fn may_lose_data(request: &Event, history: &History) -> bool {
+    let mut worlds = Worlds::new();
+    let earlier = history.events.iter().take_while(|event| event.id < request.id);
+    for event in earlier.filter(|event| owner(&event.stream) == owner(&request.stream)) {
+        let Some(call) = event.of_sole_user() else { continue };
+        let observed = worlds.observe(&event.stream, call, &event.ending, &Moment::of(event, history));
+        if observed.is_err() || worlds.is_inconclusive() {
+            return true;
+        }
+    }
+    let until_ns = Moment::of(request, history).span.ended_ns;
+    worlds.possible.iter().any(|world| {
+        let stream = world.streams.get(&request.stream);
+        let deletes = |write: &Arc<Pending>| match write.call.action {
+            _ if write.name != request.stream => false,
+            Action::Append(_) => stream.is_some_and(|stream| stream.keeps.bytes.is_some()),
+            _ => true,
+        };
+        world.pending.iter().any(deletes) || stream.is_some_and(|stream| stream.may_be_due(until_ns, history))
+    })
 }
 
 /// A write that may take effect yet.

@@ -158,6 +158,13 @@ impl Stream {
         self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.may_have_shown(until_ns, ms))
     }
 
+    /// Whether time alone may have deleted any of the data that it is known to have.
+    pub(super) fn may_be_due(&self, until_ns: u64, clocks: &dyn Clocks) -> bool {
+        let mut retained = self.pieces.iter().filter(|piece| piece.end() > self.earliest);
+        let by_age = |age_s| retained.any(|piece| clocks.may_have_passed(piece.at, until_ns, u64::from(age_s) * 1000));
+        self.keeps.age_s.is_some_and(by_age) || self.may_have_expired(until_ns, clocks)
+    }
+
     /// Whether it must have expired before a call. `used_ns`: it was not used after this time, if that is known.
     pub(super) fn must_have_expired(&self, used_ns: Option<u64>, call: Span, clocks: &dyn Clocks) -> bool {
         let by_ttl = |(ttl_s, used_ns)| clocks.must_have_passed(used_ns, call, u64::from(ttl_s) * 1000 * TTLS_MAX);
