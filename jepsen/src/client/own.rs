@@ -47,7 +47,7 @@ impl Client {
                 let events = Events::new(base64, self.bare_events);
                 match up_to_the_tail(response.into_body(), events, self.deadline).await {
                     Some(reply) => done(OwnReply { base64, ..reply }),
-                    None => Ending::Unknown("response ended before the first event".into()),
+                    None => Ending::Unknown("event stream interrupted before the tail".into()),
                 }
             }
             Ok(response) => match self.whole(response).await {
@@ -171,12 +171,15 @@ fn ending(call: &OwnCall, response: &Response<Bytes>) -> Ending {
     }
 }
 
-/// What the last control event says, with the data before it; `None` if none came.
+/// The last control event, with the data before it; `None` if there is none, or the response broke off or stalled before the tail.
 async fn up_to_the_tail(mut body: Box<dyn Pieces>, mut events: Events, timeout: Duration) -> Option<OwnReply> {
     let (mut last, mut data, mut confirmed) = (None::<OwnReply>, Vec::new(), 0);
-    while !last.as_ref().is_some_and(|reply| reply.up_to_date)
-        && let Piece::Bytes(bytes) = body.next(timeout).await
-    {
+    while !last.as_ref().is_some_and(|reply| reply.up_to_date) {
+        let bytes = match body.next(timeout).await {
+            Piece::Bytes(bytes) => bytes,
+            Piece::End => break,
+            Piece::Late | Piece::Broken(_) => return None,
+        };
         for event in events.take(&bytes) {
             match event {
                 Event::Data(piece) => data.push(piece),
@@ -244,5 +247,33 @@ fn reply(call: &OwnCall, response: &Response<Bytes>) -> OwnReply {
             _ => Vec::new(),
         },
         ..OwnReply::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::transport::Fut;
+
+    impl Pieces for std::array::IntoIter<Piece, 2> {
+        fn next(&mut self, _: Duration) -> Fut<'_, Piece> {
+            Box::pin(std::future::ready(Iterator::next(self).unwrap_or(Piece::End)))
+        }
+    }
+
+    #[test]
+    fn events_before_the_tail_are_a_response_only_if_the_server_ends_them() {
+        let control = Bytes::from("event: control\ndata: {\"streamNextOffset\":\"5\"}\n\n");
+        for (last, is_response) in [
+            (Piece::End, true),
+            (Piece::Late, false),
+            (Piece::Broken("reset".into()), false),
+        ] {
+            let body = Box::new([Piece::Bytes(control.clone()), last].into_iter());
+            let reply = up_to_the_tail(body, Events::new(false, false), Duration::ZERO).now_or_never();
+            assert_eq!(reply.expect("all pieces are ready").is_some(), is_response);
+        }
     }
 }
