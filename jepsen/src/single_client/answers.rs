@@ -226,13 +226,6 @@ impl World {
         if call.if_match.is_some() {
             return Expected::refused(412, "precondition_failed");
         }
-        // The user may take a fork for existing that has expired, with a source that is another stream by now.
-        let source = new.source.as_ref().and_then(|base| self.streams.get(&base.stream));
-        if source.is_some_and(|source| media_type(&source.content_type) != media_type(&new.write.content_type))
-            && tags.1.is_some_and(|reply| reply.code == TYPE_MISMATCH)
-        {
-            return Expected::refused(409, TYPE_MISMATCH);
-        }
         let mut stream = Stream::new(moment.event, new, moment.span);
         if let Some(base) = &new.source
             && let Err(refused) = self.begin_fork(&mut stream, base, moment)
@@ -251,10 +244,13 @@ impl World {
         let Some(source) = self.streams.get_mut(&base.stream) else {
             return refused(404, "fork_source_not_found");
         };
-        source.was_source = true;
         if source.is_deleted {
             return refused(409, "fork_source_gone");
         }
+        if media_type(&source.content_type) != media_type(&fork.content_type) {
+            return refused(409, TYPE_MISMATCH);
+        }
+        source.was_source = true;
         let offset = base.offset.unwrap_or(source.tail);
         if offset > source.tail {
             return refused(400, "offset_beyond_tail");

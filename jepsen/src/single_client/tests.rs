@@ -370,3 +370,30 @@ fn only_indeterminate_writes_that_can_take_effect_crowd_the_model() {
         assert_eq!(play.worlds.is_crowded(), is_crowded);
     }
 }
+
+#[test]
+fn a_fork_must_have_the_content_type_of_its_source() {
+    let mismatch = || refused(409, "content_type_mismatch");
+    for (content_type, reply, is_right) in [
+        ("Text/Plain", status(201, 0), true),
+        ("Text/Plain", mismatch(), false),
+        ("application/json", mismatch(), true),
+        ("application/json", status(201, 0), false),
+    ] {
+        let mut play = Play::new();
+        play.call("own-1-0", create_plain(), status(201, 0)).unwrap();
+        let fork = Action::Create(NewStream {
+            source: Some(Source {
+                stream: "own-1-0".into(),
+                offset: None,
+                sub: 0,
+            }),
+            write: Write {
+                content_type: content_type.into(),
+                ..Write::default()
+            },
+            ..NewStream::default()
+        });
+        assert_eq!(play.call("own-1-1", fork, reply).is_ok(), is_right, "{content_type}");
+    }
+}

@@ -178,8 +178,9 @@ impl User {
             .collect();
         let source = (!others.is_empty() && task.one_in(3)).then(|| others[task.rng.random_range(0..others.len())]);
         let kind = match source {
-            Some((_, stream)) => stream.kind(),
-            None => Kind::ALL[task.rng.random_range(0..3)],
+            // A few forks ask for any content type, which must be rejected unless it matches.
+            Some((_, stream)) if !task.one_in(10) => stream.kind(),
+            _ => Kind::ALL[task.rng.random_range(0..3)],
         };
         let mut first = write(task, kind, None);
         if task.one_in(3) {
