@@ -10,6 +10,7 @@ use crate::exemption::Exemption;
 /// All times are in nanoseconds of the run.
 #[derive(Debug, Default)]
 pub struct Context {
+    first_fault_ns: Option<u64>,
     leader_changes_ns: Option<Vec<u64>>,
     exemptions: RefCell<BTreeMap<Exemption, u64>>,
 }
@@ -18,6 +19,15 @@ pub struct Context {
 const LEADER_CHANGE_NS: u64 = 1_000_000_000;
 
 impl Context {
+    /// Adds the time of the first fault.
+    #[must_use]
+    pub fn with_first_fault(self, at_ns: u64) -> Self {
+        Self {
+            first_fault_ns: Some(at_ns),
+            ..self
+        }
+    }
+
     /// Adds the times at which any group got a new leader.
     #[must_use]
     pub fn with_leader_changes(self, times_ns: impl IntoIterator<Item = u64>) -> Self {
@@ -32,6 +42,13 @@ impl Context {
         let period = from_ns.saturating_sub(LEADER_CHANGE_NS)..=to_ns.saturating_add(LEADER_CHANGE_NS);
         let changes = self.leader_changes_ns.as_ref()?.iter();
         Some(changes.filter(|at_ns| period.contains(at_ns)).count() as u64)
+    }
+
+    /// Whether a period certainly had no fault, and no known leader change. `recovery_ns` is the start of the recovery phase.
+    pub(crate) fn is_stable(&self, from_ns: u64, to_ns: u64, recovery_ns: Option<u64>) -> bool {
+        let is_before_faults = self.first_fault_ns.is_some_and(|first_ns| to_ns < first_ns);
+        let is_after_faults = recovery_ns.is_some_and(|recovery_ns| recovery_ns < from_ns);
+        (is_before_faults || is_after_faults) && self.leader_changes(from_ns, to_ns).unwrap_or(0) == 0
     }
 
     /// How often each exemption has applied.

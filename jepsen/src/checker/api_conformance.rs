@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::context::Context;
 use crate::history::{Event, History};
-use crate::single_client::{Moment, WORLDS_MAX, Worlds, owner};
+use crate::single_client::{Moment, STABLE_NS, WORLDS_MAX, Worlds, owner};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -24,12 +24,15 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
             .or_default()
             .push(event);
     }
+    let recovery_ns = history.first_of_recovery().map(|first| first.invoked.ns);
     let mut verdict = Verdict::Holds;
     for events in users.into_values() {
         let mut worlds = Worlds::new();
         for event in events {
             let Some(call) = event.of_sole_user() else { continue };
-            let moment = Moment::of(event, history);
+            let mut moment = Moment::of(event, history);
+            let from_ns = moment.span.began_ns.saturating_sub(STABLE_NS);
+            moment.is_stable = context.is_stable(from_ns, moment.span.ended_ns, recovery_ns);
             match worlds.observe(&event.stream, call, &event.ending, &moment) {
                 Ok(None) => {}
                 Ok(Some(exemption)) => context.exempt(exemption),
@@ -53,8 +56,9 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
 mod tests {
     use super::*;
     use crate::checker::history_builder::HistoryBuilder;
-    use crate::history::Ending;
-    use crate::single_client::tests::{append, create_plain, read, shows, status};
+    use crate::exemption::Exemption;
+    use crate::history::{Action, Ending, OwnReply, Producer, Write};
+    use crate::single_client::tests::{append, create_plain, read, shows, status, text};
 
     /// A read returns `body` after this many indeterminate appends.
     fn read_after(indeterminate: u8, body: &str) -> Verdict {
@@ -71,6 +75,34 @@ mod tests {
     fn hundreds_of_candidate_states_are_checked() {
         assert_eq!(read_after(5, "edcba"), Verdict::Holds);
         assert!(matches!(read_after(5, "edcbb"), Verdict::Broken { .. }));
+    }
+
+    #[test]
+    fn a_new_append_may_be_reported_as_a_duplicate_only_after_a_fault_or_a_leader_change() {
+        const S: u64 = 1_000_000_000;
+        let append = Action::Append(Write {
+            producer: Some(Producer {
+                id: "p".into(),
+                epoch: 0,
+                seq: 0,
+            }),
+            ..text("a")
+        });
+        let duplicate = OwnReply {
+            producer: Some((0, 0)),
+            ..status(204, 1)
+        };
+        let mut run = HistoryBuilder::new();
+        run.own(create_plain(), status(201, 0))
+            .pass(10_000)
+            .own(append, duplicate);
+        for (first_fault_s, leader_change_s, is_valid) in [(20, 0, false), (5, 0, true), (20, 10, true)] {
+            let context = Context::default()
+                .with_first_fault(first_fault_s * S)
+                .with_leader_changes([leader_change_s * S]);
+            assert_eq!(check_in(&run.history(), &context).passes(), is_valid);
+            assert_eq!(context.exemptions().contains_key(&Exemption::RetriedAppend), is_valid);
+        }
     }
 
     #[test]

@@ -125,7 +125,7 @@ impl Stream {
         let is_numbered = producer.is_some() && !write.stored.is_empty();
         Expected {
             producer: self.last_accepted(producer),
-            status_after_retry: is_numbered.then_some(204),
+            status_after_retry: (is_numbered && !moment.is_stable).then_some(204),
             ..Expected::at(if is_numbered { 200 } else { 204 }, self)
         }
     }

@@ -41,6 +41,9 @@ pub(crate) const WORLDS_MAX: usize = 2000;
 /// more request and from the final reads.
 const WORLDS_CROWDED: usize = 40;
 
+/// How long a cluster takes to settle after a fault or a leader change, in nanoseconds.
+pub(crate) const STABLE_NS: u64 = 3_000_000_000;
+
 /// What servers' clocks may have shown.
 pub(crate) trait Clocks {
     /// Whether a time may have passed for a server since something that happened within a span.
@@ -139,6 +142,8 @@ pub(crate) struct Moment<'a> {
     pub(crate) event: u32,
     pub(crate) span: Span,
     pub(crate) clocks: &'a dyn Clocks,
+    /// Whether the cluster had no fault and no leader change from [`STABLE_NS`] before the request to its end.
+    pub(crate) is_stable: bool,
 }
 
 impl<'a> Moment<'a> {
@@ -151,6 +156,7 @@ impl<'a> Moment<'a> {
                 ended_ns: event.returned.map_or(began_ns, |returned| returned.ns),
             },
             clocks: history,
+            is_stable: false,
         }
     }
 }

@@ -42,6 +42,7 @@ impl Play {
                 ended_ns: (self.now_ms + 1) * MS,
             },
             clocks: &self.history,
+            is_stable: false,
         };
         self.worlds.observe(&name.into(), call, ending, &moment).map(drop)
     }

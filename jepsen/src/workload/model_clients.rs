@@ -60,6 +60,7 @@ pub(super) async fn run(mut task: ClientTask) {
             event,
             span: Span { began_ns, ended_ns },
             clocks: &Unknown,
+            is_stable: false,
         };
         if user.worlds.observe(&name, &call, &ending, &moment).is_err() {
             // The checker finds the same.
