@@ -53,6 +53,9 @@ impl Stream {
 
     /// Stores a write that is accepted.
     fn store(&mut self, write: &Write, moment: &Moment<'_>) {
+        if !write.stored.is_empty() {
+            self.delete_overdue(moment.span, moment.clocks);
+        }
         self.push(write.stored.clone(), moment.span);
         self.renew(moment.span);
         if write.stored.is_empty() && !write.close {

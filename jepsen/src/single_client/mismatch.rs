@@ -45,6 +45,8 @@ pub(crate) enum Mismatch {
     EventEncoding,
     #[error("the stream retains more data than its size limit allows")]
     RetainedBeyondSize,
+    #[error("the stream retains older data than its age limit allows")]
+    RetainedBeyondAge,
     #[error("the stream should have expired")]
     NotExpired,
     #[error("the ETag {0} identified a different state earlier")]

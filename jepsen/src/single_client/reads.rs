@@ -93,8 +93,9 @@ impl Stream {
             _ if !(start..=self.tail).contains(&next) => {
                 Some(Mismatch::NextOffsetOutOfRange { start, tail: self.tail })
             }
+            _ if status == 200 && self.is_too_large(start) => Some(Mismatch::RetainedBeyondSize),
+            _ if status == 200 && self.is_too_old(start) => Some(Mismatch::RetainedBeyondAge),
             Some(Live::Sse) => self.objection_to_events(start, next, reply),
-            _ if from == BEGINNING && status == 200 && self.keeps_too_much() => Some(Mismatch::RetainedBeyondSize),
             _ => self.objection_to_response(start, next, options, reply),
         };
         Expected {

@@ -53,6 +53,8 @@ pub(crate) struct Stream {
     pub(crate) earliest: u64,
     /// Where a fork may begin, because its source had forgotten as much.
     pub(super) may_begin_at: Vec<u64>,
+    /// An append has deleted the data before this offset, because of its age.
+    overdue: u64,
     pub(crate) pieces: Vec<Arc<Piece>>,
     pub(crate) tail: u64,
     pub(crate) seq: Option<String>,
@@ -82,6 +84,7 @@ impl Stream {
             has_own_lifetime: options.ttl_s.is_some() || options.expires_ms.is_some(),
             earliest: 0,
             may_begin_at: Vec::new(),
+            overdue: 0,
             pieces: Vec::new(),
             tail: 0,
             seq: None,
@@ -171,9 +174,28 @@ impl Stream {
         self.ttl_s.zip(used_ns).is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
     }
 
-    /// Whether it has more than its retention by size allows: an eighth more, and one append.
-    pub(super) fn keeps_too_much(&self) -> bool {
-        let oldest = self.pieces.iter().find(|piece| piece.end() > self.earliest);
+    /// Applies retention by age, as every append does.
+    pub(super) fn delete_overdue(&mut self, append: Span, clocks: &dyn Clocks) {
+        self.overdue = self.overdue_during(append, clocks);
+    }
+
+    /// The end of the data that exceeds the age limit by more than an eighth, on all clocks throughout a period.
+    fn overdue_during(&self, period: Span, clocks: &dyn Clocks) -> u64 {
+        let Some(age_s) = self.keeps.age_s else { return 0 };
+        let limit_ms = u64::from(age_s) * 1125;
+        let retained = self.pieces.iter().filter(|piece| piece.end() > self.overdue);
+        let overdue = retained.take_while(|piece| clocks.must_have_passed(piece.at.ended_ns, period, limit_ms));
+        overdue.last().map_or(self.overdue, |piece| piece.end())
+    }
+
+    /// Whether the data at `start` must have been deleted by age.
+    pub(super) fn is_too_old(&self, start: u64) -> bool {
+        start < self.overdue
+    }
+
+    /// Whether the data from `start` on exceeds the size limit by more than an eighth and one append.
+    pub(super) fn is_too_large(&self, start: u64) -> bool {
+        let oldest = self.pieces.iter().find(|piece| piece.end() > start);
         let exceeds = |(bytes, oldest): (u64, &Arc<Piece>)| self.tail - oldest.end() >= bytes + bytes / 8;
         self.keeps.bytes.zip(oldest).is_some_and(exceeds)
     }

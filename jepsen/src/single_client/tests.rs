@@ -398,3 +398,38 @@ fn a_fork_must_have_the_content_type_of_its_source() {
         assert_eq!(play.call("own-1-1", fork, reply).is_ok(), is_right, "{content_type}");
     }
 }
+
+fn retaining(age_s: Option<u32>, bytes: Option<u64>) -> Play {
+    let mut play = Play::new();
+    let options = NewStream {
+        keeps: Policy { age_s, bytes },
+        ..NewStream::default()
+    };
+    play.call("own-1-0", create(options), status(201, 0)).unwrap();
+    play.call("own-1-0", append("aa"), status(204, 2)).unwrap();
+    play
+}
+
+#[test]
+fn an_append_deletes_data_that_exceeds_the_age_limit_by_an_eighth() {
+    for (age_ms, seen, result) in [
+        (8900, "aabb", Ok(())),
+        (8900, "bb", Ok(())),
+        (9100, "bb", Ok(())),
+        (9100, "aabb", Err(Mismatch::RetainedBeyondAge)),
+    ] {
+        let mut play = retaining(Some(8), None);
+        play.now_ms += age_ms - 1000;
+        play.call("own-1-0", append("bb"), status(204, 4)).unwrap();
+        assert_eq!(play.call("own-1-0", read(), shows(4, seen)), result, "{age_ms}");
+    }
+}
+
+#[test]
+fn data_beyond_the_size_limit_cannot_be_read_at_its_offset() {
+    for (from, seen, result) in [("2", "bb", Ok(())), ("0", "aabb", Err(Mismatch::RetainedBeyondSize))] {
+        let mut play = retaining(None, Some(2));
+        play.call("own-1-0", append("bb"), status(204, 4)).unwrap();
+        assert_eq!(play.call("own-1-0", read_by(None, from, None), shows(4, seen)), result);
+    }
+}
