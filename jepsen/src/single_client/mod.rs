@@ -41,7 +41,7 @@ pub(crate) const WORLDS_MAX: usize = 2000;
 /// more request and from the final reads.
 const WORLDS_CROWDED: usize = 40;
 
-/// How long a cluster takes to settle after a fault or a leader change, in nanoseconds.
+/// How long a cluster takes to settle after a fault or a leader change, and to delete data that is due, in nanoseconds.
 pub(crate) const STABLE_NS: u64 = 3_000_000_000;
 
 /// What servers' clocks may have shown.

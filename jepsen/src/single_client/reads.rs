@@ -94,7 +94,7 @@ impl Stream {
                 Some(Mismatch::NextOffsetOutOfRange { start, tail: self.tail })
             }
             _ if status == 200 && self.is_too_large(start) => Some(Mismatch::RetainedBeyondSize),
-            _ if status == 200 && self.is_too_old(start) => Some(Mismatch::RetainedBeyondAge),
+            _ if status == 200 && self.is_too_old(start, moment) => Some(Mismatch::RetainedBeyondAge),
             Some(Live::Sse) => self.objection_to_events(start, next, reply),
             _ => self.objection_to_response(start, next, options, reply),
         };

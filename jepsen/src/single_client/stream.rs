@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Clocks, Kind};
+use super::{Clocks, Kind, Moment, STABLE_NS};
 use crate::history::{NewStream, Policy, Producer, Source, Write};
 
 /// After so many times its TTL an unused stream has expired. A renewal that a server has sent again may arrive late, and add one.
@@ -188,9 +188,13 @@ impl Stream {
         overdue.last().map_or(self.overdue, |piece| piece.end())
     }
 
-    /// Whether the data at `start` must have been deleted by age.
-    pub(super) fn is_too_old(&self, start: u64) -> bool {
-        start < self.overdue
+    /// Whether the data at `start` must have been deleted by age before a read: by an append, or in the background on a stable cluster.
+    pub(super) fn is_too_old(&self, start: u64, read: &Moment<'_>) -> bool {
+        let before = Span {
+            began_ns: read.span.began_ns.saturating_sub(STABLE_NS),
+            ended_ns: read.span.began_ns,
+        };
+        start < self.overdue || (read.is_stable && start < self.overdue_during(before, read.clocks))
     }
 
     /// Whether the data from `start` on exceeds the size limit by more than an eighth and one append.

@@ -11,6 +11,7 @@ struct Play {
     history: History,
     event: u32,
     now_ms: u64,
+    is_stable: bool,
 }
 
 impl Play {
@@ -25,6 +26,7 @@ impl Play {
             history,
             event,
             now_ms,
+            is_stable: false,
         }
     }
 
@@ -42,7 +44,7 @@ impl Play {
                 ended_ns: (self.now_ms + 1) * MS,
             },
             clocks: &self.history,
-            is_stable: false,
+            is_stable: self.is_stable,
         };
         self.worlds.observe(&name.into(), call, ending, &moment).map(drop)
     }
@@ -431,5 +433,20 @@ fn data_beyond_the_size_limit_cannot_be_read_at_its_offset() {
         let mut play = retaining(None, Some(2));
         play.call("own-1-0", append("bb"), status(204, 4)).unwrap();
         assert_eq!(play.call("own-1-0", read_by(None, from, None), shows(4, seen)), result);
+    }
+}
+
+#[test]
+fn a_stable_cluster_deletes_old_data_without_an_append() {
+    for (age_ms, is_stable, seen, result) in [
+        (11_900, true, "aa", Ok(())),
+        (12_100, false, "aa", Ok(())),
+        (12_100, true, "", Ok(())),
+        (12_100, true, "aa", Err(Mismatch::RetainedBeyondAge)),
+    ] {
+        let mut play = retaining(Some(8), None);
+        play.now_ms += age_ms - 1000;
+        play.is_stable = is_stable;
+        assert_eq!(play.call("own-1-0", read(), shows(2, seen)), result, "{age_ms}");
     }
 }
