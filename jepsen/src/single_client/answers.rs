@@ -262,7 +262,15 @@ impl World {
             return refused(410, "offset_trimmed");
         }
         let kind = source.kind();
+        // The offsets may be from an earlier incarnation of the source.
+        if kind == Kind::Json && !source.begins_a_message(offset) {
+            return refused(400, "bad_offset");
+        }
         let at = offset + kind.length_of(base.sub, &source.slice(offset, source.tail));
+        let append = source.pieces.iter().find(|piece| piece.end() > offset);
+        if base.sub > 0 && append.is_none_or(|append| at > append.end()) {
+            return refused(400, "fork_sub_offset_beyond_append");
+        }
         if !fork.has_own_lifetime {
             (fork.ttl_s, fork.expires_ms) = (source.ttl_s, source.expires_ms);
         }

@@ -69,7 +69,7 @@ pub(crate) struct Stream {
 
 impl Stream {
     /// A new stream without bytes.
-    pub(super) fn new(id: u32, options: &NewStream, at: Span) -> Self {
+    pub(crate) fn new(id: u32, options: &NewStream, at: Span) -> Self {
         Self {
             id,
             is_deleted: false,

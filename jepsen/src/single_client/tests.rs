@@ -450,3 +450,29 @@ fn a_stable_cluster_deletes_old_data_without_an_append() {
         assert_eq!(play.call("own-1-0", read(), shows(2, seen)), result, "{age_ms}");
     }
 }
+
+#[test]
+fn an_etag_does_not_match_a_recreated_stream_of_the_same_length() {
+    let tagged = |reply, etag: &str| OwnReply {
+        etag: Some(etag.into()),
+        ..reply
+    };
+    let failed = OwnReply {
+        next: Some(0),
+        ..refused(412, "precondition_failed")
+    };
+    for (reply, is_right) in [(failed, true), (status(204, 1), false)] {
+        let mut play = Play::new();
+        play.call("own-1-0", create_plain(), tagged(status(201, 0), "old"))
+            .unwrap();
+        play.call("own-1-0", Action::Delete, refused(204, "")).unwrap();
+        play.call("own-1-0", create_plain(), tagged(status(201, 0), "new"))
+            .unwrap();
+        let conditional = OwnCall {
+            if_match: Some("old".into()),
+            ..OwnCall::of(append("a"))
+        };
+        let result = play.observe("own-1-0", &conditional, &Ending::Done(Answer::Own(Box::new(reply))));
+        assert_eq!(result.is_ok(), is_right);
+    }
+}

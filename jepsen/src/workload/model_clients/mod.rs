@@ -12,6 +12,10 @@ use crate::client::{BEGINNING, Client, long_names};
 use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
 
+mod recreation;
+
+use recreation::Recreation;
+
 /// Streams of a client.
 const STREAMS: usize = 6;
 
@@ -37,6 +41,7 @@ struct User {
     tags: Vec<(Arc<str>, String)>,
     /// Until when each stream is left alone, in nanoseconds of the run.
     rests: BTreeMap<Arc<str>, u64>,
+    recreation: Option<Recreation>,
 }
 
 pub(super) async fn run(mut task: ClientTask) {
@@ -47,12 +52,10 @@ pub(super) async fn run(mut task: ClientTask) {
             generation += 1;
             user = User::new(task.client.id, generation);
         }
-        let name: Arc<str> = format!("{}{}", user.prefix, task.rng.random_range(0..STREAMS)).into();
         let began_ns = task.client.transport.now_ns();
-        if user.rests.get(&name).is_some_and(|until_ns| began_ns < *until_ns) {
+        let Some((name, call)) = user.next_request(&mut task, began_ns) else {
             continue;
-        }
-        let call = user.next_call(&mut task, &name);
+        };
         let node = task.node;
         let (event, ending) = task.client.own(node, &name, &call).await;
         let ended_ns = task.client.transport.now_ns();
@@ -71,6 +74,9 @@ pub(super) async fn run(mut task: ClientTask) {
             && let Some(etag) = reply.etag
             && user.worlds.knows(&name, &etag)
         {
+            if let Some(recreation) = &mut user.recreation {
+                recreation.observe(&etag);
+            }
             user.tags.insert(0, (name, etag));
             user.tags.truncate(TAGS);
         }
@@ -88,7 +94,33 @@ impl User {
             worlds: Worlds::new(),
             tags: Vec::new(),
             rests: BTreeMap::new(),
+            recreation: None,
         }
+    }
+
+    /// The next request and its stream; `None` if the client skips this turn.
+    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64) -> Option<(Arc<str>, OwnCall)> {
+        if let Some(recreation) = &mut self.recreation
+            && let Some(call) = recreation.next_request()
+        {
+            return Some((recreation.name.clone(), call));
+        }
+        self.recreation = None;
+        let name: Arc<str> = format!("{}{}", self.prefix, task.rng.random_range(0..STREAMS)).into();
+        if self.rests.get(&name).is_some_and(|until_ns| now_ns < *until_ns) {
+            return None;
+        }
+        let call = self.next_call(task, &name);
+        if call.action == Action::Delete
+            && let Some(stream) = self.worlds.likely().streams.get(&name)
+            && !stream.is_deleted
+            && task.one_in(3)
+            && let Some(recreation) = Recreation::of(&name, stream, task.rng.as_mut())
+        {
+            self.recreation = Some(recreation);
+            return self.next_request(task, now_ns);
+        }
+        Some((name, call))
     }
 
     /// A stream with a short TTL is often left alone for most of it: then a single call must renew it.
