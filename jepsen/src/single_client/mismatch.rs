@@ -5,7 +5,7 @@ use crate::history::Policy;
 /// How a response differs from the prediction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Mismatch {
-    #[error("expected the response {status} {code}")]
+    #[error("expected the status {status}{}{code}", separator(code))]
     Status { status: u16, code: &'static str },
     #[error("expected the next offset {0}")]
     NextOffset(u64),
@@ -55,4 +55,8 @@ pub(crate) enum Mismatch {
 
 fn header(value: Option<impl ToString>) -> String {
     value.map_or("absent".into(), |value| value.to_string())
+}
+
+fn separator(code: &str) -> &'static str {
+    if code.is_empty() { "" } else { " " }
 }
