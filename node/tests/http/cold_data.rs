@@ -116,7 +116,7 @@ async fn assert_unreadable(server: &Server, path: &str, of: &str, figure: &str) 
     let answer: Response<Bytes> = server.call("GET", path, &[], b"").await;
     let body = String::from_utf8_lossy(answer.body()).into_owned();
     assert_eq!(answer.status(), 500, "{body}");
-    for word in ["read_failed", "put it back", of] {
+    for word in ["read_failed", "restore it from a copy", of] {
         assert!(body.contains(word), "{body}");
     }
     assert!(counted(server, figure).await > 0, "{figure}");
