@@ -45,7 +45,7 @@ spec:
                 matchLabels: *labels
       containers:
         - name: holdfast
-          image: registry.example.org/holdfast:0.1.0
+          image: registry.example.org/holdfast:0.2.0
           args: [serve]
           ports:
             - name: http

@@ -31,13 +31,14 @@ pub(super) const SIMULATION_TESTS: &[&str] = &[
 /// The environment of all steps.
 #[must_use]
 pub fn gate_shell() -> Shell {
-    // One codegen unit per crate avoids optimising twice (parts, then thin LTO). The wrapper checks lints while it compiles.
+    // The `dev` profile gets the settings of `test`, so that `cargo build` in scripts shares its output.
     Shell::default()
         .with("CARGO_TERM_COLOR", "never")
         .with("CARGO_INCREMENTAL", "0")
         .with("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1")
         .with("CARGO_PROFILE_DEV_DEBUG", "0")
-        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/rustc"))
+        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/clippy"))
+        .with("XTASK", target().join("xtask/xtask"))
         .with("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
 }
 

@@ -14,17 +14,21 @@ use std::{
 };
 
 /// Each crate with the crates that it may depend on.
-const DEPENDENCY_RULES: [(&str, &[&str]); 11] = [
+const DEPENDENCY_RULES: [(&str, &[&str]); 12] = [
     ("storage", &[]),
     ("storage/rocks", &["storage", "ci/compilers"]),
     ("storage/s3", &["storage"]),
     ("net", &[]),
     ("node", &["net", "storage"]),
-    ("holdfast", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
+    (
+        "holdfast",
+        &["ci/harness", "net", "node", "storage", "storage/rocks", "storage/s3"],
+    ),
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
-    ("jepsen", &[]),
+    ("jepsen", &["ci/harness"]),
     ("scenarios", &["jepsen", "net", "node", "sim"]),
-    ("ci", &[]),
+    ("ci", &["ci/harness"]),
+    ("ci/harness", &[]),
     ("ci/compilers", &[]),
 ];
 

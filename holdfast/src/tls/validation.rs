@@ -237,13 +237,15 @@ pub(super) fn describe(error: &CertificateError, ca: &str) -> String {
         E::UnsupportedSignatureAlgorithmContext { .. } | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             "it is signed with an unsupported algorithm, such as SHA-1 or the curve P-521".to_owned()
         }
-        // The library has no public type for these.
-        E::Other(other) if format!("{other:?}").contains("UnsupportedCertVersion") => {
-            "it is an X.509 v1 certificate; issue a v3 certificate, with extensions".to_owned()
-        }
-        E::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "it is a CA certificate (CA:TRUE); issue a leaf certificate".to_owned()
-        }
+        E::Other(other) => match other.0.downcast_ref() {
+            Some(webpki::Error::UnsupportedCertVersion) => {
+                "it is an X.509 v1 certificate; issue a v3 certificate, with extensions".to_owned()
+            }
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                "it is a CA certificate (CA:TRUE); issue a leaf certificate".to_owned()
+            }
+            _ => error.to_string(),
+        },
         other => other.to_string(),
     }
 }
