@@ -214,7 +214,7 @@ fn a_directory_or_address_in_use_is_refused() {
     let output = run(&["journal", "inspect", nothing]);
     assert_eq!(output.status.code(), Some(1), "{}", stderr_of(&output));
     assert!(
-        stderr_of(&output).contains("there is no journal in"),
+        stderr_of(&output).contains("no journal found in"),
         "{}",
         stderr_of(&output)
     );
@@ -242,7 +242,7 @@ fn a_variable_that_is_no_utf8_is_refused() {
             .expect("the program runs");
         assert_eq!(output.status.code(), Some(2), "{}", stderr_of(&output));
         assert!(
-            stderr_of(&output).contains(&format!("{variable}: is not UTF-8")),
+            stderr_of(&output).contains(&format!("{variable} is not UTF-8")),
             "{}",
             stderr_of(&output)
         );

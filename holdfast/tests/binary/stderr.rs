@@ -78,7 +78,7 @@ fn a_reader_that_resumes_gets_the_last_lines() {
     .expect("a runtime");
     running.server.signal(Signal::TERM);
     let last = rest.by_ref().map_while(Result::ok).last();
-    assert_eq!(last.as_deref(), Some("holdfast: shut down"));
+    assert_eq!(last.as_deref(), Some("holdfast: shutdown complete"));
 }
 
 #[test]

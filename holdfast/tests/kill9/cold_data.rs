@@ -128,7 +128,7 @@ mod in_a_bucket {
             let first = servers[0].write_config().unwrap();
             let other = folder.path().join("beside").display().to_string();
             let beside = holdfast(&["restore", "--config", &first, "--data-dir", &other]).await;
-            beside.assert(2, &["still runs"]);
+            beside.assert(2, &["is still running"]);
             load.stop().await;
             for server in &servers {
                 moved(server).await;

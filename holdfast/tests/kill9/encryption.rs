@@ -176,7 +176,7 @@ fn a_certificate_is_replaced_while_the_node_runs() {
         // Half a file, then a certificate without its key: the former one stays.
         let whole = fs::read(&certificate).unwrap();
         fs::write(&certificate, &whole[..whole.len() / 2]).unwrap();
-        server.wait_for_log("the former ones stay in force").unwrap();
+        server.wait_for_log("the previous ones remain in use").unwrap();
         assert_eq!(authority.presented_by(&server).await, first);
         authority.issue(folder.path(), "other", false);
         fs::copy(folder.path().join("other.pem"), &certificate).unwrap();
@@ -185,7 +185,7 @@ fn a_certificate_is_replaced_while_the_node_runs() {
             .unwrap();
         assert_eq!(authority.presented_by(&server).await, first);
         fs::copy(folder.path().join("other.key"), &key).unwrap();
-        server.wait_for_log("certificates were read again").unwrap();
+        server.wait_for_log("reloaded the certificates").unwrap();
         assert_ne!(authority.presented_by(&server).await, first);
 
         server.stop().unwrap();

@@ -129,7 +129,7 @@ fn a_reload_applies_a_changed_setting_or_names_it() {
         fs::write(node.folder.path().join("access.toml"), "").unwrap();
         node.configure(&(tls("b") + "access.rules = 'DIR/access.toml'\nhttp.max_body = '1MiB'"));
         node.server.signal(Signal::HUP);
-        let named = "restarted: access.rules, http.max_body; until then it enforces no access rules";
+        let named = "restarted: access.rules, http.max_body; access control remains disabled until then";
         node.until_status(|status| status.contains(named)).await;
         node.server.wait_for_log("restart_required").unwrap();
         assert_ne!(authority.presented_by(&node.server).await, first);
@@ -173,7 +173,7 @@ fn a_rolling_restart_does_not_stop_a_node_that_would_not_start() {
         node.configure("");
         install(&node.config);
         resume_and_wait(&node).await.assert(1, &["version` failed"]);
-        assert!(!node.server.log_tail().contains("as an operator has ordered"));
+        assert!(!node.server.log_tail().contains("as part of a rolling restart"));
 
         install(&working);
         let done = resume_and_wait(&node).await;

@@ -98,7 +98,10 @@ fn a_directory_of_a_newer_version_is_refused() {
     let identity = fs::read_to_string(&file).unwrap();
     assert!(identity.starts_with("holdfast identity 1\n"));
     fs::write(&file, identity.replacen("identity 1", "identity 2", 1)).unwrap();
-    refuses(node(folder.path(), "second", ""), &["written by a newer Holdfast"]);
+    refuses(
+        node(folder.path(), "second", ""),
+        &["written by a newer version of Holdfast"],
+    );
 }
 
 #[test]
@@ -110,7 +113,7 @@ fn a_damaged_identity_is_refused() {
     let at = identity.len() / 2;
     identity[at] ^= 1;
     fs::write(&file, identity).unwrap();
-    refuses(node(folder.path(), "second", ""), &["`identity`", "damaged"]);
+    refuses(node(folder.path(), "second", ""), &["`identity`", "corrupt"]);
 }
 
 /// The header of a segment has the version at byte 8, and the checksum of the first 60 bytes at byte 60.
@@ -141,7 +144,7 @@ fn a_directory_that_lost_its_identity_is_refused() {
     fs::remove_file(folder.path().join("data/identity")).unwrap();
     refuses(
         node(folder.path(), "second", ""),
-        &["holds a journal but no file `identity`"],
+        &["contains a journal but no file `identity`"],
     );
 }
 
@@ -180,7 +183,7 @@ fn an_index_that_was_removed_after_a_purge_is_refused() {
             second,
             &[
                 "the index does not belong to this journal",
-                "put back the folder `index`",
+                "restore the one that matches the journal",
             ],
         );
     });

@@ -5,12 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::ids::{GroupId, MemberId};
-use crate::{peer::Message, service::Service};
+use crate::service::Service;
+
+/// Kind of the peer call that asks for the wall clock. The answer is Unix milliseconds as 8 bytes, big-endian; older versions
+/// answer that they do not know the call.
+pub(crate) const CLOCK: u8 = 0x41;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// The response to [`Message::Clock`].
+    /// The answer to [`CLOCK`].
     pub(crate) fn encode_clock(&self) -> Vec<Bytes> {
         vec![Bytes::copy_from_slice(&self.groups.wall_clock_ms().to_be_bytes())]
     }
@@ -21,7 +25,7 @@ impl Service {
         let asked = self.groups.wall_clock_ms();
         let answer = self
             .peers
-            .request(peer, Message::Clock, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
+            .call_urgent(peer, CLOCK, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
             .await;
         let answered = self.groups.wall_clock_ms();
         let theirs = u64::from_be_bytes(answer.ok()?[..].try_into().ok()?);

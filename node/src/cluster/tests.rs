@@ -37,15 +37,11 @@ const GROUPS: u32 = 3;
 struct Groups(Arc<Mutex<BTreeMap<GroupId, BTreeMap<MemberId, String>>>>);
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, super::GroupError>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, String>> {
         async move { Ok(self.0.lock().unwrap().contains_key(&group)) }.boxed()
     }
 
-    fn initialise(
-        &self,
-        group: GroupId,
-        members: BTreeMap<MemberId, String>,
-    ) -> BoxFuture<'_, Result<(), super::GroupError>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), String>> {
         async move {
             let before = self.0.lock().unwrap().insert(group, members);
             assert_eq!(before, None, "group {group} is initialised twice");

@@ -10,13 +10,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
-use super::{RecoveryError, backup_of, is_ahead};
+use super::{backup_of, is_ahead};
 use crate::ids::{GroupId, MemberId};
 use crate::{
-    backup::restore::{
-        BackupReader, FilledGroups, RestoreError, last_object_term, reconcile_and_report, replay_as_leader,
-    },
-    cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster},
+    backup::restore::{BackupReader, FilledGroups, last_object_term, reconcile_and_report, replay_in_term},
+    cluster::{ClusterMembership, GroupBootstrap, PendingRecovery, roster::Roster},
     objects::{Store, is_taken_over},
     operations::replacement_of,
     replication::{Groups, Restoration},
@@ -35,11 +33,11 @@ pub(crate) struct RecoveringBootstrap {
 }
 
 impl GroupBootstrap for RecoveringBootstrap {
-    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, GroupError>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, String>> {
         Box::pin(std::future::ready(Ok(self.groups.is_only_member(group))))
     }
 
-    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
@@ -47,14 +45,14 @@ impl GroupBootstrap for RecoveringBootstrap {
             }
             match filled.as_mut().and_then(|filled| filled.remove(&group)) {
                 Some(restoration) => Ok(restoration.members(members).await?),
-                None => Err(RestoreError::AlreadyInitialized { group }.into()),
+                None => Err("the group has been recovered already".into()),
             }
         })
     }
 }
 
 impl RecoveringBootstrap {
-    async fn commit_all(&self) -> Result<FilledGroups, GroupError> {
+    async fn commit_all(&self) -> Result<FilledGroups, String> {
         let (groups, backup) = (&self.groups, self.backup().await?);
         let mut filled = FilledGroups::new();
         for group in groups.ids().filter(|group| !groups.is_only_member(*group)) {
@@ -71,7 +69,7 @@ impl RecoveringBootstrap {
     }
 
     /// The backup, if there is an S3 bucket. The recovery must have taken that over.
-    async fn backup(&self) -> Result<Option<Arc<BackupReader>>, GroupError> {
+    async fn backup(&self) -> Result<Option<Arc<BackupReader>>, String> {
         let Some((store, cluster)) = self.store.as_ref().and_then(|store| Some((store, store.cluster()?))) else {
             return Ok(None);
         };
@@ -79,20 +77,23 @@ impl RecoveringBootstrap {
         if let Some((generation, owner)) = store.owner(cluster).await?
             && (generation == 0 || is_taken_over(generation, &owner, is_ours))
         {
-            return Err(RecoveryError::BucketNotClaimed.into());
+            return Err(
+                "the recovery has not taken over the S3 bucket: run `holdfast recover` again with this configuration"
+                    .into(),
+            );
         }
-        Ok(Some(BackupReader::open(store, cluster).await?))
+        BackupReader::of(store, cluster).await.map(Some)
     }
 
     /// Commits the log of a group, or its backup if that is more recent.
-    async fn commit(&self, group: GroupId, backup: Option<&Arc<BackupReader>>) -> Result<Restoration, GroupError> {
+    async fn commit(&self, group: GroupId, backup: Option<&Arc<BackupReader>>) -> Result<Restoration, String> {
         let groups = &self.groups;
         let mut term = groups.highest_term(group) + 1;
         if let Some((store, backup)) = self.store.as_ref().zip(backup) {
             term = term.max(last_object_term(store, group).await? + 1);
             let end = backup_of(backup, group, self.pending.backup_generation).await?;
             if let Some(end) = end.filter(|end| is_ahead(end, groups.last_entry(group))) {
-                return Ok(replay_as_leader(groups, backup, group, term.max(end.term + 1)).await?);
+                return replay_in_term(groups, backup, group, term.max(end.term + 1)).await;
             }
         }
         let mut restoration = groups.restoration_after_log(group, term);
@@ -101,10 +102,14 @@ impl RecoveringBootstrap {
     }
 
     /// Replaces the roster by one with only the survivor. A cluster without a stored roster derives that from the identity.
-    async fn replace_roster(&self, filled: &mut FilledGroups) -> Result<(), GroupError> {
+    async fn replace_roster(&self, filled: &mut FilledGroups) -> Result<(), String> {
         let stream = StreamName::roster();
         let group = group_of(&stream, self.groups.count());
-        let row = self.groups.view(group).row(&stream)?;
+        let row = self
+            .groups
+            .view(group)
+            .row(&stream)
+            .map_err(|error| error.to_string())?;
         let (Some(row), Some(record), Some(restoration)) =
             (row, self.membership.bootstrap_record(), filled.get_mut(&group))
         else {
@@ -114,7 +119,7 @@ impl RecoveringBootstrap {
             former: self.pending.former.clone(),
             ..Roster::of_bootstrap(&record)
         };
-        for command in replacement_of(&row, roster)? {
+        for command in replacement_of(&row, roster).map_err(|error| error.to_string())? {
             restoration.add_command(&command);
         }
         Ok(restoration.wait_applied_all().await?)

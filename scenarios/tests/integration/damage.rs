@@ -106,7 +106,7 @@ fn a_misdirected_write_is_detected_and_never_served() {
                 let words = t.exit_reasons();
                 assert_eq!(t.runs(damaged), has_checkpoint, "{words:?}");
                 assert_eq!(words.is_empty(), has_checkpoint, "{words:?}");
-                assert!(words.iter().all(|words| words.contains("damage")), "{words:?}");
+                assert!(words.iter().all(|words| words.contains("corrupt")), "{words:?}");
                 for node in [leader, other, damaged].into_iter().filter(|node| t.runs(*node)) {
                     acked.push(t.stores(node, &log).await);
                     assert_eq!(t.read(node, &log).await.as_ref(), Ok(&acked));
@@ -440,7 +440,7 @@ fn a_single_node_starts_unless_corrupt_bytes_are_needed() {
                 }
                 let words = t.exit_reasons();
                 assert!(
-                    !t.runs(0) && words.iter().all(|words| words.contains("damage")),
+                    !t.runs(0) && words.iter().all(|words| words.contains("corrupt")),
                     "{words:?}"
                 );
             });

@@ -249,7 +249,7 @@ fn without_a_retry_the_outcome_of_a_reset_put_is_unknown() {
             .next([RequestFault::ResetBefore, RequestFault::ResetAfter]);
         for (key, there) in [("before", false), ("after", true)] {
             let error = io_error(environment.once().put_if_absent(key, text("one")).await);
-            assert!(error.to_string().contains("closes the connection"), "{error}");
+            assert!(error.to_string().contains("closed the connection"), "{error}");
             assert_eq!(stored(&environment, key), there);
         }
     });
@@ -265,7 +265,10 @@ fn an_internal_error_is_retried_whether_the_put_took_effect_or_not() {
         assert!(matches!(put, Err(ColdError::Exists)), "{put:?}");
         environment.s3.next([RequestFault::InternalErrorAfter]);
         let error = io_error(environment.once().put_if_absent("c", text("one")).await);
-        assert!(error.to_string().contains("the store failed"), "{error}");
+        assert!(
+            error.to_string().contains("internal error of the object store"),
+            "{error}"
+        );
         assert!(stored(&environment, "c"));
     });
 }
@@ -304,7 +307,7 @@ fn a_conflict_between_two_puts_is_retried() {
         environment.s3.change(|faults| faults.conflict_chance = 1.0);
         let error = io_error(environment.cold().put_if_absent("b", text("one")).await);
         assert_eq!(error.kind(), io::ErrorKind::ResourceBusy, "{error}");
-        assert!(error.to_string().contains("at the same time"), "{error}");
+        assert!(error.to_string().contains("concurrent write"), "{error}");
     });
 }
 

@@ -82,7 +82,7 @@ fn a_clock_that_is_far_off_is_reported_unless_a_retry_corrects_it() {
         for by_ms in [-16 * 60_000, 16 * 60_000] {
             environment.clock.skew(by_ms);
             let error = io_error(environment.once().get_range("a", 0..1).await);
-            assert!(error.to_string().contains("15 minutes apart"), "{error}");
+            assert!(error.to_string().contains("by more than 15 minutes"), "{error}");
             let asked = environment.s3.requests();
             environment.cold().get_range("a", 0..1).await.unwrap();
             assert_eq!(environment.s3.requests() - asked, 2);
@@ -127,13 +127,13 @@ fn wrong_keys_secrets_and_buckets_are_refused() {
         let refused = [
             (
                 with(|o| o.access_key_id = Some("AKIAOTHER".into())),
-                "does not know the access key id",
+                "unknown access key id",
             ),
             (
                 with(|o| o.secret_access_key = Some("guessed".to_owned().into())),
-                "the secret does not belong",
+                "signature mismatch",
             ),
-            (with(|o| o.bucket = "other".into()), "there is no bucket other"),
+            (with(|o| o.bucket = "other".into()), "S3 bucket other does not exist"),
         ];
         for (cold, words) in refused {
             let error = io_error(cold.put_if_absent("a", text("one")).await);

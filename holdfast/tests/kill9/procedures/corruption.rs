@@ -116,7 +116,7 @@ fn a_node_is_quarantined_only_while_a_healthy_quorum_has_everything() {
         directory::copy(&index, &cluster[1].data_dir().join("index"));
         cluster[1].start_ready();
         cluster[3].start();
-        cluster[3].logs("damaged data is set aside").await;
+        cluster[3].logs("quarantined the corrupt data").await;
         cluster.settle(&[1, 2, 3]).await;
         dataset.verify(&cluster).await;
 
