@@ -2,18 +2,9 @@
 
 use crate::{
     objects::ColdReadError,
-    peer::PeerError,
     replication,
     stream::{ReadRefusal, StreamRow},
 };
-
-// TRANSITIONAL
-pub(crate) const UNKNOWN_KIND: &str = "are not known here";
-
-// TRANSITIONAL
-pub(crate) fn is_unknown_kind(error: &PeerError) -> bool {
-    error.is_unknown_kind()
-}
 
 /// Why a write has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -17,9 +17,6 @@ use crate::{
     replication::{Groups, Leader, ReadIndexError},
 };
 
-// TRANSITIONAL
-pub(crate) const READ_INDEX: u8 = Message::ReadIndex.kind();
-
 /// Requests for read indexes that are under way at once: thousands of readers that wake together must not crowd out Raft.
 const REQUESTS_MAX: usize = 256;
 

@@ -19,9 +19,6 @@ use crate::{
     replication::{Groups, ScrubReport},
 };
 
-// TRANSITIONAL
-pub(crate) const SCRUB: u8 = Message::Scrub.kind();
-
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]

@@ -27,9 +27,6 @@ use crate::{
 use attempt::AttemptError;
 use retry::{Decision, RetryPolicy};
 
-// TRANSITIONAL
-pub(crate) const FORWARD: u8 = crate::peer::Message::Forward.kind();
-
 /// Subtracted from the deadline of a forwarded command, so that its response arrives in time.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
 
