@@ -67,6 +67,8 @@ fn data_moves_to_a_folder_while_a_process_is_killed() {
 }
 
 mod in_a_bucket {
+    use std::collections::BTreeMap;
+
     use harness::{ports::free_authorities, start_all};
     use storage::cold::ColdStore as _;
     use storage_s3::S3ColdStore;
@@ -74,7 +76,7 @@ mod in_a_bucket {
     use super::*;
     use crate::{
         moto::Moto,
-        process::{authorities, cluster, holdfast},
+        process::{authorities, cluster, group_metric, holdfast},
     };
 
     /// The settings for a bucket of moto, or of the store in the environment, with a prefix.
@@ -133,7 +135,7 @@ mod in_a_bucket {
             for server in &servers {
                 moved(server).await;
             }
-            wait_for_backup(&servers[0], "first").await;
+            wait_for_backup(&servers).await;
             let before = load.verify().await;
             servers.iter_mut().for_each(Server::kill);
             for server in &servers {
@@ -163,7 +165,7 @@ mod in_a_bucket {
             println!("{after}");
 
             // Again, with a single node.
-            wait_for_backup(&servers[0], "second").await;
+            wait_for_backup(&servers).await;
             servers.iter_mut().for_each(Server::kill);
             let alone = &mut servers[0];
             alone.settings.unset("cluster.routes");
@@ -177,21 +179,25 @@ mod in_a_bucket {
     }
 
     /// Waits until every group is backed up with all that was written so far.
-    async fn wait_for_backup(server: &Server, label: &str) {
-        // These streams are in every group.
-        let markers: Vec<String> = (0..16).map(|number| format!("{label}-marker-{number}")).collect();
-        for marker in &markers {
-            let created = holdfast(&["stream", "create", marker, "--url", &server.url()]).await;
-            created.assert(0, &[]);
-        }
-        let config = server.write_config().unwrap();
-        eventually("the backup has all streams", async || {
-            let verified = holdfast(&["backup", "verify", "--streams", "--config", &config]).await;
-            let is_listed = |marker: &String| verified.stdout.contains(&format!("{marker}\n"));
-            ensure(
-                verified.code == Some(0) && markers.iter().all(is_listed),
-                format!("{verified:?}"),
-            )
+    async fn wait_for_backup(servers: &[Server]) {
+        let highest = async |metric| {
+            let mut highest = BTreeMap::new();
+            for server in servers {
+                for (group, value) in group_metric(server, metric).await {
+                    let entry = highest.entry(group).or_insert(value);
+                    *entry = value.max(*entry);
+                }
+            }
+            highest
+        };
+        let applied = highest("holdfast_raft_applied_entries").await;
+        assert_eq!(applied.len(), 4);
+        eventually("the backup has all entries", async || {
+            let recorded = highest("holdfast_cold_recorded_entries").await;
+            let is_complete = applied
+                .iter()
+                .all(|(group, entries)| recorded.get(group) >= Some(entries));
+            ensure(is_complete, format!("{recorded:?} of {applied:?}"))
         })
         .await;
     }

@@ -15,7 +15,7 @@ use http::Request;
 use http_body_util::Full;
 use net::rt;
 
-use super::process::{client, cluster, ensure, eventually, get, run};
+use super::process::{client, cluster, ensure, eventually, group_metric, run};
 
 /// Concurrent streams, enough for every group.
 const STREAMS: usize = 16;
@@ -61,16 +61,9 @@ async fn longest_gap(uri: String, progress: Arc<Progress>) -> Duration {
 
 /// Waits until leadership is balanced: each node leads one or two of the four groups.
 async fn wait_for_balance(servers: &[Server]) {
-    let client = client();
     eventually("leadership is balanced", async || {
         for server in servers {
-            let metrics = get(&client, &format!("{}/metrics", server.url())).await;
-            let metrics = metrics.map_err(|error| error.to_string())?;
-            let is_leader = |line: &&str| line.starts_with("holdfast_raft_leads{") && line.ends_with(" 1");
-            let led = String::from_utf8_lossy(metrics.body())
-                .lines()
-                .filter(is_leader)
-                .count();
+            let led: u64 = group_metric(server, "holdfast_raft_leads").await.values().sum();
             ensure((1..=2).contains(&led), format!("{} leads {led} groups", server.name))?;
         }
         Ok(())

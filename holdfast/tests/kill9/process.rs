@@ -1,6 +1,7 @@
 //! The binary under test: its servers, its commands, and waits for conditions.
 
 use std::{
+    collections::BTreeMap,
     fmt::Display,
     fs,
     path::Path,
@@ -128,6 +129,19 @@ pub(crate) async fn get(client: &Client, uri: &str) -> Result<http::Response<Byt
         .body(Full::new(Bytes::new()))
         .expect("a valid request");
     client.call(request, Duration::from_secs(10)).await
+}
+
+/// The values of a metric that has the label `group`, by group.
+pub(crate) async fn group_metric(server: &Server, name: &str) -> BTreeMap<u32, u64> {
+    let metrics = get(&client(), &format!("{}/metrics", server.url())).await.unwrap();
+    let sample = |line: &str| {
+        let (group, value) = line.strip_prefix(name)?.strip_prefix("{group=\"")?.split_once("\"} ")?;
+        Some((group.parse().unwrap(), value.parse().unwrap()))
+    };
+    String::from_utf8_lossy(metrics.body())
+        .lines()
+        .filter_map(sample)
+        .collect()
 }
 
 /// Runs a test with a time limit.
