@@ -10,7 +10,7 @@ const TYPES = { html: "text/html; charset=utf-8", js: "text/javascript; charset=
 export function serve(node, port, folder) {
   const [hostname, nodePort] = node.split(":");
   // The policy of the program, so that what it forbids fails here, too.
-  const [, policy] = readFileSync(join(folder, "../console.rs"), "utf8").match(/CONTENT_SECURITY_POLICY[^"]*"([^"]*)"/);
+  const [, policy] = readFileSync(join(folder, "../handlers/console.rs"), "utf8").match(/CONTENT_SECURITY_POLICY[^"]*"([^"]*)"/);
   const server = createServer((asked, answer) => {
     const isPage = asked.url === "/" && asked.headers.accept?.includes("text/html");
     const name = isPage ? "index.html" : asked.url.match(/^\/cluster\/([a-z]+\.(?:js|css))$/)?.[1];

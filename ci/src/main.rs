@@ -46,7 +46,9 @@ enum Task {
 
 fn run(task: Task) -> Result<()> {
     let shell = Shell::default();
-    let run_steps = |selection, keep_going| runner::run(STEPS, &selection, &steps::gate_shell(), keep_going);
+    // Scripts start their servers with this binary, instead of waiting for a build of their own.
+    let gate = steps::gate_shell().with("XTASK", std::env::current_exe()?);
+    let run_steps = |selection, keep_going| runner::run(STEPS, &selection, &gate, keep_going);
     match task {
         Task::Ci { list: true, .. } => {
             for step in STEPS {
