@@ -7,6 +7,8 @@
     reason = "this test reads the sources, and belongs to no node"
 )]
 
+mod layers;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -191,112 +193,6 @@ fn only_in(crates: &[&str], words: &[&str], exceptions: &[&str], instead: &str) 
         }
     }
     assert_none(broken, instead);
-}
-
-/// The top-level modules that code names by `crate::`.
-fn imported_modules(code: &str) -> BTreeSet<String> {
-    let first_word = |path: &str| -> String {
-        let path = path.trim_start();
-        path.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()
-    };
-    let mut modules = BTreeSet::new();
-    for rest in code.split("crate::").skip(1) {
-        let Some(list) = rest.strip_prefix('{') else {
-            modules.insert(first_word(rest));
-            continue;
-        };
-        let mut depth = 0_i32;
-        let mut begin = 0;
-        for (at, c) in list.char_indices() {
-            match c {
-                '{' => depth += 1,
-                ',' | '}' if depth == 0 => {
-                    modules.insert(first_word(&list[begin..at]));
-                    begin = at + 1;
-                    if c == '}' {
-                        break;
-                    }
-                }
-                '}' => depth -= 1,
-                _ => {}
-            }
-        }
-    }
-    modules.retain(|module| module.starts_with(|c: char| c.is_lowercase()));
-    modules
-}
-
-/// A cycle of imports, if there is one.
-fn cycle(imports: &BTreeMap<String, BTreeSet<String>>) -> Option<Vec<String>> {
-    fn visit(
-        module: &str,
-        imports: &BTreeMap<String, BTreeSet<String>>,
-        path: &mut Vec<String>,
-        visited: &mut BTreeSet<String>,
-    ) -> bool {
-        let seen = path.iter().position(|earlier| earlier == module);
-        path.push(module.to_owned());
-        if let Some(begin) = seen {
-            path.drain(..begin);
-            return true;
-        }
-        for next in imports.get(module).into_iter().flatten() {
-            if !visited.contains(next) && visit(next, imports, path, visited) {
-                return true;
-            }
-        }
-        path.pop();
-        visited.insert(module.to_owned());
-        false
-    }
-    let (mut path, mut visited) = (Vec::new(), BTreeSet::new());
-    imports
-        .keys()
-        .any(|module| visit(module, imports, &mut path, &mut visited))
-        .then_some(path)
-}
-
-#[test]
-fn modules_of_a_crate_import_each_other_without_cycles() {
-    let mut broken = Vec::new();
-    for (package, _) in DEPENDENCY_RULES {
-        let source = root().join(package).join("src");
-        let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for path in rust_files(&source) {
-            let inside = path
-                .strip_prefix(&source)
-                .expect("a file of the crate")
-                .with_extension("");
-            let module = inside.iter().next().expect("a name").to_string_lossy().into_owned();
-            // `compat` has only aliases of earlier names, which each module re-exports.
-            if ["lib", "main", "bin", "compat"].contains(&module.as_str()) || inside.iter().any(|part| part == "tests")
-            {
-                continue;
-            }
-            let code = code(&path);
-            let code = code.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-            let mut imported = imported_modules(code);
-            imported.remove(&module);
-            imports.entry(module).or_default().extend(imported);
-        }
-        if let Some(cycle) = cycle(&imports) {
-            broken.push(format!("{package}/src: {}", cycle.join(" -> ")));
-        }
-    }
-    assert_none(broken, "move what both modules need into the lower one");
-}
-
-#[test]
-fn cycles_are_found_in_every_form_of_import() {
-    let imports = |code: [(&str, &str); 3]| -> BTreeMap<String, BTreeSet<String>> {
-        code.map(|(module, code)| (module.to_owned(), imported_modules(code)))
-            .into()
-    };
-    let a = "use crate::{\n    Top,\n    b::{self, One},\n};";
-    let acyclic = imports([("a", a), ("b", "fn f() { crate::c::g() }"), ("c", "")]);
-    assert_eq!(cycle(&acyclic), None);
-    let cyclic = imports([("a", a), ("b", "fn f() { crate::c::g() }"), ("c", "use crate::{a};")]);
-    assert_eq!(cycle(&cyclic), Some(["a", "b", "c", "a"].map(str::to_owned).into()));
 }
 
 #[test]

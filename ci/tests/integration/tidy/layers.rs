@@ -1,0 +1,291 @@
+//! Modules form layers: siblings, and the code of their parent, import each other without cycles.
+//!
+//! A re-export is not an import. A path that goes through one counts as an import of the module that defines the item.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+};
+
+use syn::visit::{self, Visit};
+
+use super::{DEPENDENCY_RULES, assert_none, root, rust_files};
+
+/// Directories whose submodules are checked, at every depth. The top-level modules of all crates are always checked.
+const LAYERED: &[&str] = &["node/src/http", "node/src/peer", "node/src/replication"];
+
+/// The name of a module's own code among its submodules.
+const PARENT: &str = "mod.rs";
+
+/// The path of a module or an item, without `crate`.
+type ItemPath = Vec<String>;
+
+/// Each module with the modules that it imports.
+type Graph = BTreeMap<String, BTreeSet<String>>;
+
+/// What the code of one file names, except for its tests.
+#[derive(Default)]
+struct Module {
+    /// Paths as they are written.
+    imports: Vec<ItemPath>,
+    /// The path behind each re-exported name.
+    exports: BTreeMap<String, ItemPath>,
+}
+
+impl Module {
+    fn parse(source: &str) -> Self {
+        let mut module = Self::default();
+        module.visit_file(&syn::parse_file(source).expect("valid Rust"));
+        module
+    }
+
+    fn add_use(&mut self, tree: &syn::UseTree, mut path: ItemPath, is_export: bool) {
+        let (item, name) = match tree {
+            syn::UseTree::Path(step) => {
+                path.push(step.ident.to_string());
+                return self.add_use(&step.tree, path, is_export);
+            }
+            syn::UseTree::Group(group) => {
+                for tree in &group.items {
+                    self.add_use(tree, path.clone(), is_export);
+                }
+                return;
+            }
+            syn::UseTree::Glob(_) => return self.imports.push(path),
+            syn::UseTree::Name(name) => (&name.ident, &name.ident),
+            syn::UseTree::Rename(rename) => (&rename.ident, &rename.rename),
+        };
+        path.push(item.to_string());
+        if is_export {
+            self.exports.insert(name.to_string(), path);
+        } else {
+            self.imports.push(path);
+        }
+    }
+
+    /// Finds the paths in the arguments of a macro, which are not parsed.
+    fn add_tokens(&mut self, tokens: proc_macro2::TokenStream) {
+        use proc_macro2::TokenTree;
+        let mut path = ItemPath::new();
+        let mut colons = 0;
+        for token in tokens {
+            if matches!(&token, TokenTree::Punct(punct) if punct.as_char() == ':') {
+                colons += 1;
+                continue;
+            }
+            if std::mem::take(&mut colons) != 2 {
+                self.add_path(std::mem::take(&mut path));
+            }
+            match token {
+                TokenTree::Ident(name) => path.push(name.to_string()),
+                TokenTree::Group(group) => self.add_tokens(group.stream()),
+                TokenTree::Punct(_) | TokenTree::Literal(_) => {}
+            }
+        }
+        self.add_path(path);
+    }
+
+    fn add_path(&mut self, path: ItemPath) {
+        // A single name is a variable, or was imported by `use`.
+        if path.len() > 1 {
+            self.imports.push(path);
+        }
+    }
+}
+
+fn is_test_only(attributes: &[syn::Attribute]) -> bool {
+    let mut lists = attributes
+        .iter()
+        .filter_map(|attribute| attribute.meta.require_list().ok());
+    lists.any(|list| list.path.is_ident("cfg") && list.tokens.to_string() == "test")
+}
+
+impl Visit<'_> for Module {
+    fn visit_item_use(&mut self, item: &syn::ItemUse) {
+        if !is_test_only(&item.attrs) {
+            let is_export = !matches!(item.vis, syn::Visibility::Inherited);
+            self.add_use(&item.tree, Vec::new(), is_export);
+        }
+    }
+
+    fn visit_item_mod(&mut self, item: &syn::ItemMod) {
+        if !is_test_only(&item.attrs) {
+            visit::visit_item_mod(self, item);
+        }
+    }
+
+    /// `pub(in path)` imports nothing.
+    fn visit_visibility(&mut self, _: &syn::Visibility) {}
+
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        self.visit_path(&call.path);
+        self.add_tokens(call.tokens.clone());
+    }
+
+    fn visit_path(&mut self, path: &syn::Path) {
+        self.add_path(path.segments.iter().map(|step| step.ident.to_string()).collect());
+        visit::visit_path(self, path);
+    }
+}
+
+/// The modules of a crate that have a file.
+struct Crate(BTreeMap<ItemPath, Module>);
+
+impl Crate {
+    /// Takes each file by its path below `src`, with its text.
+    fn parse<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+        let mut modules = BTreeMap::new();
+        for (file, source) in files {
+            let steps = file.trim_end_matches(".rs").split('/');
+            let path: ItemPath = steps.filter(|step| *step != "mod").map(str::to_owned).collect();
+            // `compat` has only aliases of earlier names, which each module re-exports.
+            if !["lib", "main", "bin", "compat"].contains(&&*path[0]) && !path.iter().any(|step| step == "tests") {
+                modules.insert(path, Module::parse(source));
+            }
+        }
+        Self(modules)
+    }
+
+    /// The module that defines what `path` names in the module `from`. `None`: it is not in this crate.
+    fn resolve(&self, from: &[String], path: &[String]) -> Option<ItemPath> {
+        let mut module = from.to_vec();
+        for (place, step) in path.iter().enumerate() {
+            let child = [&module[..], std::slice::from_ref(step)].concat();
+            match step.as_str() {
+                "crate" => module.clear(),
+                "super" => drop(module.pop()),
+                "self" => {}
+                _ if self.0.contains_key(&child) => module = child,
+                _ => {
+                    let export = self.0.get(&module).and_then(|module| module.exports.get(step));
+                    return match export.filter(|export| export[0] != *step) {
+                        Some(export) => self.resolve(&module, export),
+                        None => (place > 0).then_some(module),
+                    };
+                }
+            }
+        }
+        Some(module)
+    }
+
+    /// The imports among the submodules of `parent` and its own code.
+    fn graph(&self, parent: &[String]) -> Graph {
+        let member = |module: &[String]| {
+            let below = module.strip_prefix(parent).filter(|_| !module.is_empty())?;
+            Some(below.first().map_or(PARENT, String::as_str).to_owned())
+        };
+        let mut graph = Graph::new();
+        for (path, module) in &self.0 {
+            let Some(from) = member(path) else { continue };
+            // Passing on an item from elsewhere depends on it; publishing that of a submodule does not.
+            let exported = module.exports.values().filter_map(|export| self.resolve(path, export));
+            let imported = module.imports.iter().filter_map(|import| self.resolve(path, import));
+            let targets = imported.chain(exported.filter(|target| !target.starts_with(path)));
+            let others = targets.filter_map(|target| member(&target)).filter(|to| *to != from);
+            graph.entry(from.clone()).or_default().extend(others);
+        }
+        graph
+    }
+
+    /// A cycle among the submodules of `parent`, if there is one.
+    fn cycle(&self, parent: &[String]) -> Option<String> {
+        fn search<'a>(
+            module: &'a str,
+            graph: &'a Graph,
+            path: &mut Vec<&'a str>,
+            done: &mut BTreeSet<&'a str>,
+        ) -> bool {
+            let seen = path.iter().position(|earlier| *earlier == module);
+            path.push(module);
+            if let Some(begin) = seen {
+                path.drain(..begin);
+                return true;
+            }
+            for next in graph.get(module).into_iter().flatten() {
+                if !done.contains(next.as_str()) && search(next, graph, path, done) {
+                    return true;
+                }
+            }
+            path.pop();
+            done.insert(module);
+            false
+        }
+        let graph = self.graph(parent);
+        let mut path = Vec::new();
+        let mut done = BTreeSet::new();
+        let found = graph.keys().any(|module| search(module, &graph, &mut path, &mut done));
+        found.then(|| path.join(" -> "))
+    }
+}
+
+#[test]
+fn modules_import_each_other_without_cycles() {
+    let mut broken = Vec::new();
+    let mut unseen = BTreeSet::from_iter(LAYERED.iter().copied());
+    for (package, _) in DEPENDENCY_RULES {
+        let source = root().join(package).join("src");
+        let read = |path: std::path::PathBuf| {
+            let name = path.strip_prefix(&source).expect("a file of the crate").display();
+            (name.to_string(), fs::read_to_string(&path).expect("a readable file"))
+        };
+        let files: Vec<(String, String)> = rust_files(&source).into_iter().map(read).collect();
+        let modules = Crate::parse(files.iter().map(|(name, text)| (name.as_str(), text.as_str())));
+        broken.extend(modules.cycle(&[]).map(|cycle| format!("{package}/src: {cycle}")));
+        for parent in modules.0.keys() {
+            let directory = format!("{package}/src/{}", parent.join("/"));
+            unseen.remove(directory.as_str());
+            if LAYERED
+                .iter()
+                .any(|layered| std::path::Path::new(&directory).starts_with(layered))
+            {
+                broken.extend(modules.cycle(parent).map(|cycle| format!("{directory}: {cycle}")));
+            }
+        }
+    }
+    assert!(unseen.is_empty(), "LAYERED lists modules that do not exist: {unseen:?}");
+    assert_none(broken, "move what both modules need into the lower one");
+}
+
+#[test]
+fn cycles_between_top_level_modules_are_found() {
+    let cycle = |c| {
+        let a = "use crate::{Top, b::{self, One}};";
+        Crate::parse([("a.rs", a), ("b.rs", "fn f() { crate::c::g() }"), ("c.rs", c)]).cycle(&[])
+    };
+    assert_eq!(cycle(""), None);
+    assert_eq!(cycle("use crate::{a};").as_deref(), Some("a -> b -> c -> a"));
+}
+
+#[test]
+fn cycles_between_submodules_are_found_in_every_form_of_import() {
+    let cycle = |inner| {
+        let files = [
+            ("top/mod.rs", "pub use high::High as Renamed; use low::Low; struct Own;"),
+            ("top/high.rs", "use super::low::Low;"),
+            ("top/low/mod.rs", "pub use inner::Low;"),
+            ("top/low/inner.rs", inner),
+            ("top/low/tests.rs", "use crate::top::high::High;"),
+        ];
+        Crate::parse(files).cycle(&["top".to_owned()])
+    };
+    for acyclic in [
+        "use std::high::High;",
+        "/// See [`crate::top::high`].\npub(in crate::top) struct Low;",
+        "#[cfg(test)] mod tests { use crate::top::high::High; }",
+    ] {
+        assert_eq!(cycle(acyclic), None, "{acyclic}");
+    }
+    for cyclic in [
+        "use crate::top::high::High;",
+        "use crate::{other::Thing, top::{high::{self}}};",
+        "use super::super::high::*;",
+        "use crate::top::Renamed;",
+        "pub use crate::top::high::High;",
+        "fn f() { use crate::top::high::High; }",
+        "fn f(_: Vec<crate::top::Renamed>) {}",
+        "fn f() { assert!(g(crate::top::high::is_high())); }",
+    ] {
+        assert_eq!(cycle(cyclic).as_deref(), Some("high -> low -> high"), "{cyclic}");
+    }
+    assert_eq!(cycle("use crate::top::Own;").as_deref(), Some("low -> mod.rs -> low"));
+}
