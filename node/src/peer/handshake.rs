@@ -67,23 +67,15 @@ pub trait HandshakePolicy: Send + Sync + 'static {
 
     /// The extension of this node's hello, as JSON. It includes `exclusion`, the reason why the other node must exit. It is
     /// omitted if it does not fit into the frame.
-    fn extension(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
-        self.shared_settings(exclusion) // TRANSITIONAL: becomes Vec::new()
+    fn extension(&self, _exclusion: Option<Exclusion>) -> Vec<u8> {
+        Vec::new()
     }
 
     /// Called with every hello and its extension (empty from older versions), whether or not the peer is admitted. It may stop
     /// this node.
-    fn observe(&self, theirs: &Hello, extension: &[u8]) {
-        self.compare_settings(theirs, extension); // TRANSITIONAL: becomes {}
-    }
+    fn observe(&self, _theirs: &Hello, _extension: &[u8]) {}
 
-    /// TRANSITIONAL
-    fn shared_settings(&self, _exclusion: Option<Exclusion>) -> Vec<u8> {
-        Vec::new()
-    }
 
-    /// TRANSITIONAL
-    fn compare_settings(&self, _theirs: &Hello, _settings: &[u8]) {}
 }
 
 /// Why a node connects.
