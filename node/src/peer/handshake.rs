@@ -74,8 +74,6 @@ pub trait HandshakePolicy: Send + Sync + 'static {
     /// Called with every hello and its extension (empty from older versions), whether or not the peer is admitted. It may stop
     /// this node.
     fn observe(&self, _theirs: &Hello, _extension: &[u8]) {}
-
-
 }
 
 /// Why a node connects.
