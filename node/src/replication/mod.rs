@@ -20,6 +20,10 @@
 //! Below `group/` there is no `Group`, so recovery, repair and recall work before openraft runs. Below `groups/` there is no [`Groups`]:
 //! a task is given the groups that it works on. A layer may add methods to a type of a lower one, which must not call them.
 //!
+//! # Assertions
+//! Assumptions about order, durability and retention are checked by `debug_assert!` where they are made, so in tests and in the simulator.
+//! An assertion never waits for a lock: each such wait is a scheduling point of the simulator, and would change every run.
+//!
 //! # The path of an append
 //! 1. [`Groups::propose`] hands the command to openraft, which appends it to the log (`log::writer`) and sends it to the followers
 //!    (`network`, `transport::pipeline`).

@@ -70,7 +70,13 @@ impl Group {
                 std::mem::take(&mut batcher.waiting)
             };
             let asked = Instant::now();
+            let applied_next = self.machine.applied_lower_bound();
             let answer = self.confirm_leadership().await;
+            // Everything that this node had applied may have been acknowledged before the reads began.
+            debug_assert!(
+                !matches!(answer, Ok(index) if index + 1 < applied_next),
+                "the read index {answer:?} omits entries below {applied_next}"
+            );
             if answer.is_ok() {
                 let term = self.raft.metrics().borrow_watched().current_term;
                 self.batcher().confirmed = Some((term, asked));

@@ -94,6 +94,16 @@ impl GroupLog {
         self.shared.flushed_next.fetch_max(next, Ordering::AcqRel);
     }
 
+    /// Whether the entry of this index is durable in the index.
+    pub(crate) fn is_flushed(&self, index: u64) -> bool {
+        index < self.shared.flushed_next.load(Ordering::Acquire)
+    }
+
+    /// Whether the entry in this slot is durable in the journal.
+    pub(crate) fn is_synced(&self, slot: &Slot) -> bool {
+        slot.ticket <= self.shared.synced.ticket.load(Ordering::Acquire)
+    }
+
     /// Removes flushed entries from memory. They have been applied, and are read from the journal if a follower needs them.
     pub(crate) fn forget_flushed(&self) {
         let flushed_next = self.shared.flushed_next.load(Ordering::Acquire);
@@ -115,8 +125,15 @@ impl GroupLog {
 
     /// Whether this log, or the next snapshot, may still read something in this segment.
     pub(crate) fn uses_segment(&self, segment: u64) -> bool {
-        let state = self.state();
-        state.segments.contains_key(&segment) || state.resumable.segments().contains(&segment)
+        self.state().uses_segment(segment)
+    }
+
+    /// As [`GroupLog::uses_segment`], but `false` while the state is locked. For assertions, which must not wait.
+    pub(crate) fn visibly_uses_segment(&self, segment: u64) -> bool {
+        self.shared
+            .state
+            .try_lock()
+            .is_ok_and(|state| state.uses_segment(segment))
     }
 
     /// The entries whose records overlap an extent of the journal.

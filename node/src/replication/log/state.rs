@@ -72,6 +72,10 @@ impl GroupLogState {
         }
     }
 
+    pub(super) fn uses_segment(&self, segment: u64) -> bool {
+        self.segments.contains_key(&segment) || self.resumable.segments().contains(&segment)
+    }
+
     pub(crate) fn slot(&self, index: u64) -> Option<Slot> {
         let place = index.checked_sub(self.first)?;
         self.slots.get(usize::try_from(place).ok()?).copied()
@@ -104,6 +108,14 @@ impl GroupLogState {
     }
 
     pub(super) fn push(&mut self, slot: Slot, cached: CachedEntry, cache_bytes: usize) {
+        // `last_before` and `entries_in` search the slots by position.
+        debug_assert!(
+            self.slots
+                .back()
+                .is_none_or(|last| last.location.position < slot.location.position),
+            "entry {} precedes the previous one in the journal",
+            self.end()
+        );
         self.slots.push_back(slot);
         *self.segments.entry(slot.location.position.segment).or_default() += 1;
         self.cached_bytes += cached.len;

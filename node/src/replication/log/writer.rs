@@ -32,7 +32,11 @@ impl RaftLogStorage<Types> for GroupLog {
         let record = self.record(RecordKind::Vote, id, vec![encode_vote(vote)]);
         let synced = self.shared.journal.append_durable(vec![record]).await;
         synced.map_err(io::Error::other)?;
-        self.state().vote = Some(*vote);
+        let before = self.state().vote.replace(*vote);
+        debug_assert!(
+            before.is_none_or(|before| before.leader_id.term <= vote.leader_id.term),
+            "the vote {vote} replaces {before:?} of a later term"
+        );
         Ok(())
     }
 

@@ -14,12 +14,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant};
 use storage::index::Batch;
-use storage::journal::{Journal, Position, Record, RecordKind, RecordLocation};
+use storage::journal::{Journal, JournalError, Position, Record, RecordKind, RecordLocation};
 
 use super::usage::JournalUsage;
 use crate::ids::GroupId;
@@ -236,10 +237,13 @@ impl StateMachine {
         }
         let (records, places) = pack(self.group, chunks.iter().map(|(_, bytes)| bytes.clone()));
         self.journal.ready().await;
+        let is_durable = Arc::new(AtomicBool::new(false));
+        let noting = is_durable.clone();
+        let on_sync = move |synced: Result<(), JournalError>| noting.store(synced.is_ok(), Ordering::Release);
         let (locations, _pinned) = {
             // Under the lock, or the segments could be freed between the append and the pins.
             let mut state = self.state();
-            let locations = self.journal.append(records, drop);
+            let locations = self.journal.append(records, on_sync);
             if locations.contains(&RecordLocation::NOWHERE) {
                 return Err(io::Error::other("the journal is closed"));
             }
@@ -250,6 +254,10 @@ impl StateMachine {
         };
         let synced = self.journal.append_durable(Vec::new()).await;
         synced.map_err(io::Error::other)?;
+        debug_assert!(
+            is_durable.load(Ordering::Acquire),
+            "rows would refer to copies that are not durable"
+        );
         let copies = places.into_iter().map(|(record, skip)| {
             let Position { segment, offset } = locations[record].position;
             let offset = offset + skip as u64;
@@ -272,6 +280,10 @@ impl StateMachine {
             if rows.get(&key, Chunk::decode)?.as_ref() != Some(&located.chunk) {
                 continue;
             }
+            debug_assert!(
+                state.pins.contains_key(&copy.segment),
+                "the copy at {copy:?} is not pinned"
+            );
             let len = u64::from(located.chunk.len);
             state.release(&located.chunk, &mut segments, &mut Vec::new());
             state.add_live(copy.segment, len);

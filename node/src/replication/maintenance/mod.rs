@@ -165,6 +165,13 @@ impl Maintenance {
         // The purge must be durable before the entries go.
         let synced = self.journal.append_durable(Vec::new()).await;
         synced.map_err(io::Error::other)?;
+        // Nothing can come to need a sealed segment again.
+        debug_assert!(
+            !self.groups.iter().any(|group| segments
+                .iter()
+                .any(|segment| group.machine.visibly_needs_segment(*segment))),
+            "one of the segments {segments:?} is removed while it is needed"
+        );
         let journal = self.journal.clone();
         let removed = rt::offload(async move { journal.remove_segments(&segments).await });
         removed.await.map_err(io::Error::other)?.map_err(io::Error::other)

@@ -35,6 +35,11 @@ pub struct RetentionGuard {
 impl Drop for RetentionGuard {
     fn drop(&mut self) {
         let mut state = self.machine.state();
+        debug_assert!(
+            state.retained.contains_key(&self.incarnation),
+            "incarnation {} is not retained",
+            self.incarnation
+        );
         if let Some(guards) = state.retained.get_mut(&self.incarnation) {
             *guards -= 1;
             if *guards == 0 {
@@ -206,6 +211,13 @@ impl GroupView {
                 Err(ReadError::Gone) => continue,
                 Err(error) => return Err(error),
             };
+            debug_assert!(
+                pieces
+                    .iter()
+                    .map(Bytes::len)
+                    .eq(chunks.iter().map(|chunk| chunk.len as usize)),
+                "the bytes read do not match their chunks"
+            );
             let mut at = start;
             for piece in &mut pieces {
                 let end = at + piece.len() as u64;

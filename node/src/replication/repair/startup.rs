@@ -103,6 +103,10 @@ impl Repairer {
         for (suspect, mut findings) in done {
             // openraft reads applied entries, too, when it starts. The index is flushed, so it doesn't need them.
             for (group, id) in std::mem::take(&mut findings.applied) {
+                debug_assert!(
+                    self.machines[group as usize].log.is_flushed(id.index),
+                    "entry {id} is purged before it is flushed"
+                );
                 self.machines[group.index()].log.purge_flushed(id);
                 findings.repaired = true;
             }

@@ -108,6 +108,10 @@ impl IncomingSnapshot {
 
     /// Puts the row of a run that is at this position of the journal.
     fn refer(&mut self, batch: &mut Batch, run: &Run, position: Position) {
+        debug_assert!(
+            self.pinned.contains(&position.segment),
+            "a Raft snapshot refers to {position:?}, which is not pinned"
+        );
         *self.live.entry(position.segment).or_default() += u64::from(run.len);
         let from = Offset(run.end.saturating_sub(run.len.into()));
         let first = self.hot.entry(run.incarnation).or_insert(from);
@@ -278,6 +282,15 @@ impl StateMachine {
             let mut guard = self.state();
             let state = &mut *guard;
             let (group, generation) = (self.group, incoming.generation);
+            debug_assert!(
+                generation > state.generation,
+                "generation {generation} replaces {}",
+                state.generation
+            );
+            debug_assert!(
+                incoming.live.keys().all(|segment| state.pins.contains_key(segment)),
+                "a Raft snapshot lost a pin before it was installed"
+            );
             let rows = self.rows_of(generation);
             let uploads = rows.uploads()?;
             let backlog = Backlog::load(rows)?;

@@ -130,6 +130,13 @@ impl SnapshotView {
         let chunks = page.iter().map(|(key, value)| LocatedChunk::decode(key, value));
         let mut chunks = chunks.collect::<io::Result<Vec<_>>>()?;
         chunks.retain(|located| is_in_tier(located.chunk.location));
+        debug_assert!(
+            chunks
+                .iter()
+                .filter_map(|located| located.chunk.location.in_journal())
+                .all(|position| self.pinned.contains(&position.segment)),
+            "a view refers to a segment that it has not pinned"
+        );
         let Some((first, last)) = chunks.first().zip(chunks.last()) else {
             return Ok(chunks);
         };

@@ -42,6 +42,7 @@ impl StateMachine {
                     "cannot apply entry {id}: expected index {expected}"
                 )));
             }
+            let before_ms = state.position.last_now_ms;
             let (outcome, tag) = match &entry.payload {
                 Payload::Blank => (None, 0),
                 Payload::Membership(membership) => {
@@ -63,6 +64,10 @@ impl StateMachine {
                     (Some(outcome), tag)
                 }
             };
+            debug_assert!(
+                state.position.last_now_ms >= before_ms,
+                "entry {id} sets the group's time back"
+            );
             state.position.applied = Some(id);
             state.position.digest = chain(state.position.digest, id, tag);
             results.push(ApplyResult(outcome));
@@ -254,6 +259,11 @@ impl StateMachine {
                 "the body of entry {index} is missing from the log"
             )));
         };
+        // The index may become durable at any time, and a chunk row must never outlive its bytes.
+        debug_assert!(
+            self.log.is_synced(&slot),
+            "entry {index} is applied before it is synced"
+        );
         let at = slot.body_at();
         let placed = |(skip, piece): (u64, &[u8])| {
             let location = Location::Journal(storage::journal::Position {

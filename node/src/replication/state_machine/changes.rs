@@ -143,6 +143,7 @@ impl<'a> Changes<'a> {
             let key = self.rows.chunk_key(body.incarnation, Offset(end));
             self.batch.put(key, chunk.encode());
         }
+        debug_assert_eq!(end, body.offset.0 + body.len, "the chunks do not cover the body");
     }
 }
 

@@ -64,6 +64,12 @@ impl Digests {
         } else {
             (&mut self.latest, LATEST)
         };
+        // `compare` searches them by index.
+        debug_assert!(
+            points.back().is_none_or(|last| last.index <= point.index),
+            "the digest of entry {} is out of order",
+            point.index
+        );
         if points.len() == max {
             points.pop_front();
         }

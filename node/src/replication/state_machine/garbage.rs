@@ -32,6 +32,10 @@ impl StateMachine {
         let (mut batch, mut segments, mut objects) = (Batch::default(), Vec::new(), Vec::new());
         let mut budget = PAGE;
         for incarnation in streams {
+            debug_assert!(
+                !state.retained.contains_key(&incarnation),
+                "incarnation {incarnation} is swept while a reader retains it"
+            );
             let garbage_key = rows.garbage_key(incarnation);
             let below = self.index.get(&garbage_key)?;
             let below = below

@@ -271,8 +271,13 @@ impl StateMachine {
 
     /// Sets what [`StateMachine::applied_lower_bound`] returns.
     pub(crate) fn publish_applied(&self, state: &GroupState) {
-        self.applied_next
-            .store(next_index(state.position.applied), Ordering::Relaxed);
+        let next = next_index(state.position.applied);
+        debug_assert!(
+            next >= self.applied_lower_bound(),
+            "the applied index goes back to {:?}",
+            state.position.applied
+        );
+        self.applied_next.store(next, Ordering::Relaxed);
     }
 
     /// One past the index of the last entry applied, or a little less. Doesn't wait for the lock.
@@ -320,6 +325,11 @@ impl StateMachine {
     /// Notes that a flush that began after [`StateMachine::flush_point`] is done.
     pub(crate) fn set_flushed(&self, position: AppliedPosition) {
         let mut state = self.state();
+        debug_assert!(
+            position.applied <= state.position.applied,
+            "{:?} is flushed, but not applied",
+            position.applied
+        );
         if position.applied > state.flushed.applied {
             self.log.set_flushed(position.applied);
             state.flushed = position;
@@ -332,8 +342,12 @@ impl StateMachine {
         if self.log.uses_segment(segment) {
             return true;
         }
-        let state = self.state();
-        state.live.get(&segment).is_some_and(|bytes| *bytes > 0) || state.pins.contains_key(&segment)
+        self.state().needs_segment(segment)
+    }
+
+    /// As [`StateMachine::needs_segment`], but ignores state that is locked. For assertions, which must not wait.
+    pub(crate) fn visibly_needs_segment(&self, segment: u64) -> bool {
+        self.log.visibly_uses_segment(segment) || self.state.try_lock().is_ok_and(|state| state.needs_segment(segment))
     }
 
     /// Whether the log, a snapshot or compaction needs the segment, so that it would stay even without chunks.
@@ -351,6 +365,7 @@ impl StateMachine {
     pub(crate) fn unpin(&self, segments: impl IntoIterator<Item = u64>) {
         let mut state = self.state();
         for segment in segments {
+            debug_assert!(state.pins.contains_key(&segment), "segment {segment} is not pinned");
             if let Some(pins) = state.pins.get_mut(&segment) {
                 *pins -= 1;
                 if *pins == 0 {
@@ -362,6 +377,10 @@ impl StateMachine {
 }
 
 impl GroupState {
+    fn needs_segment(&self, segment: u64) -> bool {
+        self.live.get(&segment).is_some_and(|bytes| *bytes > 0) || self.pins.contains_key(&segment)
+    }
+
     /// Caches the row of a stream.
     pub(crate) fn cache_row(&mut self, name: &StreamName, row: Arc<StreamRow>) {
         // The name of a row that is cached already is not copied.
@@ -413,6 +432,10 @@ impl GroupState {
         match chunk.location {
             Location::Journal(position) => {
                 let live = self.live.entry(position.segment).or_default();
+                debug_assert!(
+                    u64::from(chunk.len) <= *live,
+                    "{chunk:?} is released, but its segment has only {live} live bytes"
+                );
                 let removed = u64::from(chunk.len).min(*live);
                 *live -= removed;
                 self.hot_bytes.fetch_sub(removed, Ordering::Relaxed);

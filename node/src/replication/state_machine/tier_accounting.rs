@@ -191,6 +191,10 @@ impl TierAccounting {
 
     /// Counts bytes of an object that chunks no longer refer to.
     pub(crate) fn release(&mut self, object: ObjectId, bytes: u64) {
+        debug_assert!(
+            self.objects.get(&object).is_some_and(|row| row.live >= bytes),
+            "{bytes} bytes of {object:?} are released, but fewer are live"
+        );
         if let Some(row) = self.objects.get_mut(&object) {
             row.live = row.live.saturating_sub(bytes);
         }

@@ -59,6 +59,7 @@ pub(crate) fn with_log<T>(
         };
         let entries: Vec<Entry> = (0..).zip(commands).map(entry).collect();
         log.append(entries.clone(), IOFlushed::noop()).await.unwrap();
+        log.wait_synced(entries.len().saturating_sub(1) as u64).await.unwrap();
         let result = test(&Arc::new(machine), &entries);
         journal.close();
         running.await.unwrap();
