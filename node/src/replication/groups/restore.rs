@@ -271,7 +271,7 @@ impl Restoration {
     /// As [`Restoration::add_piece`].
     pub async fn finish_log(&mut self) -> Result<(), ReplayError> {
         self.add_new(Payload::Blank);
-        self.transitional_wait().await
+        self.wait_applied_all().await
     }
 
     /// Adds blank entries until the log has reached this index.
@@ -296,11 +296,7 @@ impl Restoration {
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn wait_applied_all(&mut self) -> Result<(), String> {
-        Ok(self.transitional_wait().await?) // TRANSITIONAL
-    }
-
-    async fn transitional_wait(&mut self) -> Result<(), ReplayError> {
+    pub async fn wait_applied_all(&mut self) -> Result<(), ReplayError> {
         self.append().await?;
         match self.last {
             Some(last) => Ok(self.group.wait_applied(last.index).await?),
@@ -312,7 +308,7 @@ impl Restoration {
     ///
     /// # Errors
     /// As [`Restoration::add_piece`].
-    pub async fn members(mut self, members: BTreeMap<MemberId, String>) -> Result<(), String> {
+    pub async fn members(mut self, members: BTreeMap<MemberId, String>) -> Result<(), ReplayError> {
         let members = Member::all(members);
         let voters = members.keys().copied().collect();
         let membership = Membership::new(vec![voters], members).map_err(|error| ReplayError::InvalidMembers {
