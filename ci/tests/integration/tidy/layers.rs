@@ -12,7 +12,16 @@ use syn::visit::{self, Visit};
 use super::{DEPENDENCY_RULES, assert_none, root, rust_files};
 
 /// Directories whose submodules are checked, at every depth. The top-level modules of all crates are always checked.
-const LAYERED: &[&str] = &["node/src/http", "node/src/peer", "node/src/replication"];
+const LAYERED: &[&str] = &[
+    "node/src/admin",
+    "node/src/http",
+    "node/src/keys",
+    "node/src/operations",
+    "node/src/peer",
+    "node/src/replication",
+    "node/src/server",
+    "node/src/tiering",
+];
 
 /// The name of a module's own code among its submodules.
 const PARENT: &str = "mod.rs";
