@@ -112,3 +112,46 @@ fn a_node_shuts_down_while_a_write_waits_for_room_on_the_disk() {
         assert!(waits.await.unwrap().is_err(), "nothing was stored");
     });
 }
+
+/// The leader renews its lease with the response to a Raft snapshot, even if the follower did not need the snapshot.
+#[test]
+fn a_voter_that_declines_a_raft_snapshot_promises_its_vote_to_the_sender() {
+    run(async {
+        let three = Three::start().await;
+        three.store(create("a", b"")).await;
+        three.same_everywhere().await;
+        let place = (three.leader(0).await + 1) % 3;
+        let voter = &three.groups[place];
+        let others = three
+            .nodes
+            .iter()
+            .map(|node| node.id)
+            .filter(|id| *id != three.nodes[place].id);
+        three.network.cut.lock().unwrap().extend(others);
+        let vote_is_free = || async {
+            let began = Instant::now();
+            while !would_vote(voter).await {
+                assert!(began.elapsed() < Duration::from_secs(20), "it votes again");
+                rt::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        vote_is_free().await;
+
+        let machine = &voter.group(0).machine;
+        let vote = machine.log.state().vote.expect("it follows a leader");
+        let content = wire::PieceContent::Begin(machine.state().position.clone());
+        let piece = wire::Piece {
+            vote,
+            id: 1,
+            number: 0,
+            content,
+        };
+        let sent = Instant::now();
+        let reply = voter.group(0).receive_piece(piece, Bytes::new()).await;
+        assert_eq!(reply.expect("it responds"), wire::PieceReply::Done(vote));
+        vote_is_free().await;
+        let promised = three.nodes[place].settings.raft.election_min;
+        assert!(sent.elapsed() >= promised, "it would vote during the sender's lease");
+        three.shutdown().await;
+    });
+}
