@@ -104,7 +104,7 @@ impl Repairer {
             // openraft reads applied entries, too, when it starts. The index is flushed, so it doesn't need them.
             for (group, id) in std::mem::take(&mut findings.applied) {
                 debug_assert!(
-                    self.machines[group as usize].log.is_flushed(id.index),
+                    self.machines[group.index()].log.is_flushed(id.index),
                     "entry {id} is purged before it is flushed"
                 );
                 self.machines[group.index()].log.purge_flushed(id);

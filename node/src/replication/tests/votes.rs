@@ -120,7 +120,7 @@ fn a_voter_that_declines_a_raft_snapshot_promises_its_vote_to_the_sender() {
         let three = Three::start().await;
         three.store(create("a", b"")).await;
         three.same_everywhere().await;
-        let place = (three.leader(0).await + 1) % 3;
+        let place = (three.leader(GroupId(0)).await + 1) % 3;
         let voter = &three.groups[place];
         let others = three
             .nodes
@@ -137,7 +137,7 @@ fn a_voter_that_declines_a_raft_snapshot_promises_its_vote_to_the_sender() {
         };
         vote_is_free().await;
 
-        let machine = &voter.group(0).machine;
+        let machine = &voter.group(GroupId(0)).machine;
         let vote = machine.log.state().vote.expect("it follows a leader");
         let content = wire::PieceContent::Begin(machine.state().position.clone());
         let piece = wire::Piece {
@@ -147,7 +147,7 @@ fn a_voter_that_declines_a_raft_snapshot_promises_its_vote_to_the_sender() {
             content,
         };
         let sent = Instant::now();
-        let reply = voter.group(0).receive_piece(piece, Bytes::new()).await;
+        let reply = voter.group(GroupId(0)).receive_piece(piece, Bytes::new()).await;
         assert_eq!(reply.expect("it responds"), wire::PieceReply::Done(vote));
         vote_is_free().await;
         let promised = three.nodes[place].settings.raft.election_min;
