@@ -1,5 +1,6 @@
 //! The clients' transport: HTTP over simulated sockets to the nodes of a cluster.
 
+mod digest;
 mod half_closed;
 mod without_right;
 
@@ -107,6 +108,18 @@ impl SimTransport {
         pause: Duration,
         deadline: Duration,
     ) -> Result<Response<Bytes>, TransportError> {
+        let response = self.send(request, pause, deadline).await?;
+        digest::record_head(&self.world, response.status(), response.headers());
+        digest::record_body(&self.world, response.body());
+        Ok(response)
+    }
+
+    async fn send(
+        &self,
+        request: Request<Bytes>,
+        pause: Duration,
+        deadline: Duration,
+    ) -> Result<Response<Bytes>, TransportError> {
         let is_half_closed = self.calls.fetch_add(1, Ordering::Relaxed) % HALF_CLOSED_EVERY == HALF_CLOSED_EVERY - 1;
         if pause.is_zero() && is_half_closed {
             let to = request.uri().authority().map_or(String::new(), ToString::to_string);
@@ -191,8 +204,10 @@ impl Transport for SimTransport {
             let request = self.addressed(node, request)?;
             let http = self.http().clone();
             let answer = http.open(request.map(RequestBody::whole), deadline).await;
-            let body = |pieces| -> Box<dyn Pieces> { Box::new(SimPieces(pieces)) };
-            answer.map(|answer| answer.map(body)).map_err(transport_error)
+            let answer = answer.map_err(transport_error)?;
+            digest::record_head(&self.world, answer.status(), answer.headers());
+            let world = self.world.clone();
+            Ok(answer.map(|pieces| -> Box<dyn Pieces> { Box::new(SimPieces { pieces, world }) }))
         })
     }
 
@@ -226,13 +241,19 @@ fn transport_error(error: serve::CallError) -> TransportError {
 }
 
 /// The body of a live answer, over a simulated socket.
-struct SimPieces(serve::Pieces<RequestBody>);
+struct SimPieces {
+    pieces: serve::Pieces<RequestBody>,
+    world: EngineHandle,
+}
 
 impl Pieces for SimPieces {
     fn next(&mut self, timeout: Duration) -> Fut<'_, Piece> {
         Box::pin(async move {
-            match self.0.next(timeout).await {
-                Ok(Some(bytes)) => Piece::Bytes(bytes),
+            match self.pieces.next(timeout).await {
+                Ok(Some(bytes)) => {
+                    digest::record_body(&self.world, &bytes);
+                    Piece::Bytes(bytes)
+                }
                 Ok(None) => Piece::End,
                 Err(CallErrorKind::Deadline) => Piece::Late,
                 Err(error) => Piece::Broken(error.to_string()),

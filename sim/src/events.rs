@@ -41,8 +41,8 @@ impl fmt::Debug for EventSink {
     }
 }
 
-/// A hash of some bytes (as FNV-1a, but eight at once).
-pub(crate) fn word_of<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
+/// A hash of some bytes, as the `word` of an event: FNV-1a over eight bytes at a time.
+pub fn word_of<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     let mut word = 0xCBF2_9CE4_8422_2325;
     let mut mix = |next: u64| {
         word = (word ^ next).wrapping_mul(0x0100_0000_01B3);
