@@ -16,7 +16,7 @@ use sim::fault::Fault;
 
 use crate::exploratory;
 use crate::names::PROPERTY_NAMES;
-use crate::nemesis::Schedule;
+use crate::nemesis::{Nemesis, Schedule};
 use crate::parameters::Parameters;
 use crate::run::Run;
 use crate::scenario::Scenario;
@@ -103,10 +103,12 @@ impl Failure {
         };
         let faults = self.faults.iter();
         let faults = faults.map(|timed| (Duration::from_millis(timed.at_ms), timed.fault.clone()));
-        Some(Scenario {
-            nemeses: vec![Box::new(Schedule::new(faults))],
-            ..scenario
-        })
+        // A run with a nemesis must inject a fault to pass.
+        let nemeses: Vec<Box<dyn Nemesis>> = match self.faults.is_empty() {
+            true => Vec::new(),
+            false => vec![Box::new(Schedule::new(faults))],
+        };
+        Some(Scenario { nemeses, ..scenario })
     }
 
     /// The seed of the simulation in which the recorded faults are injected.
@@ -133,6 +135,23 @@ impl Failure {
     pub fn read(path: &Path) -> io::Result<Self> {
         let wrong = |error| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", path.display()));
         toml::from_str(&std::fs::read_to_string(path)?).map_err(wrong)
+    }
+
+    /// Reads a fault file: a corpus file in which every key is optional. Without `scenario` that name is empty, and the default seed is 1.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is malformed.
+    pub fn read_fault_file(path: &Path) -> io::Result<Self> {
+        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+        let mut table: toml::Table = toml::from_str(&std::fs::read_to_string(path)?).map_err(invalid)?;
+        for key in ["scenario", "commit"] {
+            table.entry(key).or_insert("".into());
+        }
+        table.entry("seed").or_insert(1.into());
+        if !table.contains_key("broke") {
+            table.entry("violated").or_insert("".into());
+        }
+        table.try_into().map_err(invalid)
     }
 
     /// The whole corpus, in the order of the files' names.

@@ -8,3 +8,4 @@ mod determinism;
 mod directed;
 mod elections;
 mod members;
+mod sweep;

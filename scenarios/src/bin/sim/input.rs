@@ -1,5 +1,6 @@
 //! What to run: a scenario by its seed, or with the faults of a file; without some kinds of faults.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -78,15 +79,20 @@ impl Input {
             });
         };
         let file = path.display();
-        let failure = Failure::read(&path).with_context(|| format!("cannot read {file}"))?;
+        let failure = Failure::read_fault_file(&path).with_context(|| format!("cannot read {file}"))?;
         // With RocksDB it is the same scenario.
         let (current, recorded) = (current_scenario(name), current_scenario(&failure.scenario));
         let plain = current.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(&current);
         ensure!(
-            recorded == current || recorded == plain,
+            recorded.is_empty() || recorded == current || recorded == plain,
             "{file} was recorded for scenario `{recorded}`, not `{current}`"
         );
         let seed = seed.unwrap_or(failure.seed);
+        if let Some(parameters) = &failure.parameters {
+            parameters
+                .onto(scenario(name, seed)?)
+                .with_context(|| format!("cannot use {file}"))?;
+        }
         let failure = Failure {
             scenario: name.into(),
             seed,
@@ -107,6 +113,43 @@ impl Input {
         let (command, seed, without) = (engine.command(name), self.seed, without.option());
         let faults = self.faults.as_ref()?.display();
         Some(format!("{command} run {name} --seed {seed}{without} --faults {faults}"))
+    }
+}
+
+/// How all seeds of a sweep differ from their scenarios.
+#[derive(clap::Args, Clone)]
+pub(crate) struct Changes {
+    /// Inject the faults listed in this file instead of those of the scenario; an empty file injects none
+    #[arg(long, value_name = "FILE")]
+    pub(crate) faults: Option<PathBuf>,
+    #[command(flatten)]
+    without: Without,
+}
+
+impl Changes {
+    /// A seed of a scenario with these changes.
+    ///
+    /// # Errors
+    /// As [`Input::new`].
+    pub(crate) fn input(&self, name: &str, seed: u64) -> Result<Input> {
+        let input = Input::new(name, Some(seed), self.faults.clone())?;
+        let scenario = self.without.of(input.scenario);
+        Ok(Input { scenario, ..input })
+    }
+
+    /// The options for a printed command, each with a space before it.
+    pub(crate) fn options(&self) -> String {
+        let faults = self.faults.as_ref().map(|path| format!(" --faults {}", path.display()));
+        self.without.option() + &faults.unwrap_or_default()
+    }
+
+    /// The options for a child process.
+    pub(crate) fn arguments(&self) -> Vec<OsString> {
+        let mut arguments: Vec<OsString> = self.without.option().split_whitespace().map(Into::into).collect();
+        if let Some(path) = &self.faults {
+            arguments.extend(["--faults".into(), path.into()]);
+        }
+        arguments
     }
 }
 

@@ -24,7 +24,7 @@ use std::process::{self, ExitCode};
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand};
-use input::{Without, commit};
+use input::{Changes, Without, commit};
 use output::Output;
 use scenarios::corpus::Failure;
 use scenarios::engine::{EngineKind, ONLY_AS_A_TEST};
@@ -93,7 +93,7 @@ enum Command {
         /// Write the client history to this file, as JSON lines, or in Jepsen's format if the name ends in `.edn`
         #[arg(long)]
         history: Option<PathBuf>,
-        /// Inject the faults listed in this file instead of those of the scenario
+        /// Inject the faults listed in this file instead of those of the scenario; an empty file injects none
         #[arg(long, alias = "blows")]
         faults: Option<PathBuf>,
         #[command(flatten)]
@@ -110,9 +110,12 @@ enum Command {
     Report {
         /// Scenario name (see `list`)
         name: String,
-        /// Seed of the run
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
+        /// Seed [default: 1, or the seed in the `--faults` file]
+        #[arg(long)]
+        seed: Option<u64>,
+        /// Inject the faults listed in this file instead of those of the scenario
+        #[arg(long)]
+        faults: Option<PathBuf>,
         /// Output file [default: target/reports/NAME-SEED.html]
         #[arg(long)]
         out: Option<PathBuf>,
@@ -146,7 +149,7 @@ enum Command {
     #[command(hide = true)]
     Work {
         #[command(flatten)]
-        without: Without,
+        changes: Changes,
     },
 }
 
@@ -225,14 +228,17 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
         Command::Report {
             name,
             seed,
+            faults,
             out,
             without,
         } => {
+            let input = input::Input::new(&name, seed, faults)?;
             let output = Output {
-                page: out.or_else(|| Some(page::default_path(&name, seed))),
+                page: out.or_else(|| Some(page::default_path(&name, input.rng))),
+                replay: input.replay_command(engine, &name, &without),
                 ..Output::under(engine)
             };
-            output.run(without.of(input::scenario(&name, seed)?), seed)?.passes()
+            output.run(without.of(input.scenario), input.rng)?.passes()
         }
         Command::CheckDeterminism { name, seed } => determinism::check(engine, &name, seed)?,
         Command::AddToCorpus { .. } if engine != EngineKind::Default => {
@@ -245,7 +251,7 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
             true
         }
         Command::Shrink(shrink) => shrink::shrink(engine, &shrink)?,
-        Command::Work { without } => worker::work(engine, &without)?,
+        Command::Work { changes } => worker::work(engine, &changes)?,
     };
     Ok(if passes { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -10,17 +10,19 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use scenarios::client_group::parse_range;
+use scenarios::corpus::Failure;
 use scenarios::engine::EngineKind;
 use scenarios::names::original_scenario;
 use scenarios::{exploratory, page};
 use serde::Serialize;
+use sim::events::word_of;
 use sim::fault::KINDS;
 
-use super::input::{self, Without};
+use super::input::{self, Changes};
 use super::progress::ProgressFile;
 use super::summary::Summary;
 use super::worker::{Failed, SeedResult, Worker};
@@ -33,7 +35,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 pub(crate) struct Sweep {
-    /// Scenario name [default: all scenarios]
+    /// Scenario name [default: the one in the `--faults` file, or all scenarios]
     name: Option<String>,
     /// Range of seeds, as A..B (excluding B)
     #[arg(long, value_parser = seeds, required_unless_present = "fresh", conflicts_with = "fresh")]
@@ -57,10 +59,10 @@ pub(crate) struct Sweep {
     #[arg(long, alias = "patience", default_value_t = 120)]
     timeout: u64,
     /// Run only the seeds that inject one of these kinds of faults (see `list`)
-    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(KINDS), hide_possible_values = true)]
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(KINDS), hide_possible_values = true, conflicts_with = "faults")]
     with: Vec<String>,
     #[command(flatten)]
-    without: Without,
+    changes: Changes,
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
@@ -113,7 +115,7 @@ fn start_workers(engine: EngineKind, sweep: &Sweep, tasks: &Tasks) -> Receiver<S
         let (tasks, send) = (Arc::clone(tasks), send.clone());
         let mut worker = Worker {
             engine,
-            without: sweep.without.clone(),
+            changes: sweep.changes.clone(),
             timeout: Duration::from_secs(sweep.timeout),
             process: None,
         };
@@ -145,7 +147,7 @@ impl Results {
         }
         if let Some(failed) = &result.failed {
             if !sweep.json {
-                print_failure(engine, &sweep.without, &result, failed);
+                print_failure(engine, &sweep.changes, &result, failed);
             }
             self.failures.push(result);
         }
@@ -162,7 +164,20 @@ impl Results {
 /// # Errors
 /// When there is no such scenario, the engine can't run it, or the file of `--resume` can't be used.
 pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
-    let names = names(engine, sweep.name.as_deref())?;
+    let faults = sweep
+        .changes
+        .faults
+        .as_ref()
+        .map(|path| Failure::read_fault_file(path).with_context(|| format!("cannot read {}", path.display())));
+    let faults = faults.transpose()?;
+    let recorded = faults.as_ref().map(|file| file.scenario.as_str());
+    let names = names(
+        engine,
+        sweep.name.as_deref().or(recorded.filter(|name| !name.is_empty())),
+    )?;
+    for name in &names {
+        sweep.changes.input(name, 0)?;
+    }
     let seeds = match (&sweep.seeds, sweep.fresh) {
         (Some(seeds), _) => seeds.clone(),
         (None, count) => fresh(count.unwrap_or(1)),
@@ -180,7 +195,11 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
             results.add(engine, sweep, result.with_current_names());
         }
     };
-    let options = format!("--engine {}{}", engine.name(), sweep.without.option());
+    let mut options = format!("--engine {}{}", engine.name(), sweep.changes.options());
+    if let Some(faults) = &faults {
+        // Results for an earlier version of the file must not be reused.
+        options += &format!(" ({:016x})", word_of([toml::to_string(faults)?.as_bytes()]));
+    }
     let file = sweep.resume.as_deref();
     let mut file = file
         .map(|path| ProgressFile::open(path, &options, earlier))
@@ -232,13 +251,13 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
     } else {
         summary.print(started.elapsed(), done.len());
         for result in failures.iter().take(PAGES) {
-            write_page(engine, &sweep.without, result);
+            write_page(engine, &sweep.changes, result);
         }
     }
     Ok(failures.is_empty())
 }
 
-fn print_failure(engine: EngineKind, without: &Without, result: &SeedResult, failed: &Failed) {
+fn print_failure(engine: EngineKind, changes: &Changes, result: &SeedResult, failed: &Failed) {
     let SeedResult {
         scenario_name: name,
         seed,
@@ -252,19 +271,19 @@ fn print_failure(engine: EngineKind, without: &Without, result: &SeedResult, fai
     if let Some(scenario) = &result.scenario {
         println!("{scenario}");
     }
-    let (command, without) = (engine.command(name), without.option());
-    println!("  replay  {command} run {name} --seed {seed}{without}");
+    let (command, options) = (engine.command(name), changes.options());
+    println!("  replay  {command} run {name} --seed {seed}{options}");
     // The corpus, the default place of the file, is replayed by the default engine.
-    let out = if engine == EngineKind::Default {
+    let out = if engine == EngineKind::Default && changes.faults.is_none() {
         ""
     } else {
         " --out FILE"
     };
-    println!("  shrink  {command} shrink {name} --seed {seed}{without}{out}");
+    println!("  shrink  {command} shrink {name} --seed {seed}{options}{out}");
 }
 
 /// Writes the report page of a failure in another process, if its run had an end.
-fn write_page(engine: EngineKind, without: &Without, result: &SeedResult) {
+fn write_page(engine: EngineKind, changes: &Changes, result: &SeedResult) {
     if result.hash.is_empty() {
         return;
     }
@@ -273,7 +292,9 @@ fn write_page(engine: EngineKind, without: &Without, result: &SeedResult) {
         Command::new(program)
             .args(["--engine", engine.name(), "report", &result.scenario_name, "--seed"])
             .arg(result.seed.to_string())
-            .args(without.option().split_whitespace())
+            .args(changes.arguments())
+            .arg("--out")
+            .arg(&path)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .status()

@@ -19,7 +19,7 @@ use scenarios::run::{Coverage, describe};
 use scenarios::runner::run_under;
 use serde::{Deserialize, Serialize};
 
-use super::input::{self, Without};
+use super::input::Changes;
 use super::summary::Calls;
 
 /// A property that does not hold.
@@ -116,10 +116,10 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    fn start(engine: EngineKind, without: &Without) -> io::Result<Self> {
+    fn start(engine: EngineKind, changes: &Changes) -> io::Result<Self> {
         let mut child = Command::new(std::env::current_exe()?)
             .args(["--engine", engine.name(), "work"])
-            .args(without.option().split_whitespace())
+            .args(changes.arguments())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -162,7 +162,7 @@ impl Drop for Process {
 /// Runs seeds in a process, and replaces it when that fails.
 pub(crate) struct Worker {
     pub(crate) engine: EngineKind,
-    pub(crate) without: Without,
+    pub(crate) changes: Changes,
     pub(crate) timeout: Duration,
     pub(crate) process: Option<Process>,
 }
@@ -170,7 +170,7 @@ pub(crate) struct Worker {
 impl Worker {
     pub(crate) fn run(&mut self, name: &str, seed: u64) -> SeedResult {
         let process = self.process.take();
-        let process = process.map_or_else(|| Process::start(self.engine, &self.without), Ok);
+        let process = process.map_or_else(|| Process::start(self.engine, &self.changes), Ok);
         let result = process
             .context("cannot start a worker process")
             .and_then(|mut process| {
@@ -188,9 +188,11 @@ impl Worker {
                 because: format!("{error:#}"),
                 violated: true,
             }),
-            scenario: input::scenario(name, seed)
+            scenario: self
+                .changes
+                .input(name, seed)
                 .ok()
-                .map(|scenario| describe(&self.without.of(scenario))),
+                .map(|input| describe(&input.scenario)),
             spent_s: self.timeout.as_secs_f64(),
             ..SeedResult::default()
         });
@@ -202,15 +204,15 @@ impl Worker {
 ///
 /// # Errors
 /// When a line is malformed or names no scenario.
-pub(crate) fn work(engine: EngineKind, without: &Without) -> Result<bool> {
+pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
     for (nth, order) in (1..).zip(io::stdin().lines().map_while(Result::ok)) {
         let (name, seed) = order
             .split_once(' ')
             .and_then(|(name, seed)| Some((name, seed.parse::<u64>().ok()?)))
             .context("expected a line of the form NAME SEED")?;
-        let scenario = without.of(input::scenario(name, seed)?);
+        let input = changes.input(name, seed)?;
         let started = Instant::now();
-        let run = run_under(engine, scenario, seed, None);
+        let run = run_under(engine, input.scenario, input.rng, None);
         let mut faults: BTreeMap<String, u64> = BTreeMap::new();
         for (_, fault) in &run.faults {
             *faults.entry(fault.kind()).or_default() += 1;
