@@ -11,6 +11,7 @@
 //! | `one_history` | the property that no two nodes serve different histories |
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
 //! | [`names`] | current and original names of scenarios and properties |
+//! | [`exemptions`] | why checks are skipped |
 //! | [`engine`] | the engines that run the simulation |
 //! | [`transport`] | the clients' HTTP over simulated sockets |
 //! | [`directed`] | a cluster for tests that go step by step |
@@ -25,6 +26,7 @@ pub mod coverage;
 pub mod directed;
 pub mod engine;
 mod execution;
+pub mod exemptions;
 pub mod exploratory;
 pub mod explore;
 mod ledger;

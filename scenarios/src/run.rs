@@ -7,7 +7,7 @@ use jepsen::history::History;
 use jepsen::report::{RunInfo, to_text_with};
 use jepsen::verdict::{CheckResult, Verdict};
 use serde::{Deserialize, Serialize};
-use sim::cluster::{Exemption, Level, Span};
+use sim::cluster::{Level, Span};
 use sim::fault::Fault;
 use sim::log_capture::LogEvent;
 
@@ -60,8 +60,8 @@ pub struct Run {
     pub coverage: Coverage,
     /// How often rare events happened.
     pub rare_events: BTreeMap<String, u64>,
-    /// How often checks or faults were skipped, by reason.
-    pub exemptions: BTreeMap<Exemption, u64>,
+    /// How often checks or faults were skipped, by the name of the [exemption](crate::exemptions).
+    pub exemptions: BTreeMap<&'static str, u64>,
     /// Named events in the nodes' logs.
     pub logged: Vec<LogEvent>,
     /// Steps of the executor.

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jepsen::checker::{append_durability, availability_after_recovery, availability_without_faults, minimum_activity};
-use jepsen::history::{Ending, Event, History, Recorder, Track};
+use jepsen::checker::{
+    PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
+};
+use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
 use jepsen::verdict::{self, CheckResult, Property, Verdict};
 use jepsen::workload::RunState;
 use sim::cluster::{Cluster, Exemption};
@@ -76,10 +78,22 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         recorder.faults_injected(faults.len() as u64);
     }
     // Uses that were lost with all nodes extended no lifetime.
-    if scenario.loss.is_none() {
+    if !cluster.exempt_if(scenario.loss.is_some(), Exemption::ClocksAfterLoss) {
         recorder.clocks(cluster.clocks().into_iter().map(Track).collect());
     }
     let history = recorder.history();
+    count_failures_during_faults(
+        &cluster,
+        &history,
+        record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end,
+    );
+    for required in PROPERTIES {
+        let is_omitted = scenario
+            .properties
+            .iter()
+            .all(|property| property.name != required.name);
+        cluster.exempt_if(is_omitted, Exemption::PropertyOmitted);
+    }
     let spans = cluster.spans();
     let (rare, object_reads) = cluster.rare();
     let rare_events = rare_events::count(&Evidence {
@@ -125,17 +139,35 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         converged_after: record.converged_after,
         coverage,
         rare_events,
-        exemptions: cluster.exemptions(),
+        exemptions: cluster
+            .exemptions()
+            .into_iter()
+            .map(|(exemption, times)| (exemption.name(), times))
+            .collect(),
         logged: logs.all(),
         steps: control.steps(),
     };
     drop((record, cluster, control, simulation));
-    // A task that was suspended within a destructor, and never went on, has freed only a part.
-    if !freed() && !suspends {
+    let has_leaked = !freed();
+    if has_leaked && suspends {
+        run.exemptions.insert(Exemption::MemoryWithSuspension.name(), 1);
+    } else if has_leaked {
         let because = "the simulation was not freed: it contains a reference cycle";
         run.results.push(violated("no-memory-leaks", because));
     }
     run
+}
+
+/// No property requires a response to a request that overlaps this time.
+fn count_failures_during_faults(cluster: &Cluster, history: &History, faults_ns: Range<u64>) {
+    for event in history.events.iter().chain(&history.forks) {
+        let has_failed = matches!(
+            event.ending,
+            Ending::Unknown(_) | Ending::Refused(Refusal::Unavailable { .. } | Refusal::NotSent)
+        );
+        let overlaps = event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
+        cluster.exempt_if(has_failed && overlaps, Exemption::FailureDuringFaults);
+    }
 }
 
 fn fault_phase_ns(record: &Record) -> Range<u64> {
@@ -187,7 +219,7 @@ fn check(
     results.extend(coverage::check(name, coverage));
     // Clients see what a majority has lost. Once a node has reported that, no more can be expected; what is served afterwards has a
     // property of its own.
-    if cluster.has_reported_divergence() {
+    if cluster.exempt_if(cluster.has_reported_divergence(), Exemption::HistoryAfterDivergence) {
         properties = vec![minimum_activity::PROPERTY];
     }
     results.extend(record.one_history.check());
@@ -216,6 +248,7 @@ fn check_until(cluster: &Cluster, rollback_ns: u64, properties: Vec<Property>, h
     for _ in before.extract_if(.., is_answered) {
         cluster.exempt(Exemption::AnswersAfterRollback);
     }
+    cluster.exempt(Exemption::HistoryAfterRollback);
     let mut earlier = history.clone();
     earlier.calm_from = None;
     for events in [&mut earlier.events, &mut earlier.forks] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sim::cluster::{Cluster, Transfers};
+use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::fault::{Fault, Target};
 
 use super::{Execution, lock};
@@ -42,6 +42,7 @@ impl Execution {
             if pending.is_none()
                 || !self.state.is_stopped() && look >= 10 && self.cluster.pending_up_to(&marks).is_none()
             {
+                self.cluster.exempt_if(pending.is_some(), Exemption::LagUnderLoad);
                 return true;
             }
             if look % 10 == 0 {
@@ -62,6 +63,8 @@ impl Execution {
             if self.cluster.unfinished_operation().is_some()
                 && looks_at_operations < OPERATIONS_WITHIN.as_millis() / LOOK.as_millis()
             {
+                self.cluster
+                    .exempt_if(looks_at_operations == 0, Exemption::SlowOperation);
                 looks_at_operations += 1;
             } else {
                 look += 1;
@@ -115,7 +118,7 @@ impl Execution {
     /// Waits until everything that requests held is free again; whether that was so in time.
     pub(super) async fn frees_reservations(&self) -> bool {
         if lock(&self.record).watches_history {
-            // Its clients go on reading.
+            self.cluster.exempt(Exemption::LeaksWithHistoryReader);
             return true;
         }
         let mut reserved = self.cluster.reserved();

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
-use sim::cluster::{Cluster, access::USER};
+use sim::cluster::{Cluster, Exemption, access::USER};
 
 pub(crate) use rules::configure;
 
@@ -109,8 +109,10 @@ impl Tenants {
         while !state.is_stopped() {
             self.node = (self.node + 1) % state.nodes;
             for check in Check::ALL {
-                if let Err(CheckError::Violation(reason)) = self.check(check).await {
-                    return Err(self.failure(check, &reason));
+                match self.check(check).await {
+                    Ok(()) => {}
+                    Err(CheckError::Inconclusive(_)) => self.cluster.exempt(Exemption::AccessCheckInterrupted),
+                    Err(CheckError::Violation(reason)) => return Err(self.failure(check, &reason)),
                 }
                 self.cluster.sleep(PACE).await;
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, header::AUTHORIZATION};
-use sim::cluster::access::OTHERS;
+use sim::cluster::{Exemption, access::OTHERS};
 
 use super::SimTransport;
 
@@ -29,7 +29,10 @@ impl SimTransport {
         }
         let asked = format!("{} {}", request.method(), request.uri());
         if let Ok(response) = self.exchange(request, Duration::ZERO, DEADLINE).await
-            && !is_refusal(&response)
+            && ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status())
+            && !self
+                .cluster
+                .exempt_if(failed_early(&response), Exemption::UnauthorizedRequestFailed)
         {
             let status = response.status().as_u16();
             self.granted_without_right(format!("{asked} with the token {token:?} returned {status}"));
@@ -37,12 +40,8 @@ impl SimTransport {
     }
 }
 
-/// Whether a response says nothing about what exists: it refuses the token, or the request before that.
-fn is_refusal(response: &Response<Bytes>) -> bool {
+/// Whether a request may have failed before it was authorized.
+fn failed_early(response: &Response<Bytes>) -> bool {
     let status = response.status();
-    status.is_server_error()
-        || matches!(
-            status,
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED
-        )
+    status.is_server_error() || matches!(status, StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED)
 }

@@ -63,3 +63,16 @@ fn a_sweep_takes_its_scenario_and_faults_from_the_file() {
     );
     assert_eq!(totals["scenarios"]["fair-weather"]["scenario_name"], "no-faults");
 }
+
+#[test]
+fn a_sweep_counts_exemptions_and_inconclusive_properties() {
+    let small = IGNORED_SYNCS.replace("fair-weather", "snapshot-catch-up");
+    let (code, _, totals) = sweep(&[], &small.replace("lying-sync", "crash"));
+    assert_eq!(code, Some(1), "a single node installs no Raft snapshot");
+    assert_eq!(totals["inconclusive"]["required-coverage"], 1, "{totals}");
+    assert!(
+        totals["exemptions"]["failure-during-faults"].as_u64() > Some(1),
+        "{totals}"
+    );
+    assert_eq!(totals["exemption_seeds"]["failure-during-faults"], 1);
+}

@@ -9,8 +9,8 @@ use node::objects::key_of;
 use node::stream::Offset;
 use rand::RngExt;
 
-use super::Cluster;
 use super::machine::Machine;
+use super::{Cluster, Exemption};
 use crate::engine::HostId;
 use crate::invariant::{Violation, chunk_readability};
 
@@ -68,7 +68,7 @@ impl Cluster {
     pub(crate) fn corrupt_record(&self, machine: &Machine) {
         let deployed = self.deployed();
         if deployed.len() < COPIES_MIN || self.state().corruption.is_suspended || self.has_unplanned_loss() {
-            return;
+            return self.exempt(Exemption::DamageWithoutRedundancy);
         }
         let is_source = |id: &u32| *id != machine.id && !self.state().renewed.contains_key(id);
         let sources: Vec<u32> = deployed.into_iter().filter(is_source).collect();
@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     async fn check_chunks_of(&self, machine: &Machine) -> Result<(), Violation> {
-        let Some(node) = machine.node().filter(|_| !self.is_damaged(machine.id)) else {
+        let Some(node) = machine.node().filter(|_| !self.exempts_replicas(machine.id)) else {
             return Ok(());
         };
         let cluster = node.status().membership.cluster.map_or(0, |cluster| cluster.0);

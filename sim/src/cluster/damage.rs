@@ -22,6 +22,8 @@ impl Cluster {
         let mut state = self.state();
         if state.rejoining.contains(&id) {
             // Its operator does not expect a second loss.
+            drop(state);
+            self.exempt(Exemption::DamageWithoutRedundancy);
             return false;
         }
         if state.lifecycle.has_begun || self.0.shape.begins_alone || !state.corruption.machines.is_empty() {
@@ -33,6 +35,8 @@ impl Cluster {
         if may {
             state.damaged.insert(id);
         }
+        drop(state);
+        self.exempt_if(!may, Exemption::DamageWithoutRedundancy);
         may
     }
 
@@ -57,6 +61,21 @@ impl Cluster {
         state.has_forgotten || has_lost_data && !is_new
     }
 
+    /// Whether the invariants skip the replicas of this node. Counts the exemption.
+    pub(super) fn exempts_replicas(&self, id: u32) -> bool {
+        let exemption = match self.state().has_forgotten {
+            true => Exemption::DiskRollback,
+            false => Exemption::CorruptReplica,
+        };
+        self.exempt_if(self.is_damaged(id), exemption)
+    }
+
+    /// Whether a majority of the disks may be corrupt, so that a check is skipped. Counts the exemption.
+    pub(super) fn exempts_majority_corruption(&self) -> bool {
+        let applies = self.state().may_damage_all;
+        self.exempt_if(applies, Exemption::MajorityCorruption)
+    }
+
     /// Whether a node has had a reason to end by itself so far: its own disk has failed, or one may have forgotten what it acknowledged.
     pub(super) fn may_end(&self, id: u32) -> bool {
         let is_reason = |mut fault: Fault| {
@@ -65,10 +84,11 @@ impl Cluster {
             fault.may_stop_node()
                 && (concerns_all || fault.targets_mut().iter().any(|target| target.ids().contains(&id)))
         };
-        if self.injected_faults().into_iter().any(|(_, fault)| is_reason(fault)) {
-            return true;
-        }
-        let exemption = if self.state().lifecycle.may_exit.contains(&id) {
+        let exemption = if self.is_rejoining(id) {
+            Exemption::ExitWhileRejoining
+        } else if self.injected_faults().into_iter().any(|(_, fault)| is_reason(fault)) {
+            Exemption::ExitAfterDiskFault
+        } else if self.state().lifecycle.may_exit.contains(&id) {
             Exemption::ExitDuringProcedure
         } else if self.cannot_recall(self.machine(id)) {
             Exemption::ExitWithoutSpaceToRecall
@@ -137,6 +157,7 @@ impl Cluster {
             &state.damaged - &state.rejoining
         };
         for id in &damaged {
+            self.exempt(Exemption::CorruptNodeRemoved);
             self.kill(*id, Down::Crash);
             self.machine(*id).state().removed = true;
             self.engine()

@@ -62,7 +62,7 @@ impl Cluster {
     /// Reads the disks now. Right before a power loss, data that was only written would be missed.
     pub async fn check_durability(&self) {
         if self.state().restoring {
-            return;
+            return self.exempt(Exemption::DurabilityDuringRestore);
         }
         if let Err(broken) = self.check_disks().await {
             self.record_violation(broken);
@@ -123,7 +123,7 @@ impl Cluster {
 
     /// What a power loss would certainly leave of each group on a disk. `None` if the disk is damaged: it had what it acknowledged.
     pub(super) async fn durable_on(&self, machine: &Machine) -> Option<BTreeMap<u32, Durable>> {
-        if self.is_damaged(machine.id) {
+        if self.exempts_replicas(machine.id) {
             return None;
         }
         let mut found = BTreeMap::new();
@@ -140,7 +140,7 @@ impl Cluster {
         let replayed = Journal::replay(&disk, "journal", &options, &mut visit).await;
         match replayed {
             Ok(()) => Some(found),
-            Err(JournalError::Damaged { .. }) if self.state().may_damage_all => None,
+            Err(JournalError::Damaged { .. }) if self.exempts_majority_corruption() => None,
             Err(_) if self.state().corruption.machines.contains(&machine.id) => {
                 self.exempt(Exemption::CorruptJournal);
                 None

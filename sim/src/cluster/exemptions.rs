@@ -4,45 +4,109 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 
-/// A check or a fault that was skipped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Exemption {
-    /// The durability check cannot replay a journal before its corrupt record is repaired. It assumes that the node has its entries.
-    CorruptJournal,
-    /// A node may exit when it is removed, or when a procedure has given it corrupt data or a wrong configuration.
-    ExitDuringProcedure,
-    /// A node does not start while its disk has no space to recall its node-local object store.
-    ExitWithoutSpaceToRecall,
-    /// Outside of procedures, a disk may be lost right after its node has confirmed another's quarantine.
-    QuarantineOutsideProcedure,
-    /// Procedures and corrupt records use up the redundancy that the loss of another disk needs.
-    DamageWithoutRedundancy,
-    /// After a restore or a forced recovery, the offsets and sequence numbers of clients may be invalid, and their calls rejected.
-    AnswersAfterRollback,
-    /// No read followed the last appends before a restore or a forced recovery. The ledger checks what must have survived.
-    UnreadAppendsBeforeRollback,
+/// Defines [`Exemption`] with the name and the reason of each.
+macro_rules! exemptions {
+    ($($variant:ident $name:literal $reason:literal,)*) => {
+        /// A check or a fault that was skipped.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Exemption {
+            $(#[doc = $reason] $variant,)*
+        }
+
+        impl Exemption {
+            /// All exemptions.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The name in reports.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+
+            /// Why it is not a violation.
+            #[must_use]
+            pub fn reason(self) -> &'static str {
+                match self { $(Self::$variant => $reason,)* }
+            }
+        }
+    };
 }
 
-impl Exemption {
-    /// Its name in reports.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::CorruptJournal => "journal with a corrupt record not checked for durability",
-            Self::ExitDuringProcedure => "node exited during a procedure that concerns it",
-            Self::ExitWithoutSpaceToRecall => "node exited without the space to recall cold data",
-            Self::QuarantineOutsideProcedure => "quarantine outside of a procedure not checked",
-            Self::DamageWithoutRedundancy => "disk damage not injected for lack of redundancy",
-            Self::AnswersAfterRollback => "availability-after-recovery not checked after a rollback",
-            Self::UnreadAppendsBeforeRollback => "append-durability inconclusive before a rollback",
-        }
-    }
+exemptions! {
+    CorruptJournal "corrupt-journal"
+        "The durability check cannot replay a journal with an unrepaired record, and assumes that it has its entries.",
+    CorruptReplica "corrupt-replica"
+        "A replica whose disk was corrupted or lost is not checked until it has been replaced.",
+    CorruptNodeRemoved "corrupt-node-removed"
+        "A node with a corrupt or lost disk that no operator replaces is stopped before the recovery phase.",
+    DiskRollback "disk-rollback"
+        "After a disk was rolled back, Raft guarantees nothing, and no replica is checked.",
+    MajorityCorruption "majority-corruption"
+        "After a majority of the disks was corrupted, leases and the identities of members and cluster are not checked.",
+    DurabilityDuringRestore "durability-during-restore"
+        "During a restore or forced recovery, committed entries are in the backup or on one node, not on a majority.",
+    ForcedRecovery "forced-recovery"
+        "Until a forced recovery is complete, its entries are invisible to clients, and may be written again in a higher term.",
+    LeaseDuringMembershipChange "lease-during-membership-change"
+        "While the voters change, an expired promise does not show that the leader lacks a quorum.",
+    VotersAfterProcedure "voters-after-procedure"
+        "Once a procedure has run, not every node has to be a voter. The procedure checks the voters itself.",
+    ExitAfterDiskFault "exit-after-disk-fault"
+        "A node may exit at any time after a fault of its own disk, or after any disk has lost acknowledged data undetected.",
+    ExitWhileRejoining "exit-while-rejoining"
+        "A node may exit while an operator removes, drains, replaces or rebuilds it.",
+    ExitDuringProcedure "exit-during-procedure"
+        "A node may exit if a procedure has removed it, or has given it corrupt data or a wrong configuration.",
+    ExitWithoutSpaceToRecall "exit-without-space-to-recall"
+        "A node does not start while its disk has no space to recall its node-local object store.",
+    QuarantineOutsideProcedure "quarantine-outside-procedure"
+        "Outside of procedures, a disk may be lost just after its node has confirmed the quarantine of another.",
+    DamageWithoutRedundancy "corruption-without-redundancy"
+        "Corruption or disk loss is not injected if the other replicas could not repair it.",
+    FaultDuringCheck "fault-during-check"
+        "A fault is not injected while a procedure checks the effect of a single failure.",
+    ProcedureSkipped "procedure-skipped"
+        "A procedure is not carried out if it does not apply to the cluster, or other faults have used up its redundancy.",
+    FailureDuringFaults "failure-during-faults"
+        "Any request may fail between the first fault and the end of the fault phase.",
+    LagUnderLoad "lag-under-load"
+        "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
+    SlowOperation "convergence-during-operation"
+        "An unfinished admin operation extends the time limit for convergence by up to a minute.",
+    HistoryAfterDivergence "history-after-divergence"
+        "After a node has reported diverged histories, acknowledged data may be lost, and only one-history is checked.",
+    HistoryAfterRollback "history-after-rollback"
+        "After a restore or forced recovery, acknowledged data may be lost, and only the ledger is checked.",
+    AnswersAfterRollback "availability-after-rollback"
+        "After a restore or forced recovery, the offsets and sequence numbers of clients may be invalid.",
+    UnreadAppendsBeforeRollback "unread-appends-before-rollback"
+        "No read followed the last appends before a restore or forced recovery. The ledger checks what must survive.",
+    PropertyOmitted "property-omitted"
+        "A scenario that loses a quorum or unsaved data omits the properties that this invalidates.",
+    ClocksAfterLoss "clocks-after-loss"
+        "If a scenario loses a majority, TTL renewals may be lost with it, so expiry is not checked against the clocks of the nodes.",
+    UnauthorizedRequestFailed "unauthorized-request-failed"
+        "A request without permission may get 400, 405 or 5xx before it is authorized, which reveals nothing.",
+    AccessCheckInterrupted "access-check-interrupted"
+        "A check of access control that a failure interrupts is abandoned. Each must succeed at the end of the run.",
+    LeaksWithHistoryReader "leaks-with-history-reader"
+        "The reader of one-history never stops, so resources are not checked for leaks.",
+    MemoryWithSuspension "memory-with-suspension"
+        "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
 }
 
 impl Cluster {
     /// Counts an exemption.
     pub fn exempt(&self, exemption: Exemption) {
         *self.state().exemptions.entry(exemption).or_default() += 1;
+    }
+
+    /// Counts an exemption if it applies, and returns whether it does.
+    pub fn exempt_if(&self, applies: bool, exemption: Exemption) -> bool {
+        if applies {
+            self.exempt(exemption);
+        }
+        applies
     }
 
     /// How often each exemption has applied.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::Cluster;
 use super::machine::Machine;
+use super::{Cluster, Exemption};
 use crate::cluster::fault::{Fault, Target};
 use crate::cluster::links::Links;
 use crate::engine::{Down, HostId};
@@ -25,10 +25,16 @@ impl Cluster {
             engine.tell(HostId::WORLD, 0x1ef7, format_args!("skips unsupported fault: {fault}"));
             return fault;
         }
-        if let Some(deferred) = &mut self.state().lifecycle.deferred_repairs
-            && !fault.is_procedure()
-        {
-            deferred.extend(fault.is_repair().then(|| fault.clone()));
+        if !fault.is_procedure() && self.state().lifecycle.deferred_repairs.is_some() {
+            match fault.is_repair() {
+                true => self
+                    .state()
+                    .lifecycle
+                    .deferred_repairs
+                    .get_or_insert_default()
+                    .push(fault.clone()),
+                false => self.exempt(Exemption::FaultDuringCheck),
+            }
             return fault;
         }
         let damages = fault.damages();

@@ -6,10 +6,10 @@ use net::rt::Instant;
 use node::Node;
 use node::ids::GroupId;
 
-use super::Cluster;
 use super::durability::is_settled;
 use super::machine::Machine;
 use super::watch::leads;
+use super::{Cluster, Exemption};
 use crate::invariant::{Confirmed, Violation};
 
 /// By how many of a hundred the clocks of two machines may differ in speed, and a little more.
@@ -18,7 +18,7 @@ const DRIFT_PERCENT: u32 = 3;
 impl Cluster {
     /// Checks the last reads that each group has confirmed here. Nodes that forgot votes with their disks are exempt.
     pub(super) fn check_leases(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
-        if self.state().may_damage_all || self.is_damaged(machine.id) {
+        if self.exempts_majority_corruption() || self.is_damaged(machine.id) {
             return Ok(());
         }
         let groups = node.groups();
@@ -31,8 +31,14 @@ impl Cluster {
             let mut unbound = self.unbound_for(status.group.0, ago);
             // While the voters change, half of them may be a majority of both sets.
             let is_settled = is_settled(&groups.applied_members(status.group).0, status);
-            unbound.retain(|member| is_settled && *member != node.member_id().0);
+            unbound.retain(|member| *member != node.member_id().0);
             let voters: Vec<u64> = status.voters.iter().map(|voter| voter.0).collect();
+            if self.exempt_if(
+                !is_settled && !unbound.is_empty(),
+                Exemption::LeaseDuringMembershipChange,
+            ) {
+                unbound.clear();
+            }
             self.state().leases.confirmed(&Confirmed {
                 group: status.group.0,
                 leader: node.member_id().0,

@@ -248,7 +248,7 @@ impl Cluster {
             control.tell(machine.host, 0xe17, format_args!("exits: {ending}"));
             // A node that was removed ends.
             let is_rejoining = self.is_rejoining(id);
-            if matches!(ending, Ending::Failed(_)) && !is_rejoining && !self.may_end(id) {
+            if matches!(ending, Ending::Failed(_)) && !self.may_end(id) {
                 self.state().gave_up.get_or_insert(id);
             }
             {

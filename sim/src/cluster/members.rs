@@ -48,7 +48,7 @@ impl Cluster {
         let member = node.member_id();
         let votes = groups.iter().any(|status| status.voters.contains(&member));
         // Nodes that lost a majority of the disks may found another cluster.
-        if !votes || self.state().may_damage_all {
+        if !votes || self.exempts_majority_corruption() {
             return Ok(());
         }
         let directory = self.machine(id).state().identity;
@@ -76,6 +76,7 @@ impl Cluster {
     pub(super) fn first_misplaced(&self) -> Option<String> {
         // A procedure waits for the voters that it leads to.
         if self.state().lifecycle.has_begun {
+            self.exempt(Exemption::VotersAfterProcedure);
             return None;
         }
         self.members().find_map(|machine| {

@@ -9,6 +9,7 @@ use node::config::ColdBackend;
 use node::ids::GroupId;
 use node::replication::{EntryId, GroupStatus};
 
+use super::Exemption;
 use super::machine::Machine;
 use super::spans::{Span, SpanKind};
 use super::{Cluster, Level, Rare};
@@ -45,7 +46,7 @@ impl Cluster {
             }
             let is_due = is_disk_check(check);
             let restoring = self.state().restoring;
-            if checked.is_ok() && is_due && !restoring {
+            if checked.is_ok() && is_due && !self.exempt_if(restoring, Exemption::DurabilityDuringRestore) {
                 checked = self.check_disks().await;
             }
             if let Err(broken) = checked {
@@ -180,11 +181,12 @@ impl Cluster {
     ) -> Result<Vec<Observation>, Violation> {
         // No client sees what a forced recovery commits before it is complete, and after a power loss it is repeated in a higher term.
         if self.state().lifecycle.is_recovering && !node.status().membership.bootstrapped {
+            self.exempt(Exemption::ForcedRecovery);
             return Ok(Vec::new());
         }
         self.check_directory(id, node, &groups)?;
         self.mark_applied(&groups);
-        if self.is_damaged(id) {
+        if self.exempts_replicas(id) {
             return Ok(Vec::new());
         }
         let at_ns = self.0.control.now_ns();
@@ -233,7 +235,7 @@ impl Cluster {
     fn check_node(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
         // After the loss of every disk, nothing is left to tell a new cluster from a second one.
         if let Some(cluster) = node.status().membership.cluster
-            && !self.state().may_damage_all
+            && !self.exempts_majority_corruption()
         {
             self.state().clusters.observe(machine.id, cluster.0)?;
         }

@@ -18,6 +18,7 @@ pub(crate) fn list() {
     let (faults, repairs): (Vec<_>, Vec<_>) = DESCRIPTIONS.iter().copied().partition(|(kind, _)| KINDS.contains(kind));
     table("Faults, for `--without` and fault files", faults);
     table("Repairs, for fault files", repairs);
+    table("Exemptions, which sweeps count", scenarios::exemptions::all());
     println!("Simulation settings, for `--without`");
     println!("  {}", SIMULATION_SETTINGS.join(", "));
 }

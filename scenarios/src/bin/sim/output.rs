@@ -126,7 +126,7 @@ fn details(run: &Run) -> String {
         text += &format!("  rare       {}\n", rare.join("\n             "));
     }
     for (exemption, times) in &run.exemptions {
-        text += &format!("  exempt     {times} × {}\n", exemption.name());
+        text += &format!("  exempt     {times} × {exemption}\n");
     }
     for (why, times) in &run.unsupported {
         text += &format!("  skipped    {times} × {}\n", DESCRIPTIONS.current(why));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jepsen::report::Tally;
 use scenarios::names::DESCRIPTIONS;
+use scenarios::{count_of, exemptions};
 use serde::{Deserialize, Serialize};
 use sim::fault::KINDS;
 
@@ -71,8 +72,12 @@ pub(crate) struct Summary {
     /// Rare events, also those that never happened.
     #[serde(rename = "rare")]
     rare_events: BTreeMap<String, u64>,
-    /// Exemptions that applied.
+    /// How often each exemption applied.
     exemptions: BTreeMap<String, u64>,
+    /// In how many seeds it did.
+    exemption_seeds: BTreeMap<String, u64>,
+    /// In how many seeds each property was inconclusive.
+    inconclusive: BTreeMap<String, u64>,
     /// Faults that the engine doesn't have: why, and how many.
     #[serde(rename = "left_out", skip_serializing_if = "BTreeMap::is_empty")]
     unsupported: BTreeMap<String, u64>,
@@ -104,6 +109,12 @@ impl Summary {
             let mean = self.memory.entry(nth.max(1).ilog10()).or_default();
             mean.sum += mib;
             mean.count += 1;
+        }
+        for name in result.exemptions.keys() {
+            *self.exemption_seeds.entry(name.clone()).or_default() += 1;
+        }
+        for property in &result.inconclusive {
+            *self.inconclusive.entry(property.clone()).or_default() += 1;
         }
         for (all, of_seed) in [
             (&mut self.faults, &result.faults),
@@ -191,9 +202,12 @@ impl Summary {
         if !never.is_empty() {
             println!("  never    {}", never.join("\n           "));
         }
-        if !self.exemptions.is_empty() {
-            println!("  exempt   {}", by_frequency(&self.exemptions, " × ", "\n           "));
+        for (name, times) in &self.exemptions {
+            let seeds = count_of(self.exemption_seeds[name], "seed");
+            let reason = exemptions::reason(name).unwrap_or_default();
+            println!("  exempt   {times} × {name} in {seeds}. {reason}");
         }
+        println!("  inconclusive {}", by_frequency(&self.inconclusive, " × ", ", "));
         for (why, times) in &self.unsupported {
             println!("  skipped  {times} × {}", DESCRIPTIONS.current(why));
         }

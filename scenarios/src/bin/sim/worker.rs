@@ -85,6 +85,9 @@ pub(crate) struct SeedResult {
     /// Exemptions, and how often they applied.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) exemptions: BTreeMap<String, u64>,
+    /// The properties that are inconclusive, by their current names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) inconclusive: Vec<String>,
     /// How long the cluster took to converge after the fault phase.
     #[serde(rename = "whole_s")]
     pub(crate) converged_s: f64,
@@ -218,6 +221,13 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             *faults.entry(fault.kind()).or_default() += 1;
         }
         let unsupported = run.unsupported.iter();
+        let inconclusive = run
+            .results
+            .iter()
+            .filter(|result| matches!(result.verdict, Verdict::Unknown { .. }));
+        let inconclusive = inconclusive
+            .map(|result| PROPERTY_NAMES.current(&result.law).into())
+            .collect();
         let result = SeedResult {
             name: name.into(),
             scenario_name: String::new(),
@@ -230,6 +240,7 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             faults,
             unsupported: unsupported.map(|(why, times)| ((*why).to_owned(), *times)).collect(),
             coverage: run.coverage,
+            inconclusive,
             converged_s: run.converged_after.unwrap_or_default().as_secs_f64(),
             lasted_s: run.lasted.as_secs_f64(),
             spent_s: started.elapsed().as_secs_f64(),
@@ -239,7 +250,7 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             exemptions: run
                 .exemptions
                 .into_iter()
-                .map(|(exemption, times)| (exemption.name().into(), times))
+                .map(|(exemption, times)| (exemption.into(), times))
                 .collect(),
         };
         println!("{}", serde_json::to_string(&result).unwrap_or_default());

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::Cluster;
 use super::fault::{Fault, Target};
+use super::{Cluster, Exemption};
 use crate::engine::{Down, HostId};
 use mistakes::DirectoryCopy;
 use node::ids::{GroupId, MemberId};
@@ -74,7 +74,7 @@ impl Cluster {
     /// Queues a procedure.
     pub(crate) fn queue(&self, name: &'static str, procedure: impl Future<Output = Outcome> + Send + 'static) {
         if self.has_unplanned_loss() {
-            return;
+            return self.exempt(Exemption::ProcedureSkipped);
         }
         self.state().lifecycle.has_begun = true;
         self.state().lifecycle.pending += 1;
@@ -90,7 +90,10 @@ impl Cluster {
                     cluster.note(format_args!("completes a procedure: {name}"));
                     *cluster.state().lifecycle.completed.entry(name).or_default() += 1;
                 }
-                Err(Skipped(reason)) => cluster.note(format_args!("skips a procedure ({name}): {reason}")),
+                Err(Skipped(reason)) => {
+                    cluster.exempt(Exemption::ProcedureSkipped);
+                    cluster.note(format_args!("skips a procedure ({name}): {reason}"));
+                }
             }
             cluster.end_procedure();
         });
