@@ -14,7 +14,7 @@ use super::machine::Machine;
 use super::spans::{Span, SpanKind};
 use super::{Cluster, Level, Rare};
 use crate::engine::HostId;
-use crate::invariant::{Ballot, Observation, Violation, objects_are_reachable};
+use crate::invariant::{Ballot, Observation, Violation, garbage_collection_liveness, objects_are_reachable};
 
 /// How often the cold store is checked, in simulated time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -231,7 +231,7 @@ impl Cluster {
         }
     }
 
-    /// Checks which cluster a node belongs to, and that it has an object store if it needs one.
+    /// Checks which cluster a node belongs to, that it has an object store if it needs one, and that it collects its garbage.
     fn check_node(&self, machine: &Machine, node: &Node) -> Result<(), Violation> {
         // After the loss of every disk, nothing is left to tell a new cluster from a second one.
         if let Some(cluster) = node.status().membership.cluster
@@ -242,7 +242,8 @@ impl Cluster {
         let has_store = machine.state().backend != Some(ColdBackend::None);
         (0..node.groups().count()).try_for_each(|group| {
             let objects = node.groups().view(GroupId(group)).tier_sizes().objects;
-            objects_are_reachable(machine.id, group, objects, has_store)
+            objects_are_reachable(machine.id, group, objects, has_store)?;
+            garbage_collection_liveness(machine.id, group, node.groups().has_unscheduled_garbage(GroupId(group)))
         })
     }
 

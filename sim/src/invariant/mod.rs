@@ -17,6 +17,7 @@
 //! | [`mod@chunk_readability`] | every replica can read every byte that its index references |
 //! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
+//! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
 //! | [`mod@object_reference_integrity`] | every object is referenced, and every referenced object exists, at the end of a run |
 //! | [`unowned_object`] | an ownership claim precedes the first object |
@@ -28,6 +29,7 @@ pub mod chunk_readability;
 pub mod commit_durability;
 pub mod commit_immutability;
 pub mod flush_durability;
+pub mod garbage_collection_liveness;
 pub mod lease_safety;
 pub mod log_term_monotonicity;
 pub mod match_index_accuracy;
@@ -49,6 +51,7 @@ pub use catch_up_before_promotion::catch_up_before_promotion;
 pub use chunk_readability::{chunk_readability, objects_are_reachable};
 pub use commit_durability::{Durable, commit_durability};
 pub use flush_durability::flush_durability;
+pub use garbage_collection_liveness::garbage_collection_liveness;
 pub use lease_safety::{Confirmed, LeaseSafety};
 pub use match_index_accuracy::match_index_accuracy;
 pub use names::RENAMED;
