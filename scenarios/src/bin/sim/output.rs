@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use jepsen::report::{Tally, to_json_with};
+use jepsen::report::{Tally, is_exercised, to_json_with};
 use scenarios::engine::EngineKind;
 use scenarios::names::{DESCRIPTIONS, PROPERTY_NAMES, original_scenario};
 use scenarios::run::Run;
@@ -106,9 +106,8 @@ fn summary(run: &Run) -> String {
     } = Tally::of(&run.history);
     let (writes, reads) = (writes_done + writes_refused + writes_unknown, reads_done + reads_failed);
     // Properties that no call of the run concerns hold trivially: the report lists them apart.
-    let report = run.report();
-    let holding = report.lines().find_map(|line| line.trim_start().strip_prefix("holds "));
-    let holding = holding.map_or(run.results.len(), |names| names.split(" · ").count());
+    let holding = run.results.iter().filter(|result| result.verdict.passes());
+    let holding = holding.filter(|result| is_exercised(&result.law, &run.history)).count();
     format!(
         "  writes {writes}: {writes_done} acknowledged, {writes_refused} rejected, {writes_unknown} indeterminate    \
          reads {reads}: {reads_done} succeeded\n  all {holding} properties hold\n"
