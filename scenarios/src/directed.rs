@@ -72,7 +72,7 @@ impl DirectedTest {
             watch.abort();
         });
         if let Err(halt) = ended {
-            panic!("{halt}; nodes ended: {:?}", cluster.exit_reasons());
+            panic!("{halt}; node exits: {:?}", cluster.exit_reasons());
         }
         assert_eq!(cluster.broken(), None, "an invariant is violated");
     }
@@ -142,7 +142,7 @@ impl TestCluster {
             self.pass_ms(100).await;
         }
         let reasons = self.exit_reasons();
-        panic!("after {seconds} s: {last:?}; nodes ended: {reasons:?}");
+        panic!("after {seconds} s: {last:?}; node exits: {reasons:?}");
     }
 
     /// The simulated S3, if the nodes use the AWS SDK.
@@ -236,6 +236,12 @@ impl TestCluster {
     #[must_use]
     pub fn disk(&self, node: usize) -> SimulatedDisk {
         self.cluster.disk(node)
+    }
+
+    /// `host:port` of a node.
+    #[must_use]
+    pub fn authority(&self, node: usize) -> String {
+        self.cluster.authority(node)
     }
 
     /// Whether a node runs.
@@ -366,7 +372,7 @@ impl TestCluster {
     /// When it has not.
     pub async fn allow_restart(&self, node: usize) {
         let allowed = self.cluster.allow_restart(node as u32 + 1).await;
-        allowed.expect("it has ended for good");
+        allowed.expect("the node has stopped permanently");
     }
 
     async fn read_all(&self, node: usize, stream: &Arc<str>, local: bool) -> Result<Vec<Tag>, Ending> {

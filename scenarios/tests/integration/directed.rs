@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use jepsen::history::{Answer, Append, Ending, Refusal, Stored};
+use net::rt::TcpStream;
 use scenarios::directed::DirectedTest;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn stored(ending: &Ending) -> Option<Stored> {
     match ending {
@@ -350,6 +352,66 @@ fn leaders_are_balanced_over_the_nodes() {
                 assert_eq!(t.led(), [3, 3, 3]);
             });
     }
+}
+
+/// A client that does not read its response keeps a stopping node running. Leader balancing must not give it a group meanwhile. A group
+/// that it gets all the same, as from a node of an earlier version, must be transferred again before it exits.
+#[test]
+fn a_stopping_node_that_a_client_keeps_running_does_not_exit_as_a_leader() {
+    let shape = |shape: &mut Shape| {
+        shape.groups = 3;
+        shape.config.server.drain = Duration::from_secs(60);
+        shape.config.http.stall_timeout = Duration::from_secs(60);
+    };
+    DirectedTest::seed(0x5709).set(shape).run(|t| async move {
+        const STOPPING: usize = 0;
+        let log = t.create("log").await;
+        for _ in 0..4 {
+            let append = Append {
+                len: 256 << 10,
+                ..t.record()
+            };
+            assert_eq!(stored(&t.append(STOPPING, &log, &append).await), Some(Stored::Now));
+        }
+        t.pass_ms(15_000).await;
+        assert_eq!(t.led(), [1, 1, 1]);
+        let mut client = TcpStream::connect(&t.authority(STOPPING))
+            .await
+            .expect("the node listens");
+        let request = b"GET /v1/stream/log?offset=-1 HTTP/1.1\r\nHost: sim\r\n\r\n";
+        client.write_all(request).await.expect("the connection is open");
+        let mut status = [0; 12];
+        client.read_exact(&mut status).await.expect("the response begins");
+        assert_eq!(&status, b"HTTP/1.1 200");
+
+        t.inject(Fault::Stop(t.at(STOPPING)));
+        t.pass_ms(1000).await;
+        for _ in 0..1500 {
+            assert_eq!(t.led()[STOPPING], 0, "it was given a group");
+            t.pass_ms(10).await;
+        }
+
+        let stopping = t.node(STOPPING).expect("the client keeps it running");
+        let group = stopping.groups().status().remove(0);
+        let leader = t.node(t.leader()).expect("the leader runs");
+        leader.groups().transfer_leader(group.group, stopping.member_id()).await;
+        for _ in 0..1000 {
+            if t.led()[STOPPING] > 0 {
+                break;
+            }
+            t.pass_ms(1).await;
+        }
+        assert_eq!(t.leader(), STOPPING, "the transfer failed");
+        t.pass_ms(1000).await;
+        assert!(t.runs(STOPPING));
+        assert_eq!(t.led()[STOPPING], 0, "it kept the group");
+
+        drop(client);
+        // Less than an election timeout: no group can have replaced a leader that exited.
+        t.pass_ms(900).await;
+        assert!(!t.runs(STOPPING), "it still runs without a client");
+        assert_eq!(t.led().iter().sum::<usize>(), 3, "it exited as a leader");
+    });
 }
 
 /// A leader is frozen while answers to its requests are on the way. When it resumes, another node leads. The old answers must not count
