@@ -4,9 +4,9 @@ use sim::cluster::Exemption;
 
 /// The name and the reason of each.
 pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    Exemption::ALL
-        .iter()
-        .map(|exemption| (exemption.name(), exemption.reason()))
+    let of_simulator = Exemption::ALL.iter().map(|it| (it.name(), it.reason()));
+    let of_checkers = jepsen::exemption::Exemption::ALL.iter();
+    of_simulator.chain(of_checkers.map(|it| (it.name(), it.reason())))
 }
 
 /// The reason for the exemption with this name.

@@ -10,10 +10,11 @@ use std::time::Duration;
 use jepsen::checker::{
     PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
 };
+use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
 use jepsen::verdict::{self, CheckResult, Property, Verdict};
 use jepsen::workload::RunState;
-use sim::cluster::{Cluster, Exemption};
+use sim::cluster::{Cluster, Exemption, SpanKind};
 use sim::engine::{Halt, Trace};
 use sim::fault::Fault;
 use sim::log_capture::{LogCapture, capture_logs};
@@ -109,6 +110,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         .broken_at_ns()
         .or(record.failure.as_ref().map(|failure| failure.at_ns))
         .or(ended.is_err().then(|| control.now_ns()));
+    let context = context_of(&cluster, &record);
     let mut run = Run {
         name: scenario.name,
         seed,
@@ -121,7 +123,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
             &cluster,
             scenario.name,
             scenario.properties,
-            &history,
+            (&history, &context),
             coverage,
             &record,
             ended,
@@ -147,6 +149,9 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         logged: logs.all(),
         steps: control.steps(),
     };
+    let of_checkers = context.exemptions().into_iter();
+    run.exemptions
+        .extend(of_checkers.map(|(exemption, times)| (exemption.name(), times)));
     drop((record, cluster, control, simulation));
     let has_leaked = !freed();
     if has_leaked && suspends {
@@ -168,6 +173,20 @@ fn count_failures_during_faults(cluster: &Cluster, history: &History, faults_ns:
         let overlaps = event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
         cluster.exempt_if(has_failed && overlaps, Exemption::FailureDuringFaults);
     }
+}
+
+/// The time of the first fault or procedure, or else the end of the fault phase.
+fn healthy_until_ns(record: &Record) -> u64 {
+    record.first_fault_ns.unwrap_or(record.faults_to_ns)
+}
+
+/// What the checkers need to know to apply their exemptions only where they have a cause.
+fn context_of(cluster: &Cluster, record: &Record) -> Context {
+    let spans = cluster.spans().into_iter();
+    let leaderships = spans.filter(|span| matches!(span.what, SpanKind::Leads { .. }));
+    Context::default()
+        .with_first_fault(healthy_until_ns(record))
+        .with_leader_changes(leaderships.map(|span| span.from_ns))
 }
 
 fn fault_phase_ns(record: &Record) -> Range<u64> {
@@ -210,7 +229,7 @@ fn check(
     cluster: &Cluster,
     name: &str,
     mut properties: Vec<Property>,
-    history: &History,
+    (history, context): (&History, &Context),
     coverage: Coverage,
     record: &Record,
     ended: Result<(), Halt>,
@@ -223,14 +242,14 @@ fn check(
         properties = vec![minimum_activity::PROPERTY];
     }
     results.extend(record.one_history.check());
-    let healthy_until_ns = record.first_fault_ns.unwrap_or(record.faults_to_ns);
+
     results.push(CheckResult {
         law: availability_without_faults::NAME.into(),
-        verdict: availability_without_faults::check(history, healthy_until_ns),
+        verdict: availability_without_faults::check_in(history, healthy_until_ns(record), context),
     });
     match cluster.rollbacks().first() {
-        None => results.extend(verdict::check(&properties, history)),
-        Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history)),
+        None => results.extend(verdict::check_in(&properties, history, context)),
+        Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history, context)),
     }
     let at = match ended {
         Ok(()) => results.len(),
@@ -241,7 +260,13 @@ fn check(
 }
 
 /// Checks a history in which acknowledged writes may have been lost at this time. From then on the [ledger](crate::ledger) checks the data.
-fn check_until(cluster: &Cluster, rollback_ns: u64, properties: Vec<Property>, history: &History) -> Vec<CheckResult> {
+fn check_until(
+    cluster: &Cluster,
+    rollback_ns: u64,
+    properties: Vec<Property>,
+    history: &History,
+    context: &Context,
+) -> Vec<CheckResult> {
     let is_of_whole_run = |property: &Property| property.name == minimum_activity::PROPERTY.name;
     let (whole, mut before): (Vec<_>, Vec<_>) = properties.into_iter().partition(is_of_whole_run);
     let is_answered = |property: &mut Property| property.name == availability_after_recovery::PROPERTY.name;
@@ -258,14 +283,14 @@ fn check_until(cluster: &Cluster, rollback_ns: u64, properties: Vec<Property>, h
             event.ending = Ending::Unknown("the cluster was rolled back".into());
         }
     }
-    let mut results = verdict::check(&before, &earlier);
+    let mut results = verdict::check_in(&before, &earlier, context);
     let is_unread = |result: &mut CheckResult| {
         result.law == append_durability::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
     };
     for _ in results.extract_if(.., is_unread) {
         cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
     }
-    results.extend(verdict::check(&whole, history));
+    results.extend(verdict::check_in(&whole, history, context));
     results
 }
 
