@@ -3,7 +3,8 @@
 
 use jepsen::names::Aliases;
 
-use crate::exploratory::BESIDE_ROCKS;
+/// The end of the name of any scenario in which RocksDB runs beside the index of each node. It needs the feature `rocks`.
+pub const BESIDE_ROCKS: &str = "-rocks";
 
 /// The scenarios that were renamed.
 pub const SCENARIO_NAMES: Aliases = Aliases::new(&[

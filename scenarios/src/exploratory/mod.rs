@@ -2,6 +2,7 @@
 
 use net::rng::RngSource;
 
+pub use crate::names::BESIDE_ROCKS;
 use crate::scenario::Scenario;
 
 mod access_control;
@@ -43,9 +44,6 @@ mod unreliable_network;
 
 /// The end of the names of scenarios in which nodes use the AWS SDK. They need the feature `sdk`.
 pub const OVER_SDK: &str = "-sdk";
-
-/// The end of the name of any scenario in which RocksDB runs beside the index of each node. It needs the feature `rocks`.
-pub const BESIDE_ROCKS: &str = "-rocks";
 
 /// A scenario in the list.
 #[derive(Clone, Copy)]
