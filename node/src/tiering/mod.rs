@@ -14,6 +14,8 @@ mod error;
 mod garbage_collector;
 mod local_space;
 mod packing;
+#[cfg(test)]
+mod tests;
 mod worker;
 
 #[cfg(test)]
