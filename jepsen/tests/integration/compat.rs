@@ -127,6 +127,27 @@ mod names {
     }
 
     #[test]
+    fn renamed_properties_and_client_kinds_keep_their_original_names() {
+        use checker::{answers_as_documented, forgets_as_agreed, healthy_servers_answer, readers_keep_up};
+        for (original, current, property) in [
+            (
+                "answers-as-documented",
+                "api-conformance",
+                answers_as_documented::PROPERTY,
+            ),
+            ("forgets-as-agreed", "retention-enforced", forgets_as_agreed::PROPERTY),
+        ] {
+            assert_eq!((property.name, &*property.to_string()), (original, current));
+            assert_eq!([original, current].map(|name| law(name).unwrap().name), [original; 2]);
+            assert_eq!(judge(&[property], &history())[0].law, original);
+        }
+        assert_eq!(readers_keep_up::PROPERTY.name, "readers-keep-up");
+        assert_eq!(healthy_servers_answer::NAME, "healthy-servers-answer");
+        assert_eq!(jepsen::workload::sole_users(1).kind, Kind::SoleUsers);
+        assert_eq!(Kind::SoleUsers.name(), "sole-users");
+    }
+
+    #[test]
     fn a_history_is_split_by_stream() {
         let history = history();
         let Moment { ns, order } = history.events[0].invoked;
