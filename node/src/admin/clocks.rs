@@ -5,16 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::ids::{GroupId, MemberId};
-use crate::service::Service;
-
-/// Kind of the peer call that asks for the wall clock. The answer is Unix milliseconds as 8 bytes, big-endian; older versions
-/// answer that they do not know the call.
-pub(crate) const CLOCK: u8 = 0x41;
+use crate::{peer::Message, service::Service};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// The answer to [`CLOCK`].
+    /// The response to [`Message::Clock`].
     pub(crate) fn encode_clock(&self) -> Vec<Bytes> {
         vec![Bytes::copy_from_slice(&self.groups.wall_clock_ms().to_be_bytes())]
     }
@@ -25,7 +21,7 @@ impl Service {
         let asked = self.groups.wall_clock_ms();
         let answer = self
             .peers
-            .call_urgent(peer, CLOCK, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
+            .request(peer, Message::Clock, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
             .await;
         let answered = self.groups.wall_clock_ms();
         let theirs = u64::from_be_bytes(answer.ok()?[..].try_into().ok()?);

@@ -27,7 +27,7 @@ const ROUND: Duration = Duration::from_millis(250);
 const ROUTE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Why a group cannot be initialised. Each implementation of [`GroupBootstrap`] has its own errors.
-pub type GroupError = String; // TRANSITIONAL
+pub type GroupError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The Raft groups, as the bootstrap sees them.
 pub trait GroupBootstrap: Send + Sync {

@@ -15,11 +15,7 @@ pub use super::startup::Denied;
 use super::startup::{Data, Responses, Step};
 use super::{ClusterMembership, join::refusal, starts};
 use crate::ids::GroupId;
-use crate::peer::Peers;
-
-/// The request to confirm that a healthy quorum has every group without the sender. It has no payload, and any response but an error
-/// is the confirmation.
-pub(crate) const CONFIRM_QUORUM: u8 = 0x4a;
+use crate::peer::{Message, Peers};
 
 /// How long a peer may take to collect the reports of all members.
 const CONFIRM_DEADLINE: Duration = Duration::from_secs(8);
@@ -80,7 +76,7 @@ impl ClusterMembership {
         let ask = |member| {
             Box::pin(async move {
                 let response = peers
-                    .call(member, CONFIRM_QUORUM, GroupId(0), Vec::new(), CONFIRM_DEADLINE)
+                    .request(member, Message::ConfirmQuorum, GroupId(0), Vec::new(), CONFIRM_DEADLINE)
                     .await;
                 response.map_err(|error| format!("node {}: {error}", member.node()))
             })

@@ -37,11 +37,15 @@ const GROUPS: u32 = 3;
 struct Groups(Arc<Mutex<BTreeMap<GroupId, BTreeMap<MemberId, String>>>>);
 
 impl GroupBootstrap for Groups {
-    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, String>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, super::GroupError>> {
         async move { Ok(self.0.lock().unwrap().contains_key(&group)) }.boxed()
     }
 
-    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), String>> {
+    fn initialise(
+        &self,
+        group: GroupId,
+        members: BTreeMap<MemberId, String>,
+    ) -> BoxFuture<'_, Result<(), super::GroupError>> {
         async move {
             let before = self.0.lock().unwrap().insert(group, members);
             assert_eq!(before, None, "group {group} is initialised twice");

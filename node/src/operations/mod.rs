@@ -33,7 +33,7 @@ use net::serve::Shutdown;
 pub use crate::cluster::roster::{OperationState, Order, OrderError};
 pub use error::{Duty, Infeasible, OrderRefused, RosterError};
 pub use health::ClusterHealth;
-pub(crate) use health::{HEALTH, answer_health};
+pub(crate) use health::answer_health;
 pub use restarts::{RestartCheck, RestartCheckError};
 use store::RosterStore;
 pub(crate) use store::replacement_of;

@@ -10,11 +10,13 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
 
-use super::{backup_of, is_ahead};
+use super::{RecoveryError, backup_of, is_ahead};
 use crate::ids::{GroupId, MemberId};
 use crate::{
-    backup::restore::{BackupReader, FilledGroups, last_object_term, reconcile_and_report, replay_in_term},
-    cluster::{ClusterMembership, GroupBootstrap, PendingRecovery, roster::Roster},
+    backup::restore::{
+        BackupReader, FilledGroups, RestoreError, last_object_term, reconcile_and_report, replay_as_leader,
+    },
+    cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster},
     objects::{Store, is_taken_over},
     operations::replacement_of,
     replication::{Groups, Restoration},
@@ -33,11 +35,11 @@ pub(crate) struct RecoveringBootstrap {
 }
 
 impl GroupBootstrap for RecoveringBootstrap {
-    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, String>> {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, GroupError>> {
         Box::pin(std::future::ready(Ok(self.groups.is_only_member(group))))
     }
 
-    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), String>> {
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>> {
         Box::pin(async move {
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
@@ -45,14 +47,14 @@ impl GroupBootstrap for RecoveringBootstrap {
             }
             match filled.as_mut().and_then(|filled| filled.remove(&group)) {
                 Some(restoration) => Ok(restoration.members(members).await?),
-                None => Err("the group has been recovered already".into()),
+                None => Err(RestoreError::AlreadyInitialized { group }.into()),
             }
         })
     }
 }
 
 impl RecoveringBootstrap {
-    async fn commit_all(&self) -> Result<FilledGroups, String> {
+    async fn commit_all(&self) -> Result<FilledGroups, GroupError> {
         let (groups, backup) = (&self.groups, self.backup().await?);
         let mut filled = FilledGroups::new();
         for group in groups.ids().filter(|group| !groups.is_only_member(*group)) {
@@ -69,7 +71,7 @@ impl RecoveringBootstrap {
     }
 
     /// The backup, if there is an S3 bucket. The recovery must have taken that over.
-    async fn backup(&self) -> Result<Option<Arc<BackupReader>>, String> {
+    async fn backup(&self) -> Result<Option<Arc<BackupReader>>, GroupError> {
         let Some((store, cluster)) = self.store.as_ref().and_then(|store| Some((store, store.cluster()?))) else {
             return Ok(None);
         };
@@ -77,23 +79,20 @@ impl RecoveringBootstrap {
         if let Some((generation, owner)) = store.owner(cluster).await?
             && (generation == 0 || is_taken_over(generation, &owner, is_ours))
         {
-            return Err(
-                "the recovery has not taken over the S3 bucket: run `holdfast recover` again with this configuration"
-                    .into(),
-            );
+            return Err(RecoveryError::BucketNotClaimed.into());
         }
-        BackupReader::of(store, cluster).await.map(Some)
+        Ok(Some(BackupReader::open(store, cluster).await?))
     }
 
     /// Commits the log of a group, or its backup if that is more recent.
-    async fn commit(&self, group: GroupId, backup: Option<&Arc<BackupReader>>) -> Result<Restoration, String> {
+    async fn commit(&self, group: GroupId, backup: Option<&Arc<BackupReader>>) -> Result<Restoration, GroupError> {
         let groups = &self.groups;
         let mut term = groups.highest_term(group) + 1;
         if let Some((store, backup)) = self.store.as_ref().zip(backup) {
             term = term.max(last_object_term(store, group).await? + 1);
             let end = backup_of(backup, group, self.pending.backup_generation).await?;
             if let Some(end) = end.filter(|end| is_ahead(end, groups.last_entry(group))) {
-                return replay_in_term(groups, backup, group, term.max(end.term + 1)).await;
+                return Ok(replay_as_leader(groups, backup, group, term.max(end.term + 1)).await?);
             }
         }
         let mut restoration = groups.restoration_after_log(group, term);
@@ -102,14 +101,10 @@ impl RecoveringBootstrap {
     }
 
     /// Replaces the roster by one with only the survivor. A cluster without a stored roster derives that from the identity.
-    async fn replace_roster(&self, filled: &mut FilledGroups) -> Result<(), String> {
+    async fn replace_roster(&self, filled: &mut FilledGroups) -> Result<(), GroupError> {
         let stream = StreamName::roster();
         let group = group_of(&stream, self.groups.count());
-        let row = self
-            .groups
-            .view(group)
-            .row(&stream)
-            .map_err(|error| error.to_string())?;
+        let row = self.groups.view(group).row(&stream)?;
         let (Some(row), Some(record), Some(restoration)) =
             (row, self.membership.bootstrap_record(), filled.get_mut(&group))
         else {
@@ -119,7 +114,7 @@ impl RecoveringBootstrap {
             former: self.pending.former.clone(),
             ..Roster::of_bootstrap(&record)
         };
-        for command in replacement_of(&row, roster).map_err(|error| error.to_string())? {
+        for command in replacement_of(&row, roster)? {
             restoration.add_command(&command);
         }
         Ok(restoration.wait_applied_all().await?)

@@ -81,6 +81,18 @@ pub enum RecoveryError {
         /// That of the newest backup.
         later: u64,
     },
+    /// The S3 bucket is not that of the cluster.
+    #[error(
+        "cluster {cluster} not found in the S3 bucket; correct `s3.bucket`, `s3.prefix` or `s3.endpoint`, or remove `cold.backend` if \
+         the cluster never used an S3 bucket"
+    )]
+    ClusterNotInBucket {
+        /// The cluster.
+        cluster: UniqueId,
+    },
+    /// The node was started with an S3 bucket that the recovery was not prepared with.
+    #[error("the recovery has not taken over the S3 bucket; run `holdfast recover` again with this configuration")]
+    BucketNotClaimed,
     /// The S3 bucket cannot be taken over.
     #[error(transparent)]
     Bucket(#[from] RestoreError),
@@ -168,13 +180,9 @@ pub async fn prepare(
             groups: membership.groups(),
             at_ms: site.now_ms,
         };
-        if !store
-            .claim_generation(cluster.0, count, &owner)
-            .await
-            .map_err(RestoreError::Store)?
-        {
-            let text = format!("another node has just begun to restore or recover cluster {cluster}: only one may");
-            return Err(RestoreError::Store(text).into());
+        let claimed = store.claim_generation(cluster.0, count, &owner).await;
+        if !claimed.map_err(RestoreError::from)? {
+            return Err(RestoreError::Contended { cluster }.into());
         }
     }
     let recovered = membership.recover(Restore { count, origin }, own_generation).await;
@@ -197,9 +205,9 @@ fn own_generation(membership: &ClusterMembership, bucket: Option<&Bucket>) -> u6
 }
 
 /// The end of a group's backup, if that is of this generation.
-async fn backup_of(backup: &BackupReader, group: GroupId, generation: u64) -> Result<Option<GroupFound>, String> {
+async fn backup_of(backup: &BackupReader, group: GroupId, generation: u64) -> Result<Option<GroupFound>, RestoreError> {
     match backup.generation(group) == Some(generation) {
-        true => backup.end(group).await,
+        true => backup.group_end(group).await,
         false => Ok(None),
     }
 }
@@ -210,14 +218,10 @@ fn is_ahead(backup: &GroupFound, last: Option<EntryId>) -> bool {
 }
 
 impl Bucket {
-    async fn open(store: Store, cluster: UniqueId) -> Result<Self, RestoreError> {
+    async fn open(store: Store, cluster: UniqueId) -> Result<Self, RecoveryError> {
         store.set_cluster(cluster.0);
-        let Some((last_generation, owner)) = store.owner(cluster.0).await.map_err(RestoreError::Store)? else {
-            return Err(RestoreError::Config(format!(
-                "the S3 bucket holds nothing of cluster {cluster}: correct `s3.bucket`, `s3.prefix` or `s3.endpoint`, or remove \
-                 `cold.backend` if the cluster never used a bucket"
-            )));
-        };
+        let owner = store.owner(cluster.0).await.map_err(RestoreError::from)?;
+        let (last_generation, owner) = owner.ok_or(RecoveryError::ClusterNotInBucket { cluster })?;
         let store = Arc::new(store);
         Ok(Self {
             store,
@@ -228,15 +232,13 @@ impl Bucket {
 
     /// The ends of the backups of this generation.
     async fn backups(&self, cluster: UniqueId, groups: u32, own: u64) -> Result<Vec<GroupFound>, RecoveryError> {
-        let backup = BackupReader::of(&self.store, cluster.0)
-            .await
-            .map_err(RestoreError::Store)?;
+        let backup = BackupReader::open(&self.store, cluster.0).await?;
         let mut ends = Vec::new();
         for group in GroupId::all(groups) {
             if let Some(later) = backup.generation(group).filter(|generation| *generation > own) {
                 return Err(RecoveryError::Superseded { own, later });
             }
-            ends.extend(backup_of(&backup, group, own).await.map_err(RestoreError::Store)?);
+            ends.extend(backup_of(&backup, group, own).await?);
         }
         Ok(ends)
     }

@@ -29,7 +29,7 @@ use crate::{
     admin::connections::ConnectionCounts,
     config,
     http::Http,
-    peer::{self, Handler, NotExecuted, Reply},
+    peer::{self, Handler, Message, NotExecuted, Reply},
     replication::RepairSource,
 };
 use connection::Connections;
@@ -147,17 +147,20 @@ impl StagedHandler {
 
 impl Handler for StagedHandler {
     fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
-        if RepairSource::handles(kind) {
-            let repairs = self.repairs.clone();
-            return Box::pin(async move { repairs.handle(group, payload).await.map_err(NotExecuted) });
-        }
-        match self.started.get() {
-            Some(requests) => requests.handle(from, kind, group, payload),
-            None => Box::pin(async {
-                Err(NotExecuted(
-                    "this node is starting and still repairing its journal".into(),
-                ))
-            }),
+        let rejected = |error| -> Reply { Box::pin(async { Err(error) }) };
+        match (Message::try_from(kind), self.started.get()) {
+            (Ok(Message::Repair), _) => {
+                let repairs = self.repairs.clone();
+                Box::pin(async move { repairs.respond(group, payload).await })
+            }
+            (_, None) => rejected(NotExecuted(
+                "this node is starting and still repairing its journal".into(),
+            )),
+            (Ok(message), Some(requests)) => requests.respond(from, message, group, payload),
+            (Err(unknown), Some(_)) => {
+                tracing::debug!(from = from.0, kind, "received a peer request of an unknown kind");
+                rejected(unknown)
+            }
         }
     }
 }

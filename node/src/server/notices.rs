@@ -17,11 +17,8 @@ use futures_util::future::join_all;
 use net::rt::{Instant, Mutex, MutexGuard};
 
 use crate::ids::{GroupId, MemberId};
-use crate::peer::{NotExecuted, PeerState, Peers};
+use crate::peer::{Message, NotExecuted, PeerState, Peers};
 use crate::replication::{DiskState, Unavailable};
-
-/// The kind of request that carries a notice.
-pub(crate) const NOTICE: u8 = 0x42;
 
 const VERSION: u8 = 1;
 
@@ -110,7 +107,9 @@ impl Notices {
     /// Sends this node's notice to all others, and notes their answers.
     pub(crate) async fn send(&self, peers: &Peers) {
         let telling = peers.known().into_keys().map(|node| async move {
-            let answer = peers.call_urgent(node, NOTICE, GroupId(0), self.encode(), ANSWER).await;
+            let answer = peers
+                .request(node, Message::Notice, GroupId(0), self.encode(), ANSWER)
+                .await;
             // A node that doesn't answer is unreachable, or of an earlier version.
             if let Some(flags) = answer.ok().and_then(|answer| decode(&answer).ok()) {
                 self.note(node, flags);

@@ -4,19 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{
-    lifecycle::Lifecycle,
-    notices::NOTICE,
-    usage_exchange::{self, USAGE},
-};
-use crate::ids::{GroupId, MemberId};
+use super::{lifecycle::Lifecycle, usage_exchange};
 use crate::{
-    admin::clocks::CLOCK,
-    cluster::refill::CONFIRM_QUORUM,
-    operations::{HEALTH, Operations, answer_health},
-    peer::{Handler, NotExecuted, Reply},
-    replication::is_raft,
-    service::{Service, error::UNKNOWN_KIND, leaders::READ_INDEX, scrub::SCRUB, write::FORWARD},
+    ids::{GroupId, MemberId},
+    operations::{Operations, answer_health},
+    peer::{Message, NotExecuted, Reply},
+    service::Service,
 };
 
 /// Hands the requests of other nodes to the part they are for.
@@ -26,35 +19,34 @@ pub(super) struct PeerRequests {
     pub(super) lifecycle: Arc<Lifecycle>,
 }
 
-impl Handler for PeerRequests {
-    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
+impl PeerRequests {
+    pub(super) fn respond(&self, from: MemberId, message: Message, group: GroupId, payload: Bytes) -> Reply {
         let (service, lifecycle) = (self.service.clone(), self.lifecycle.clone());
         let operations = self.operations.clone();
         Box::pin(async move {
             if group.0 >= service.groups.count() {
                 return Err(NotExecuted(format!("group {group} not found on this node")));
             }
-            match kind {
-                FORWARD => service.writer.answer_forward(group, payload).await,
-                CLOCK => Ok(service.encode_clock()),
-                USAGE => usage_exchange::answer(&service, from, &payload),
-                NOTICE => lifecycle.notices.answer(from, &payload),
-                READ_INDEX => service.leaders.answer_read_index(group).await,
-                HEALTH => answer_health(&service, &payload).await,
-                SCRUB => service.scrubs.answer(&payload),
-                CONFIRM_QUORUM => {
-                    let confirmed = operations.confirm_quorum_without(from).await;
-                    confirmed
-                        .map(|()| Vec::new())
-                        .map_err(|error| NotExecuted(error.to_string()))
-                }
-                raft if is_raft(raft) => service.groups.handle(raft, group, payload).await.map_err(NotExecuted),
-                unknown => {
-                    tracing::debug!(from = from.0, kind = unknown, "a peer asked for something unknown");
-                    Err(NotExecuted(format!(
-                        "requests of kind {unknown} {UNKNOWN_KIND}: run the same version everywhere"
-                    )))
-                }
+            match message {
+                Message::Forward => service.writer.answer_forward(group, payload).await,
+                Message::Clock => Ok(service.encode_clock()),
+                Message::Usage => usage_exchange::answer(&service, from, &payload),
+                Message::Notice => lifecycle.notices.answer(from, &payload),
+                Message::ReadIndex => service.leaders.answer_read_index(group).await,
+                Message::Health => answer_health(&service, &payload).await,
+                Message::Scrub => service.scrubs.answer(&payload),
+                Message::ConfirmQuorum => match operations.confirm_quorum_without(from).await {
+                    Ok(()) => Ok(Vec::new()),
+                    Err(error) => Err(NotExecuted(error.to_string())),
+                },
+                Message::AppendEntries
+                | Message::Vote
+                | Message::PreVote
+                | Message::TransferLeader
+                | Message::Compare
+                | Message::SnapshotPiece
+                | Message::SnapshotOffer => service.groups.respond(message, group, payload).await,
+                Message::Repair => unreachable!("`StagedHandler` serves repairs"),
             }
         })
     }

@@ -75,7 +75,7 @@ pub(super) async fn shutdown(service: &Service, listener: &Listener, lifecycle: 
 
 /// Waits until the node must stop, and returns the reason.
 pub(super) async fn fatal(service: &Service, operations: &Operations, lifecycle: &Lifecycle) -> Ending {
-    let failed = async { Ending::from(FatalError::Replication(service.groups.fatal().await.to_string())) };
+    let failed = async { Ending::from(FatalError::Replication(service.groups.fatal().await)) };
     let asked = async {
         operations.must_restart().await;
         Ending::from(RestartReason::RollingRestart)

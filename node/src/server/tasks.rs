@@ -128,7 +128,7 @@ async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
 async fn watch_owner(service: Arc<Service>, lifecycle: Arc<Lifecycle>, store: Arc<Store>) {
     let every = objects::heartbeat_every(service.config.cold.record_every);
     let may_be_ours = |data| service.membership.awaits_roster() || service.membership.is_member_directory(data);
-    let because = objects::wait_for_new_owner(store, every, may_be_ours).await.to_string();
+    let because = objects::wait_for_new_owner(store, every, may_be_ours).await;
     tracing::error!(because, "the cluster was restored elsewhere");
     lifecycle.end(FatalError::TakenOver(because));
 }

@@ -14,12 +14,9 @@ use net::rt::{self, Instant};
 use crate::ids::{GroupId, MemberId};
 use crate::{
     access::{Account, Usage},
-    peer::NotExecuted,
+    peer::{Message, NotExecuted},
     service::Service,
 };
-
-/// The kind of request that carries usage.
-pub(crate) const USAGE: u8 = 0x43;
 
 const VERSION: u8 = 1;
 
@@ -64,7 +61,7 @@ pub(super) async fn tell(service: Arc<Service>) {
         let telling = peers.known().into_keys().map(|node| {
             let message = message.to_vec();
             // A node that doesn't answer allows too much for a while.
-            async move { drop(peers.call_urgent(node, USAGE, GroupId(0), message, ANSWER).await) }
+            async move { drop(peers.request(node, Message::Usage, GroupId(0), message, ANSWER).await) }
         });
         join_all(telling).await;
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::context::Context;
 use crate::{
-    admin_api::{Accepted, Acknowledged, Checked, Order},
+    admin_api::{Accepted, Acknowledged, Checked, ClusterScrub, Order},
     http::{
         body,
         connection::ConnectionInfo,
@@ -52,7 +52,7 @@ pub(super) async fn cluster(
             let start = head.method == Method::POST;
             let nodes = cx.node.scrubs.of_cluster(start).await;
             let status = if start { StatusCode::ACCEPTED } else { StatusCode::OK };
-            return Ok(response::json(status, &json!({ "nodes": nodes })));
+            return Ok(response::json(status, &json!(ClusterScrub { nodes })));
         }
         ClusterPath::SetState(number, state) => {
             operations.set_state(number, state).await.map_err(refused)?;

@@ -14,7 +14,7 @@ mod survey;
 mod tests;
 mod verdict;
 
-pub(crate) use survey::{HEALTH, answer_health};
+pub(crate) use survey::answer_health;
 pub use verdict::ClusterHealth;
 
 use super::{Operations, error::QuorumError};

@@ -15,14 +15,10 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::DiskCondition,
-    peer::{NotExecuted, PeerErrorKind},
+    peer::{Message, NotExecuted},
     replication::Leader,
-    service::{Service, error::is_unknown_kind},
+    service::Service,
 };
-
-/// Kind of the peer request for a [`MemberReport`]. Both are JSON, so that fields can be added. An empty request probes the link, and
-/// has an empty response.
-pub(crate) const HEALTH: u8 = 0x48;
 
 /// How long the leaders have to confirm their leadership. Longer than a transfer takes.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -39,6 +35,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two queries for the log of a member of an earlier version.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The request for a [`MemberReport`]. Both are JSON, so that fields can be added.
 #[derive(Debug, Serialize, Deserialize)]
 struct Request {
     /// For each group, how many entries are committed. `None`: no leader has confirmed that.
@@ -165,15 +162,15 @@ async fn fetch_report(service: &Service, member: MemberId, request: &Request) ->
     let payload = vec![serde_json::to_vec(request).ok()?.into()];
     let response = service
         .peers
-        .call_urgent(member, HEALTH, GroupId(0), payload, REPORT_TIMEOUT);
+        .request(member, Message::Health, GroupId(0), payload, REPORT_TIMEOUT);
     match response.await {
         Ok(report) => serde_json::from_slice(&report).ok(),
-        Err(error) if is_unknown_kind(&error) => Some(report_of_earlier_version(service, member, request).await),
+        Err(error) if error.is_unknown_kind() => Some(report_of_earlier_version(service, member, request).await),
         Err(_) => None,
     }
 }
 
-/// What can be learned of a member that does not know [`HEALTH`]: where its logs end.
+/// What can be learned of a member that does not know [`Message::Health`]: where its logs end.
 async fn report_of_earlier_version(service: &Service, member: MemberId, request: &Request) -> MemberReport {
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let replica = async |group: GroupId, committed: Option<u64>| loop {
@@ -196,7 +193,7 @@ async fn report_of_earlier_version(service: &Service, member: MemberId, request:
     }
 }
 
-/// Responds to [`HEALTH`].
+/// Responds to [`Message::Health`].
 ///
 /// # Errors
 /// If the request is malformed.
@@ -271,10 +268,10 @@ async fn unreachable_peers(service: &Service) -> BTreeSet<MemberId> {
     let probe = async |member: MemberId| {
         let response = service
             .peers
-            .call_urgent(member, HEALTH, GroupId(0), Vec::new(), PROBE_TIMEOUT);
+            .request(member, Message::Health, GroupId(0), Vec::new(), PROBE_TIMEOUT);
         let error = response.await.err()?;
         // A rejection, as by an earlier version, is a response too.
-        (!matches!(error.kind, PeerErrorKind::NotExecuted(_))).then_some(member)
+        (!error.is_rejection()).then_some(member)
     };
     let probes = join_all(service.peers.known().into_keys().map(probe)).await;
     probes.into_iter().flatten().collect()
