@@ -68,13 +68,6 @@ impl ConnectError {
     }
 }
 
-// TRANSITIONAL
-impl From<ConnectError> for String {
-    fn from(error: ConnectError) -> Self {
-        error.to_string()
-    }
-}
-
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct PeerError {

@@ -83,18 +83,6 @@ pub(crate) enum InitializeError {
     Group(#[from] GroupError),
 }
 
-// TRANSITIONAL
-macro_rules! into_string {
-    ($($error:ty),*) => {$(
-        impl From<$error> for String {
-            fn from(error: $error) -> Self {
-                error.to_string()
-            }
-        }
-    )*};
-}
-into_string!(GroupError, ReadIndexError, InitializeError);
-
 /// Why the groups cannot be started. The text says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {

@@ -87,4 +87,3 @@ pub(crate) use survey::{LogEnd, survey_logs};
 pub use suspects::IntegrityStatus;
 pub use tail_cache::TailCache;
 pub use transport::Transport;
-pub use transport::wire::is_raft; // TRANSITIONAL

@@ -32,10 +32,4 @@ impl Groups {
         checked.map_err(|contradiction| RequestError::from(self.stop_for_good(contradiction)))?;
         Ok(group.handle(message, payload).await?)
     }
-
-    /// TRANSITIONAL
-    pub async fn handle(&self, kind: u8, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, String> {
-        let message = Message::try_from(kind).map_err(|error| error.0)?;
-        self.respond(message, group, payload).await.map_err(|error| error.0)
-    }
 }

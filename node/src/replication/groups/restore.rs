@@ -85,13 +85,6 @@ impl From<ReceiveError> for ReplayError {
     }
 }
 
-// TRANSITIONAL
-impl From<ReplayError> for String {
-    fn from(error: ReplayError) -> Self {
-        error.to_string()
-    }
-}
-
 /// A group that is being restored.
 pub struct Restoration {
     group: Arc<Group>,

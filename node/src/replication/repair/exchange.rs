@@ -123,17 +123,6 @@ fn take_verified(wanted: &[Wanted], response: &Bytes, copies: &mut [Option<Bytes
 pub struct RepairSource(pub(in crate::replication) Arc<Repairer>);
 
 impl RepairSource {
-    /// TRANSITIONAL
-    pub async fn handle(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, String> {
-        self.respond(group, payload).await.map_err(|error| error.0)
-    }
-
-    /// TRANSITIONAL
-    #[must_use]
-    pub fn handles(kind: u8) -> bool {
-        kind == Message::Repair.kind()
-    }
-
     /// Responds with the copies that this node can read. It never waits for a repair of its own: two nodes would wait for each other.
     ///
     /// # Errors

@@ -28,11 +28,6 @@ const VERSION: u8 = 1;
 /// Most heads are shorter than this: a vector that starts empty would be allocated three times.
 const SHORT: usize = 64;
 
-/// TRANSITIONAL
-pub fn is_raft(kind: u8) -> bool {
-    matches!(kind, 1..=5 | 0x81 | 0x82)
-}
-
 /// AppendEntries of openraft.
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
 /// The answer to it.
