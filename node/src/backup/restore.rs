@@ -26,7 +26,6 @@ use storage::cold::ColdStore;
 use storage::disk::Disk;
 
 use crate::config::Config;
-use crate::ids::GroupId;
 use crate::objects::{HEARTBEATS_MISSED, Options, Owner, Store};
 use crate::{
     cluster::{ClusterMembership, IdentityError, MembershipSettings, Mismatch},
@@ -42,17 +41,6 @@ pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// The longest pause between two checks for a heartbeat.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-
-// TRANSITIONAL
-#[allow(dead_code)]
-pub(crate) async fn replay_in_term(
-    groups: &crate::replication::Groups,
-    backup: &Arc<BackupReader>,
-    group: GroupId,
-    term: u64,
-) -> Result<crate::replication::Restoration, String> {
-    Ok(replay_as_leader(groups, backup, group, term).await?)
-}
 
 /// Receives progress reports.
 pub trait Progress: Send {

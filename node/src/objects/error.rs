@@ -45,10 +45,3 @@ impl StoreError {
         }
     }
 }
-
-// TRANSITIONAL
-impl From<StoreError> for String {
-    fn from(error: StoreError) -> Self {
-        error.to_string()
-    }
-}

@@ -6,7 +6,7 @@ use crate::cluster::{BootstrapError, IdentityError};
 use crate::identity::UniqueId;
 use crate::ids::{GroupId, NodeId};
 use crate::objects::{ColdReadError, StoreError};
-use crate::replication::StartError;
+use crate::replication::{ReplayError, StartError};
 
 /// Why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -115,8 +115,8 @@ pub enum RestoreError {
     #[error("cannot use the scratch directory: {0}")]
     Scratch(#[source] Box<StartError>),
     /// A group rejected its backup, or failed.
-    #[error("{0}")]
-    Replay(Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
     /// The index of the restored groups cannot be read.
     #[error("cannot read the restored groups: {0}")]
     Index(#[source] io::Error),
@@ -126,30 +126,8 @@ pub enum RestoreError {
         /// The group.
         group: GroupId,
     },
-    /// TRANSITIONAL
-    #[error("{0}")]
-    Config(String),
 }
 
 fn list(clusters: &[UniqueId]) -> String {
     clusters.iter().map(UniqueId::to_string).collect::<Vec<_>>().join(", ")
-}
-
-impl RestoreError {
-    pub(super) fn replay(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
-        Self::Replay(error.into())
-    }
-
-    // TRANSITIONAL
-    #[allow(non_snake_case, dead_code)]
-    pub(crate) fn Store(error: impl std::fmt::Display) -> Self {
-        Self::Config(error.to_string())
-    }
-}
-
-// TRANSITIONAL
-impl From<RestoreError> for String {
-    fn from(error: RestoreError) -> Self {
-        error.to_string()
-    }
 }

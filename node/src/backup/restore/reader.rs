@@ -36,18 +36,6 @@ impl BackupReader {
         }))
     }
 
-    // TRANSITIONAL
-    #[allow(dead_code)]
-    pub(crate) async fn of(store: &Arc<Store>, cluster: u128) -> Result<Arc<Self>, String> {
-        Ok(Self::open(store, cluster).await?)
-    }
-
-    // TRANSITIONAL
-    #[allow(dead_code)]
-    pub(crate) async fn end(&self, group: GroupId) -> Result<Option<GroupFound>, String> {
-        Ok(self.group_end(group).await?)
-    }
-
     /// What can be restored of a group.
     pub(super) fn chain(&self, group: GroupId) -> Chain {
         self.backup_files.chain(group)

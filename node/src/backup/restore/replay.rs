@@ -56,7 +56,7 @@ impl GroupBootstrap for RestoringBootstrap {
                 *filled = Some(replay_all(&self.groups, store, restored.cluster.0).await?);
             }
             match filled.as_mut().and_then(|filled| filled.remove(&group)) {
-                Some(restoration) => Ok(restoration.members(members).await.map_err(RestoreError::replay)?),
+                Some(restoration) => Ok(restoration.members(members).await?),
                 None => Err(RestoreError::AlreadyInitialized { group }.into()),
             }
         })
@@ -104,10 +104,7 @@ pub(super) async fn reconcile_groups(
             return Ok(lost);
         }
         for (group, restoration) in restored.iter_mut() {
-            restoration
-                .reach(reconciliation.reach[group.index()])
-                .await
-                .map_err(RestoreError::replay)?;
+            restoration.reach(reconciliation.reach[group.index()]).await?;
         }
         for (group, command) in &reconciliation.commands {
             if let Some(restoration) = restored.get_mut(group) {
@@ -115,7 +112,7 @@ pub(super) async fn reconcile_groups(
             }
         }
         for restoration in restored.values_mut() {
-            restoration.wait_applied_all().await.map_err(RestoreError::replay)?;
+            restoration.wait_applied_all().await?;
         }
         lost.extend(reconciliation.lost);
     }
@@ -134,7 +131,7 @@ pub(super) async fn replay(
     if let Some(mut begun) = groups.resume_restoration(group) {
         // The end of the log may not have reached the index before the node stopped. It is applied once a later entry
         // is committed.
-        begun.finish_log().await.map_err(RestoreError::replay)?;
+        begun.finish_log().await?;
         return Ok(begun);
     }
     let Some(last) = backup.last(group, &backup.chain(group)).await? else {
@@ -162,16 +159,16 @@ pub(crate) async fn replay_as_leader(
     let mut pieces = backup.frames(group, chain.state);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
-            restoration.add_piece(frame).await.map_err(RestoreError::replay)?;
+            restoration.add_piece(frame).await?;
         }
     }
-    restoration.install_state().await.map_err(RestoreError::replay)?;
+    restoration.install_state().await?;
     let mut pieces = backup.frames(group, chain.log);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
-            restoration.add_entry(&frame).await.map_err(RestoreError::replay)?;
+            restoration.add_entry(&frame).await?;
         }
     }
-    restoration.finish_log().await.map_err(RestoreError::replay)?;
+    restoration.finish_log().await?;
     Ok(restoration)
 }
