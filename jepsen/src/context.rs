@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::exemption::Exemption;
 
-/// The context of [`check_in`](crate::verdict::check_in). The default knows nothing about the run, which widens some exemptions.
+/// The context of [`check_in`](crate::checker::check_in). The default knows nothing about the run, which widens some exemptions.
 ///
 /// All times are in nanoseconds of the run.
 #[derive(Debug, Default)]

@@ -2,8 +2,6 @@
 
 use serde::Serialize;
 
-use crate::checker::contextual;
-use crate::context::Context;
 use crate::history::History;
 use crate::names::{Aliases, PROPERTY_NAMES};
 
@@ -142,18 +140,9 @@ impl CheckResult {
 /// Checks each property of the history, in the order given.
 #[must_use]
 pub fn check(properties: &[Property], history: &History) -> Vec<CheckResult> {
-    check_in(properties, history, &Context::default())
-}
-
-/// [`check`] with a context, which narrows exemptions and counts them.
-#[must_use]
-pub fn check_in(properties: &[Property], history: &History, context: &Context) -> Vec<CheckResult> {
     let result = |property: &Property| CheckResult {
         law: property.name.into(),
-        verdict: match contextual(property) {
-            Some(checker) => checker(history, context),
-            None => (property.judge)(history),
-        },
+        verdict: (property.judge)(history),
     };
     properties.iter().map(result).collect()
 }

@@ -8,11 +8,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use jepsen::checker::{
-    PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
+    self, PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
 };
 use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
-use jepsen::verdict::{self, CheckResult, Property, Verdict};
+use jepsen::verdict::{CheckResult, Property, Verdict};
 use jepsen::workload::RunState;
 use sim::cluster::{Cluster, Exemption, SpanKind};
 use sim::engine::{Halt, Trace};
@@ -248,7 +248,7 @@ fn check(
         verdict: availability_without_faults::check_in(history, healthy_until_ns(record), context),
     });
     match cluster.rollbacks().first() {
-        None => results.extend(verdict::check_in(&properties, history, context)),
+        None => results.extend(checker::check_in(&properties, history, context)),
         Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history, context)),
     }
     let at = match ended {
@@ -283,14 +283,14 @@ fn check_until(
             event.ending = Ending::Unknown("the cluster was rolled back".into());
         }
     }
-    let mut results = verdict::check_in(&before, &earlier, context);
+    let mut results = checker::check_in(&before, &earlier, context);
     let is_unread = |result: &mut CheckResult| {
         result.law == append_durability::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
     };
     for _ in results.extract_if(.., is_unread) {
         cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
     }
-    results.extend(verdict::check_in(&whole, history, context));
+    results.extend(checker::check_in(&whole, history, context));
     results
 }
 

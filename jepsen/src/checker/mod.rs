@@ -62,7 +62,7 @@ use crate::context::Context;
 use crate::history::History;
 use crate::linear;
 use crate::names::PROPERTY_NAMES;
-use crate::verdict::{Property, Verdict};
+use crate::verdict::{CheckResult, Property, Verdict};
 
 deprecated_names!(checker);
 
@@ -98,10 +98,23 @@ pub fn property(name: &str) -> Option<Property> {
         .find(|property| PROPERTY_NAMES.same(property.name, name))
 }
 
+/// [`check`](crate::verdict::check) with a context, which narrows exemptions and counts them.
+#[must_use]
+pub fn check_in(properties: &[Property], history: &History, context: &Context) -> Vec<CheckResult> {
+    let result = |property: &Property| CheckResult {
+        law: property.name.into(),
+        verdict: match contextual(property) {
+            Some(checker) => checker(history, context),
+            None => (property.judge)(history),
+        },
+    };
+    properties.iter().map(result).collect()
+}
+
 type ContextualChecker = fn(&History, &Context) -> Verdict;
 
 /// The checker of a property that has [exemptions](crate::exemption).
-pub(crate) fn contextual(property: &Property) -> Option<ContextualChecker> {
+fn contextual(property: &Property) -> Option<ContextualChecker> {
     const CHECKERS: [(Property, ContextualChecker); 6] = [
         (absolute_expiry::PROPERTY, absolute_expiry::check_in),
         (api_conformance::PROPERTY, api_conformance::check_in),
