@@ -8,6 +8,7 @@
 //! | [`servers`] | real servers for scripts |
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
+//! | [`mutants`] | the detection rate of the simulator for mechanical mutations |
 //! | [`engines`], [`explore`] | the simulator's other engines; a comparison of its searches |
 //!
 //! The tests of this crate also check the rules of the architecture and the documents.
@@ -17,6 +18,7 @@
 pub mod bugs;
 pub mod engines;
 pub mod explore;
+pub mod mutants;
 pub mod planted;
 pub mod runner;
 pub mod scratch;

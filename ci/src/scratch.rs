@@ -73,6 +73,12 @@ impl Scratch {
         })
     }
 
+    /// The root of the copy.
+    #[must_use]
+    pub fn tree(&self) -> &Path {
+        &self.tree
+    }
+
     /// Makes the copy equal to the working copy.
     ///
     /// # Errors
