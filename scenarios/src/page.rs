@@ -179,7 +179,7 @@ mod tests {
         for words in [
             "n1 is up, run 1",
             " leads group 0 in term ",
-            "client 1 at n",
+            "client 1 to n",
             "fenced-producers",
             "n3 entries applied",
         ] {

@@ -459,7 +459,10 @@ mod tests {
                 futures_util::future::join(wait_for_new_owner, restoring).await.0
             });
             let why = waited.await.expect("in time");
-            assert!(why.contains("restored from the cold store (restoration 1)"), "{why}");
+            assert!(
+                why.contains("restored elsewhere from its backup (generation 1)"),
+                "{why}"
+            );
         })
         .unwrap();
     }

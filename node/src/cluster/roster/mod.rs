@@ -470,7 +470,7 @@ pub(crate) mod tests {
             ),
             (
                 one.order(Order::Drain { node: NodeId(1) }, None, 1),
-                "the only one that votes",
+                "the only active node",
             ),
             (
                 three.order(

@@ -44,7 +44,7 @@ mod tests {
         let properties = ["append-durability"; 6].join(" · ");
         let text = format!("  cluster    3 nodes\n  holds   {properties}\n");
         let wrapped = wrap(&text, 80);
-        assert!(wrapped.starts_with("  cluster    3 nodes\n  holds   ack"));
+        assert!(wrapped.starts_with("  cluster    3 nodes\n  holds   append"));
         assert!(wrapped.lines().all(|line| line.chars().count() <= 80), "{wrapped}");
         assert_eq!(wrapped.split_whitespace().count(), text.split_whitespace().count());
     }
