@@ -7,7 +7,7 @@ mod builds;
 use anyhow::Result;
 
 use crate::runner::Step;
-use crate::shell::{Shell, word};
+use crate::shell::{Shell, root, word};
 use crate::{engines, planted};
 pub use builds::{WHOLE, gate_shell};
 use builds::{built, with_rocksdb, with_server};
@@ -29,9 +29,9 @@ pub const STEPS: &[Step] = &[
     Step::new("patches", "every seeded bug still applies", planted::check),
     Step::new("tools", "RocksDB and the downloads of later steps", builds::tools).in_background(),
     Step::new("build", "the README's test command compiles without warnings or lints", builds::tests),
-    Step::new("unit", "unit tests", |shell| test(shell, &["--lib", "--bins"])).needs(&["build"]).only_by_name(),
-    Step::new("http", "HTTP tests", |shell| test(shell, &["--test", "http"])).needs(&["build"]).only_by_name(),
-    Step::new("directed", "directed simulations", directed).needs(&["build"]).only_by_name(),
+    Step::new("unit", "unit tests, unoptimised", |shell| quick_test(shell, &["--lib", "--bins"])).only_by_name(),
+    Step::new("http", "HTTP tests, unoptimised", |shell| quick_test(shell, &["--test", "http"])).only_by_name(),
+    Step::new("directed", "directed simulations, unoptimised", directed).only_by_name(),
     Step::new("determinism", "a seed gives the same run in two processes", determinism).needs(&["build"]),
     Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background(),
     Step::new("test", "the README's test command: unit, contract, property and simulation tests", readme_tests).needs(&["build"]),
@@ -67,6 +67,12 @@ fn test(shell: &Shell, arguments: &[&str]) -> Result<()> {
     shell.run(&[&["cargo", "test", "--features", "sim"], arguments].concat())
 }
 
+/// The same with incremental compilation. It shares the dependencies with the gate's build.
+fn quick_test(shell: &Shell, arguments: &[&str]) -> Result<()> {
+    let shell = shell.with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/clippy-quick"));
+    test(&shell.with("CARGO_INCREMENTAL", "1"), arguments)
+}
+
 fn readme_tests(shell: &Shell) -> Result<()> {
     test(shell, &["--no-fail-fast", "--", "--skip", DETERMINISM])
 }
@@ -76,7 +82,7 @@ fn determinism(shell: &Shell) -> Result<()> {
 }
 
 fn directed(shell: &Shell) -> Result<()> {
-    test(shell, &["--test", "integration", "--", "directed::"])
+    quick_test(shell, &["--test", "integration", "--", "directed::"])
 }
 
 fn tidy(shell: &Shell) -> Result<()> {
