@@ -381,7 +381,7 @@ impl Stream {
         let has_lifetime = new.ttl_s.is_some() || new.expires_ms.is_some();
         let is_same_lifetime = (new.ttl_s, new.expires_ms) == (self.ttl_s, self.expires_ms);
         let is_same_kind = match (&new.source, &self.base) {
-            (None, None) => media_type(&new.write.content_type) == media_type(&self.content_type) && is_same_lifetime,
+            (None, None) => is_same_lifetime,
             (Some(asked), Some((base, _))) => {
                 let offset = asked.offset.or(base.offset);
                 (&asked.stream, offset, asked.sub) == (&base.stream, base.offset, base.sub)
@@ -400,7 +400,8 @@ impl Stream {
         let is_same_end = new.write.close == self.closed || self.closed && producer.is_some();
         let keeps_same = new.keeps.age_s.is_none_or(|age_s| self.keeps.age_s == Some(age_s))
             && new.keeps.bytes.is_none_or(|bytes| self.keeps.bytes == Some(bytes));
-        if !is_same_kind || !is_same_end || !keeps_same {
+        let is_same_type = media_type(&new.write.content_type) == media_type(&self.content_type);
+        if !is_same_kind || !is_same_type || !is_same_end || !keeps_same {
             return Expected::at(409, self).with_code("stream_exists");
         }
         if producer.is_none() && self.forbids(call, tags) {

@@ -385,18 +385,7 @@ fn a_fork_must_have_the_content_type_of_its_source() {
     ] {
         let mut play = Play::new();
         play.call("own-1-0", create_plain(), status(201, 0)).unwrap();
-        let fork = Action::Create(NewStream {
-            source: Some(Source {
-                stream: "own-1-0".into(),
-                offset: None,
-                sub: 0,
-            }),
-            write: Write {
-                content_type: content_type.into(),
-                ..Write::default()
-            },
-            ..NewStream::default()
-        });
+        let fork = fork_as(content_type);
         assert_eq!(play.call("own-1-1", fork, reply).is_ok(), is_right, "{content_type}");
     }
 }
@@ -475,4 +464,43 @@ fn an_etag_does_not_match_a_recreated_stream_of_the_same_length() {
         let result = play.observe("own-1-0", &conditional, &Ending::Done(Answer::Own(Box::new(reply))));
         assert_eq!(result.is_ok(), is_right);
     }
+}
+
+#[test]
+fn a_repeated_fork_must_have_the_same_content_type() {
+    let exists = || OwnReply {
+        next: Some(0),
+        ..refused(409, "stream_exists")
+    };
+    for (content_type, reply, is_right) in [
+        ("Text/Plain", status(200, 0), true),
+        ("Text/Plain", exists(), false),
+        ("application/json", exists(), true),
+        ("application/json", status(200, 0), false),
+    ] {
+        let mut play = Play::new();
+        play.call("own-1-0", create_plain(), status(201, 0)).unwrap();
+        play.call("own-1-1", fork_as("text/plain"), status(201, 0)).unwrap();
+        assert_eq!(
+            play.call("own-1-1", fork_as(content_type), reply).is_ok(),
+            is_right,
+            "{content_type}"
+        );
+    }
+}
+
+/// A fork of `own-1-0` at its tail.
+fn fork_as(content_type: &str) -> Action {
+    Action::Create(NewStream {
+        source: Some(Source {
+            stream: "own-1-0".into(),
+            offset: None,
+            sub: 0,
+        }),
+        write: Write {
+            content_type: content_type.into(),
+            ..Write::default()
+        },
+        ..NewStream::default()
+    })
 }
