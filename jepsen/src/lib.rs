@@ -19,6 +19,7 @@
 //!
 //! use futures_util::future::{join, join_all};
 //! use jepsen::{checker::PROPERTIES, client::Client, history::Recorder, report, transport::Transport, verdict};
+//! use jepsen::names::PROPERTY_NAMES;
 //! use jepsen::workload::{RunState, appenders, create_streams, final_reads, readers, tailers};
 //!
 //! async fn is_correct(nodes: usize, transport: Arc<dyn Transport>, rng: fn(u32) -> Box<dyn rand::Rng + Send>) -> bool {
@@ -44,7 +45,7 @@
 //!
 //!     let history = recorder.history();
 //!     let results = verdict::check(&PROPERTIES, &history);
-//!     print!("{}", report::to_text(&history, &results, &report::RunInfo::default()));
+//!     print!("{}", report::to_text_with(&history, &results, &report::RunInfo::default(), PROPERTY_NAMES));
 //!     results.iter().all(|result| result.verdict.passes())
 //! }
 //! ```

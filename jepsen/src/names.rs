@@ -1,6 +1,6 @@
 //! Current and original names of properties.
 //!
-//! Reports show the current name, and input accepts both. [`Property::name`](crate::verdict::Property::name),
+//! Reports that are given a table show the current name, and input accepts both. [`Property::name`](crate::verdict::Property::name),
 //! [`CheckResult::law`](crate::verdict::CheckResult::law) and the JSON key `law` hold the original name, because programs compare it.
 
 /// The properties of this crate that were renamed.

@@ -118,13 +118,13 @@ pub fn to_json_with(history: &History, results: &[CheckResult], run: &RunInfo, n
     serde_json::to_string(&report).expect("a report has a JSON form")
 }
 
-/// The report as text.
+/// The report as text, with the property names in [`CheckResult::law`].
 #[must_use]
 pub fn to_text(history: &History, results: &[CheckResult], run: &RunInfo) -> String {
-    to_text_with(history, results, run, PROPERTY_NAMES)
+    to_text_with(history, results, run, Aliases::new(&[]))
 }
 
-/// [`to_text`] with the names of the caller's own properties.
+/// [`to_text`] with the current names from a table, such as [`PROPERTY_NAMES`].
 #[must_use]
 pub fn to_text_with(history: &History, results: &[CheckResult], run: &RunInfo, names: Aliases) -> String {
     let mut lines = vec![format!("  {}", Tally::of(history))];
@@ -285,7 +285,12 @@ mod tests {
         let history = run.history();
         let properties =
             ["offset-monotonicity", "fork-isolation", "delete-finality"].map(|name| property(name).unwrap());
-        let text = to_text(&history, &check(&properties, &history), &RunInfo::default());
+        let text = to_text_with(
+            &history,
+            &check(&properties, &history),
+            &RunInfo::default(),
+            PROPERTY_NAMES,
+        );
         assert!(text.contains("holds         offset-monotonicity\n"), "{text}");
         let not_exercised = "not exercised fork-isolation · delete-finality\n";
         assert!(text.contains(not_exercised), "{text}");
@@ -303,7 +308,7 @@ mod tests {
             least: "cargo sim shrink leader-churn --seed 8114".into(),
             keep: "cargo sim keep leader-churn --seed 8114".into(),
         };
-        let text = to_text(&history, &results, &run_info);
+        let text = to_text_with(&history, &results, &run_info, PROPERTY_NAMES);
         for part in [
             "violated append-durability",
             "append c1.2",

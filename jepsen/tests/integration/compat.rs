@@ -105,7 +105,7 @@ mod names {
             again: "again".into(),
             ..Circumstances::default()
         };
-        assert!(to_text(&history, &judgements, &circumstances).contains("offset-monotonicity"));
+        assert!(to_text(&history, &judgements, &circumstances).contains("offsets-grow"));
         assert_eq!(LAWS.len(), 19);
         let names = [
             offsets_grow::LAW,
