@@ -1,5 +1,6 @@
 //! Forks in the state machine alone: the steps of creating one, and releasing the source when a fork is deleted.
 
+use node::ids::GroupId;
 use node::stream::{
     AddReference, CommitFork, Condition, ForkBase, ForkOp, ForkOutcome, ForkRefusal, ForkRequest, Offset, Op, Outcome,
     PendingRelease, PrepareFork, ReadPosition, Refusal, Retention, StreamName, Token, is_json, same_content_type,
@@ -12,7 +13,7 @@ use crate::{
 };
 
 /// The group of all streams.
-const GROUP: u32 = 0;
+const GROUP: GroupId = GroupId(0);
 
 impl StateMachine {
     /// Answers a PUT of a fork; `None` if it is malformed.
