@@ -86,7 +86,7 @@ fn a_directory_with_another_number_of_groups_is_refused() {
     let settings = config(8);
     refuses(
         node(folder.path(), "second", &settings),
-        &["made for 4 groups", "cluster.groups = 4"],
+        &["created with 4 groups", "cluster.groups = 4"],
     );
 }
 
