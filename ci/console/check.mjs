@@ -270,7 +270,7 @@ async function tokens(node) {
   await use(all);
   await shows(page, page.getByRole("dialog"), "Signed in. Submit the form again.");
   await button(page, "Create stream").click();
-  await shows(page, page.getByRole("dialog"), "the quota of 1 streams is full");
+  await shows(page, page.getByRole("dialog"), "The quota of 1 streams is full");
   await picture(page, "limit");
   return page;
 }
