@@ -8,7 +8,6 @@
 //!
 //! [`Cluster::left_out`]: crate::cluster::Cluster::left_out
 
-use node::ids::NodeId;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
