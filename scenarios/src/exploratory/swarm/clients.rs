@@ -1,0 +1,89 @@
+//! The clients of a swarm run.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use jepsen::workload::{Workload, WorkloadKind};
+use net::rng::RngSource;
+use node::config::OnSnapshot;
+use rand::RngExt;
+
+use crate::nemesis::millis;
+use crate::scenario::Scenario;
+
+pub(super) fn clients(rng: &mut impl RngExt) -> Vec<Workload> {
+    let writers = [
+        WorkloadKind::Appenders,
+        WorkloadKind::Producers,
+        WorkloadKind::FencedProducers,
+        WorkloadKind::Closers,
+        WorkloadKind::Conditional,
+        WorkloadKind::Sequenced,
+        WorkloadKind::Recreators,
+    ];
+    let think = think_time(rng.random_range(40..500), 40);
+    let mut clients: Vec<Workload> = Vec::new();
+    let mut some = |rng: &mut dyn rand::Rng, kind, max| {
+        let mut workload = Workload::new(kind, rng.random_range(1..=max)).thinking(think.clone());
+        workload.long_one_in = [0, 10, 40, 100][rng.random_range(0..4)];
+        clients.push(workload);
+    };
+    // Without a writer and a reader there is nothing to check.
+    let first = [WorkloadKind::Appenders, WorkloadKind::Producers][rng.random_range(0..2)];
+    some(rng, first, 4);
+    some(rng, WorkloadKind::Readers, 3);
+    for kind in writers {
+        if rng.random_bool(0.35) {
+            some(rng, kind, 3);
+        }
+    }
+    for kind in [WorkloadKind::LocalReaders, WorkloadKind::Heads] {
+        if rng.random_bool(0.4) {
+            some(rng, kind, 2);
+        }
+    }
+    clients
+}
+
+/// Client groups with streams of their own, each in a quarter of the runs. Each kind has random numbers of its own, so that none changes
+/// what the others do.
+pub(super) fn special_clients(scenario: &mut Scenario, source: &RngSource) {
+    let kinds = [
+        ("mortals", WorkloadKind::ExpiringStreams, 4),
+        ("snapshotters", WorkloadKind::Snapshotters, 3),
+        ("mortal snapshotters", WorkloadKind::RecreatingSnapshotters, 3),
+        ("forkers", WorkloadKind::Forkers, 4),
+        ("bucketeers", WorkloadKind::BucketChurn, 3),
+        ("keepers", WorkloadKind::Retention, 4),
+        ("sole users", WorkloadKind::ModelClients, 4),
+    ];
+    for (name, kind, max) in kinds {
+        let rng = &mut source.stream(&format!("swarm: {name}"));
+        if !rng.random_bool(0.25) {
+            continue;
+        }
+        let think = think_time(rng.random_range(100..500), 100);
+        let mut workload = Workload::new(kind, rng.random_range(1..=max)).thinking(think);
+        workload.long_one_in = 0;
+        scenario.clients.push(workload);
+        let http = &mut scenario.shape.config.http;
+        match kind {
+            WorkloadKind::Snapshotters | WorkloadKind::RecreatingSnapshotters => {
+                http.snapshot_part = 1 << rng.random_range(10..14);
+                if rng.random_bool(0.5) {
+                    http.on_snapshot = OnSnapshot::Trim;
+                }
+            }
+            // Forks must be abandoned within the run.
+            WorkloadKind::Forkers => http.request_deadline = Duration::from_secs(3),
+            _ => {}
+        }
+    }
+}
+
+/// The time between two calls of a client: the square of the sample, so that clients are busy in a few runs and slow in most. Rare events
+/// (a leader fails during an append, a conflict in a log) then happen twice as often in the same CPU time as with busy clients alone.
+fn think_time(sampled_ms: u64, busy_ms: u64) -> Range<Duration> {
+    let max = (sampled_ms * sampled_ms / busy_ms).min(1500);
+    millis(max / 20)..millis(max)
+}
