@@ -674,6 +674,16 @@ fn a_clone_of_a_running_node_is_rejected_by_itself_or_by_its_peers() {
         let running = clone.start().await;
         let why = running.membership.wait_for_exclusion().await.to_string();
         assert!(why.contains("another process uses a copy"), "{why}");
+        // A peer recognises a clone only while the original responds, so the original must run until both have met it.
+        let data = running.membership.identity().data;
+        let start = running.membership.0.starts.lock().await.own;
+        for (host, node) in hosts.iter().zip(&nodes).take(2) {
+            let member = host.settings.node_id.initial_member();
+            running.peers.set_address(member, &host.settings.advertise);
+            while node.membership.0.starts.lock().await.check(data, &start) != super::starts::StartCheck::Older {
+                rt::sleep(Duration::from_millis(5)).await;
+            }
+        }
         drop(running);
         assert_eq!(nodes[0].peers.known()[&MemberId(3)], hosts[2].settings.advertise);
         // The original still restarts.
