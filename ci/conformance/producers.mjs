@@ -20,8 +20,22 @@ const cases = [
 
 const pause = () => new Promise((resolve) => setTimeout(resolve, 1))
 
+// The server holds an append for up to two seconds until its predecessor arrives, and on a busy machine this process delays a request on a new
+// connection for longer. A rejection after the whole wait is correct, so that append is sent again. An earlier rejection is a failure.
+const predecessorWaitMs = 2000
+let resent = 0
+async function fetchPatiently(...request) {
+  for (let attempt = 1; ; attempt++) {
+    const sent = performance.now()
+    const response = await fetch(...request)
+    if (response.status !== 400 || performance.now() - sent < predecessorWaitMs || attempt === 10) return response
+    if ((await response.clone().json()).error.code !== "producer_seq_not_zero") return response
+    resent++
+  }
+}
+
 async function write(target, id, { options, messages, bytes = 0, incarnations = 1, pauseEvery = Infinity }, errors) {
-  const producer = new IdempotentProducer(target, id, { ...options, onError: (error) => errors.push(error) })
+  const producer = new IdempotentProducer(target, id, { ...options, fetch: fetchPatiently, onError: (error) => errors.push(error) })
   const filler = "x".repeat(bytes)
   for (let number = 0; number < incarnations * messages; number++) {
     if (number > 0 && number % messages === 0) await producer.restart()
@@ -58,6 +72,7 @@ for (const [place, one] of cases.entries()) {
   const good = await Promise.all(origins.map((origin, server) => run(origin, one, `${server}-${place}`)))
   failed += good.filter((good) => !good).length
 }
+console.log(`producers: ${resent} appends were sent again because their predecessor was late`)
 console.log(`producers: ${cases.length * origins.length - failed} passed, ${failed} failed`)
 console.log(`${cases.length * origins.length - failed} ${failed}`)
 process.exit(failed > 0 ? 1 : 0)
