@@ -17,28 +17,27 @@ use crate::switches;
 /// The packages that get many codegen units, so that a changed file needs little compilation.
 const PACKAGES: [&str; 6] = ["net", "storage", "node", "sim", "jepsen", "scenarios"];
 
-/// Copies the compiled dependencies of the test build into another target directory, once.
+/// Copies the libraries of the test build into another target directory, unless that has them already.
 ///
 /// # Errors
 /// If they cannot be copied.
 pub fn reuse_dependencies(shell: &Shell, other_target: &Path) -> Result<()> {
     let (from, to) = (target().join("debug"), other_target.join("debug"));
-    let marker = to.join(".reused");
-    if marker.exists() || !from.join("deps").exists() {
+    if !from.join("deps").exists() {
         return Ok(());
     }
     fs::create_dir_all(&to)?;
     let copy = [
         "cp",
         "-a",
+        "--update",
         "--reflink=auto",
         "deps",
         "build",
         ".fingerprint",
         word(&to)?,
     ];
-    shell.within(&from).run(&copy)?;
-    Ok(fs::write(marker, "")?)
+    shell.within(&from).run(&copy)
 }
 
 /// The copy.
@@ -109,7 +108,7 @@ impl Scratch {
     pub fn cargo(&self, subcommand: &str, arguments: &[&str]) -> Result<()> {
         let units = PACKAGES.map(|package| format!("--config=profile.dev.package.{package}.codegen-units=256"));
         let mut words = vec!["cargo", subcommand, "--package=sim", "--package=scenarios"];
-        words.push("--features=scenarios/turmoil");
+        words.extend(["--package=features", "--features=scenarios/turmoil"]);
         words.extend(units.iter().map(String::as_str));
         words.extend(arguments);
         self.shell

@@ -1,4 +1,4 @@
-//! The program needs no features of its dependencies that only its tests enable.
+//! The features of dependencies: the program needs none that only its tests enable, and both builds of the gate have the same.
 //!
 //! Cargo unifies features in a build, and the gate compiles the program together with its tests. So a missing feature would break only
 //! `cargo build`.
@@ -63,5 +63,28 @@ fn tests_enable_no_further_features_of_the_program() {
         missing.is_empty(),
         "only tests enable these features, so the gate can't show that the program compiles without: {missing:#?}\n\
          Enable them in the Cargo.toml of the crate that uses them, or don't use them in tests."
+    );
+}
+
+#[test]
+fn the_build_of_the_server_can_reuse_the_libraries_of_the_test_build() {
+    // Without build dependencies and macros, whose features are separate.
+    let edges = ["--edges", "normal,dev,no-proc-macro"];
+    let tested = crates(&[&["--features", "sim"], &edges[..]].concat());
+    let whole = crates(&[&ci::steps::WHOLE[..], &edges].concat());
+    assert!(tested.keys().any(|name| name.starts_with("openraft v")));
+    // The simulator's own features differ on purpose.
+    let shared = tested
+        .iter()
+        .filter(|(name, _)| !name.starts_with("sim v") && !name.starts_with("scenarios v"));
+    let missing: Vec<String> = shared
+        .flat_map(|(name, features)| {
+            let more = whole[name].difference(features);
+            more.map(move |feature| format!("{name}: {feature}"))
+        })
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "enable these in ci/features/Cargo.toml: {missing:#?}"
     );
 }

@@ -16,7 +16,7 @@ use std::{
 };
 
 /// Each crate with the crates that it may depend on.
-const DEPENDENCY_RULES: [(&str, &[&str]); 12] = [
+const DEPENDENCY_RULES: [(&str, &[&str]); 13] = [
     ("storage", &[]),
     ("storage/rocks", &["storage", "ci/compilers"]),
     ("storage/s3", &["storage"]),
@@ -32,6 +32,7 @@ const DEPENDENCY_RULES: [(&str, &[&str]); 12] = [
     ("ci", &["ci/harness"]),
     ("ci/harness", &[]),
     ("ci/compilers", &[]),
+    ("ci/features", &[]),
 ];
 
 /// The crates that run in production.
