@@ -8,14 +8,16 @@
 //! | [`servers`] | real servers for scripts |
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
-//! | [`mutants`] | the detection rate of the simulator for mechanical mutations |
+//! | [`mutants`], [`coverage`], [`budget`] | the simulator's detection rate for mechanical mutations; its line coverage; the runs of both |
 //! | [`engines`], [`explore`] | the simulator's other engines; a comparison of its searches |
 //!
 //! The tests of this crate also check the rules of the architecture and the documents.
 
 #![expect(clippy::disallowed_methods, reason = "the task runner is not part of a node")]
 
+pub mod budget;
 pub mod bugs;
+pub mod coverage;
 pub mod engines;
 pub mod explore;
 pub mod mutants;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use ci::runner::{self, Selection};
 use ci::shell::Shell;
 use ci::steps::{self, QUICK, STEPS};
-use ci::{engines, explore, mutants, planted, servers};
+use ci::{coverage, engines, explore, mutants, planted, servers};
 use clap::Parser;
 
 /// Development tasks of Holdfast.
@@ -34,6 +34,8 @@ enum Task {
     Planted(planted::Arguments),
     /// Measure how many mechanical mutations of the product the simulator detects.
     Mutants(mutants::Arguments),
+    /// Measure the simulator's line coverage of `node`, and list the error branches that it does not reach.
+    Coverage(coverage::Arguments),
     /// Run the scenarios on the engines turmoil and madsim.
     Engines {
         /// Arguments of `cargo test`, such as `--no-run` or `--test races -- --nocapture`.
@@ -70,6 +72,7 @@ fn run(task: Task) -> Result<()> {
         Task::Quick => run_steps(Selection::Named(QUICK.map(String::from).into()), false),
         Task::Planted(arguments) => planted::run(&shell, &arguments),
         Task::Mutants(arguments) => mutants::run(&shell, &arguments),
+        Task::Coverage(arguments) => coverage::run(&shell, &arguments),
         Task::Engines { arguments } => engines::run(&shell, &arguments),
         Task::Explore(arguments) => explore::run(&shell, &arguments),
         Task::Servers(arguments) => servers::run(&arguments),

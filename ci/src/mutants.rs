@@ -20,6 +20,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
+use crate::budget::{Budget, in_parallel};
 use crate::shell::{Shell, root};
 use judge::{Judge, Simulator};
 use report::Equivalents;
@@ -33,12 +34,8 @@ pub struct Arguments {
     /// The number of mutants in the sample.
     #[arg(long, default_value_t = 100)]
     count: usize,
-    /// The number of swarm seeds in the budget of each mutant.
-    #[arg(long, default_value_t = 150)]
-    swarm_seeds: u64,
-    /// The number of seeds of every other scenario in that budget.
-    #[arg(long, default_value_t = 2)]
-    scenario_seeds: u64,
+    #[command(flatten)]
+    budget: Budget,
     /// The time limit of one run, in seconds. A mutant that exceeds it is killed.
     #[arg(long, default_value_t = 120)]
     timeout: u64,
@@ -70,15 +67,15 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     let directory = directory(shell, arguments)?;
     fs::create_dir_all(&directory)?;
     let (program, sample) = build::simulator(shell, &directory, &candidates, arguments.count, &arguments.profile)?;
+    let budget = arguments.budget.runs(shell, &program)?;
     let simulator = Simulator::new(shell, program, arguments.timeout);
-    let budget = judge::budget(&simulator.scenarios()?, arguments.swarm_seeds, arguments.scenario_seeds);
     let judge = Judge::open(&directory.join("runs.jsonl"), |run, mutant| simulator.run(run, mutant))?;
     shell.print(format_args!(
         "running the budget of {} runs without a mutant",
         budget.len()
     ));
     let baseline = judge.baseline(&budget, arguments.jobs)?;
-    let verdicts = judge::in_parallel(sample.len(), arguments.jobs, |number| {
+    let verdicts = in_parallel(sample.len(), arguments.jobs, |number| {
         let verdict = judge.verdict(number, &baseline)?;
         shell.print(report::line(sample[number], &verdict, &equivalents));
         Ok(verdict)

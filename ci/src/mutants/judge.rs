@@ -4,33 +4,16 @@
 //! so a mutant is tried only in the runs that reach it. Every result is appended to a file, from which an interrupted call resumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use crate::budget::{Run, in_parallel};
 use crate::shell::{Shell, word};
-
-const SWARM: &str = "swarm";
-
-/// One seed of one scenario.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Run {
-    scenario: String,
-    seed: u64,
-}
-
-impl fmt::Display for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} --seed {}", self.scenario, self.seed)
-    }
-}
 
 /// The result of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,22 +37,6 @@ pub(super) enum Verdict {
     },
     /// No run reaches it.
     Unreached,
-}
-
-/// The runs for each mutant, in their order.
-pub(super) fn budget(scenarios: &[String], swarm_seeds: u64, scenario_seeds: u64) -> Vec<Run> {
-    let run = |scenario: &str, seed| Run {
-        scenario: scenario.to_owned(),
-        seed,
-    };
-    let others = |seed| {
-        scenarios
-            .iter()
-            .filter(|name| *name != SWARM)
-            .map(move |name| run(name, seed))
-    };
-    let swarm = (0..swarm_seeds).map(|seed| run(SWARM, seed));
-    swarm.chain((0..scenario_seeds).flat_map(others)).collect()
 }
 
 /// The simulator that has the sample.
@@ -99,18 +66,6 @@ impl Simulator {
             program,
             timeout_s,
         }
-    }
-
-    /// The names in the first table of `sim list`.
-    pub(super) fn scenarios(&self) -> Result<Vec<String>> {
-        let list = self.shell.read(&[word(&self.program)?, "list"])?;
-        let names = list.lines().skip(1).map_while(|line| line.split_whitespace().next());
-        let names: Vec<String> = names.map(str::to_owned).collect();
-        ensure!(
-            names.iter().any(|name| name == SWARM),
-            "`sim list` does not begin with the scenarios"
-        );
-        Ok(names)
     }
 
     /// A sweep of one seed, because a sweep reports a crash or a hang of its worker as a violation.
@@ -222,44 +177,19 @@ impl<F: Fn(&Run, Option<usize>) -> Result<Outcome> + Sync> Judge<F> {
     }
 }
 
-/// Calls `task` for `0..count` on `jobs` threads, until one fails. Returns the results in that order.
-pub(super) fn in_parallel<T: Send>(
-    count: usize,
-    jobs: usize,
-    task: impl Fn(usize) -> Result<T> + Sync,
-) -> Result<Vec<T>> {
-    let next = AtomicUsize::new(0);
-    let results = Mutex::new(BTreeMap::new());
-    let work = || {
-        while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < count) {
-            let result = task(number);
-            if result.is_err() {
-                next.store(count, Ordering::Relaxed);
-            }
-            results
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(number, result);
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(work);
-        }
-    });
-    results
-        .into_inner()
-        .unwrap_or_else(PoisonError::into_inner)
-        .into_values()
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
+    use crate::budget::{Budget, SWARM};
 
     fn three_runs() -> Vec<Run> {
-        budget(&["other".to_owned(), SWARM.to_owned()], 2, 1)
+        let budget = Budget {
+            swarm_seeds: 2,
+            scenario_seeds: 1,
+        };
+        budget.runs_of(&["other".to_owned(), SWARM.to_owned()])
     }
 
     #[test]

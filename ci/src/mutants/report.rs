@@ -75,7 +75,8 @@ pub(super) fn summary(results: &[(&Mutant, Verdict)], equivalents: &Equivalents)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mutants::{judge::budget, sites};
+    use crate::budget::Run;
+    use crate::mutants::sites;
 
     #[test]
     fn only_equivalent_mutants_that_are_not_killed_are_left_out_of_the_rate() {
@@ -83,7 +84,10 @@ mod tests {
         let listed = "'a.rs f: drop: a();' = 'wrong'\n'a.rs f: drop: e();' = 'only a hint'";
         let equivalents = Equivalents::parse(listed, &mutants).unwrap();
         let killed = || Verdict::Killed {
-            run: budget(&[], 1, 0).remove(0),
+            run: Run {
+                scenario: "swarm".into(),
+                seed: 0,
+            },
             property: "durability".into(),
         };
         let verdicts = [

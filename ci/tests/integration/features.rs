@@ -23,6 +23,7 @@ fn crates(arguments: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--locked", "--prefix", "none", "--format", "{p}|{f}"])
         .args(arguments)
+        .current_dir(ci::shell::root())
         .output()
         .expect("cargo is here");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
