@@ -65,6 +65,12 @@ pub trait Transport: Send + Sync {
         None
     }
 
+    /// The time on the servers' wall clocks, in milliseconds since that start. Clients use it to choose and await deadlines; checkers never
+    /// do. By default the clocks are assumed to be right.
+    fn wall_clock_ms(&self) -> u64 {
+        self.now_ns() / 1_000_000
+    }
+
     /// Waits.
     fn sleep(&self, span: Duration) -> Fut<'_, ()>;
 }

@@ -26,7 +26,7 @@ pub(crate) struct Evidence<'a> {
 /// A name, and how often it happened.
 type RareEvent = (&'static str, fn(&Evidence<'_>) -> u64);
 
-const ALL: [RareEvent; 23] = [
+const ALL: [RareEvent; 24] = [
     ("torn tail cut off a journal", |e| e.logged("journal_tail_cut")),
     ("log entries replaced after a conflict", |e| e.rare.replaced),
     ("journal segment freed", |e| e.rare.freed),
@@ -35,6 +35,9 @@ const ALL: [RareEvent; 23] = [
     ("snapshot installed during an append", |e| {
         let during = e.times(SNAPSHOT).filter(|at| e.in_flight(*at, is_append));
         during.count() as u64
+    }),
+    ("Raft snapshot transfer interrupted", |e| {
+        e.logged("snapshot_started").saturating_sub(e.logged(SNAPSHOT))
     }),
     ("snapshot restarted", |e| e.logged("snapshot_restarted")),
     ("incomplete snapshot discarded", |e| e.logged("snapshot_discarded")),
@@ -228,6 +231,17 @@ mod tests {
         assert_eq!(counted(&[], &[leads(1, 5), leads(2, 25)], appends()), []);
         let name = "leader changed during an append".to_owned();
         assert_eq!(counted(&[], &[leads(1, 5), leads(2, 15)], appends()), [(name, 1)]);
+    }
+
+    #[test]
+    fn a_transfer_that_installs_nothing_was_interrupted() {
+        let logged = ["snapshot_started", "snapshot_started", SNAPSHOT].map(|name| LogEvent {
+            at_ns: 1,
+            name: name.to_owned(),
+        });
+        let interrupted = ("Raft snapshot transfer interrupted".to_owned(), 1);
+        assert!(counted(&logged, &[], Vec::new()).contains(&interrupted));
+        assert_eq!(counted(&logged[1..], &[], Vec::new()).len(), 1);
     }
 
     #[test]

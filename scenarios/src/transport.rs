@@ -220,9 +220,20 @@ impl Transport for SimTransport {
         Some(sim::clock::EPOCH_MS)
     }
 
+    fn wall_clock_ms(&self) -> u64 {
+        wall_clock_ms(&self.cluster).unwrap_or_else(|| self.now_ns() / 1_000_000)
+    }
+
     fn sleep(&self, span: Duration) -> Fut<'_, ()> {
         self.world.sleep(span)
     }
+}
+
+/// The latest time on the wall clock of a running node, in milliseconds of the run.
+pub(crate) fn wall_clock_ms(cluster: &Cluster) -> Option<u64> {
+    let nodes = (0..cluster.shape().nodes as usize).filter_map(|at| cluster.node(at));
+    let latest_ms = nodes.map(|node| node.groups().wall_clock_ms()).max()?;
+    Some(latest_ms.saturating_sub(sim::clock::EPOCH_MS))
 }
 
 fn with_token(mut request: Request<Bytes>, token: &str) -> Request<Bytes> {

@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `stream` | the data, retention and expiry of one stream |
+//! | `idleness` | when a TTL must have elapsed |
 //! | `answers` | the effect of each request, and its response |
 //! | `reads` | the same for HEAD and GET |
 //! | `expected`, `mismatch` | a predicted response, and how the actual one differs |
@@ -21,6 +22,7 @@ use crate::history::{Action, Answer, Ending, Event, History, NewStream, OwnCall,
 mod answers;
 mod contents;
 mod expected;
+mod idleness;
 mod mismatch;
 mod reads;
 mod stream;
@@ -28,8 +30,10 @@ mod stream;
 pub(crate) mod tests;
 
 pub(crate) use contents::Kind;
+use idleness::LastUse;
+pub(crate) use idleness::max_idle_ms;
 pub(crate) use mismatch::Mismatch;
-pub(crate) use stream::{Span, Stream};
+pub(crate) use stream::{Span, Stream, max_age_ms};
 
 /// The prefix of the names of such streams. The number of their user follows.
 pub(crate) const PREFIX: &str = "own-";
@@ -233,8 +237,7 @@ impl World {
 pub(crate) struct Worlds {
     possible: Vec<World>,
     tags: Tags,
-    /// When the last request ended that may have renewed the TTL of a name; `None` once one may still do so.
-    used_ns: BTreeMap<Arc<str>, Option<u64>>,
+    uses: BTreeMap<Arc<str>, LastUse>,
     is_crowded: bool,
     is_inconclusive: bool,
 }
@@ -244,7 +247,7 @@ impl Worlds {
         Self {
             possible: vec![World::default()],
             tags: BTreeMap::new(),
-            used_ns: BTreeMap::new(),
+            uses: BTreeMap::new(),
             is_crowded: false,
             is_inconclusive: false,
         }
@@ -284,12 +287,12 @@ impl Worlds {
         if !matches!(ending, Ending::Done(_)) {
             self.may_have_forked(call);
         }
-        let used_ns = self.note_use(name, call, ending, moment);
+        let used = self.note_use(name, call, ending, moment);
         match ending {
             _ if self.is_inconclusive => Ok(None),
             Ending::Done(Answer::Own(reply)) => {
                 let exemption = self.answered(name, call, reply, moment)?;
-                self.check_expiry(name, reply, used_ns, moment)?;
+                self.check_expiry(name, call, reply, used, moment)?;
                 Ok(exemption)
             }
             Ending::Unknown(_) | Ending::Open if call.writes() => {
@@ -310,29 +313,31 @@ impl Worlds {
         }
     }
 
-    /// Returns the last use before this call.
-    fn note_use(&mut self, name: &Arc<str>, call: &OwnCall, ending: &Ending, moment: &Moment<'_>) -> Option<u64> {
-        let used_ns = self.used_ns.entry(name.clone()).or_insert(Some(0));
-        let before = *used_ns;
-        if call.action != Action::Head {
-            // A server notices late that a reader of events is gone.
-            let has_ended = matches!(ending, Ending::Done(_)) && !call.is_for_events();
-            *used_ns = before.and(has_ended.then_some(moment.span.ended_ns));
-        }
-        before
+    /// Records a request as a use of its stream, and returns the use before it.
+    fn note_use(&mut self, name: &Arc<str>, call: &OwnCall, ending: &Ending, moment: &Moment<'_>) -> LastUse {
+        let used = self.uses.entry(name.clone()).or_default();
+        std::mem::replace(used, used.after(call, ending, moment))
     }
 
-    /// A successful answer shows that the stream has not expired, unless it has created it.
+    /// A successful response shows that the stream has not expired, unless the request has created it. A new fork shows the same of its source.
     fn check_expiry(
         &self,
         name: &str,
+        call: &OwnCall,
         reply: &OwnReply,
-        used_ns: Option<u64>,
+        used: LastUse,
         moment: &Moment<'_>,
     ) -> Result<(), Mismatch> {
+        let (name, used) = match source(call) {
+            // An indeterminate attempt at the same fork may have referenced the source in time.
+            Some(source) if reply.status == 201 && !matches!(used, LastUse::Indeterminate) => {
+                (&**source, self.uses.get(source).copied().unwrap_or_default())
+            }
+            _ => (name, used),
+        };
         let is_overdue = |world: &World| {
             let stream = world.streams.get(name).filter(|stream| stream.id != moment.event);
-            stream.is_some_and(|stream| stream.must_have_expired(used_ns, moment.span, moment.clocks))
+            stream.is_some_and(|stream| stream.must_have_expired(used, moment.span, moment.clocks))
         };
         if reply.status < 400 && self.possible.iter().all(is_overdue) {
             return Err(Mismatch::NotExpired);

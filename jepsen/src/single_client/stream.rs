@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Clocks, Kind, Moment, STABLE_NS};
+use super::{Clocks, Kind, LastUse, Moment, STABLE_NS};
 use crate::history::{NewStream, Policy, Producer, Source, Write};
 
-/// After so many times its TTL an unused stream has expired. A renewal that a server has sent again may arrive late, and add one.
-const TTLS_MAX: u64 = 4;
+/// The age beyond which data must be deleted: a stream can exceed its age limit by an eighth.
+pub(crate) fn max_age_ms(age_s: u32) -> u64 {
+    u64::from(age_s) * 1125
+}
 
 /// From the beginning to the end of a call, in nanoseconds of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,10 +170,10 @@ impl Stream {
         self.keeps.age_s.is_some_and(by_age) || self.may_have_expired(until_ns, clocks)
     }
 
-    /// Whether it must have expired before a call. `used_ns`: it was not used after this time, if that is known.
-    pub(super) fn must_have_expired(&self, used_ns: Option<u64>, call: Span, clocks: &dyn Clocks) -> bool {
-        let by_ttl = |(ttl_s, used_ns)| clocks.must_have_passed(used_ns, call, u64::from(ttl_s) * 1000 * TTLS_MAX);
-        self.ttl_s.zip(used_ns).is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
+    /// Whether it must have expired before a call.
+    pub(super) fn must_have_expired(&self, used: LastUse, call: Span, clocks: &dyn Clocks) -> bool {
+        let by_ttl = |ttl_s| used.has_elapsed(ttl_s, call, clocks);
+        self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
     }
 
     /// Applies retention by age, as every append does.
@@ -182,7 +184,7 @@ impl Stream {
     /// The end of the data that exceeds the age limit by more than an eighth, on all clocks throughout a period.
     fn overdue_during(&self, period: Span, clocks: &dyn Clocks) -> u64 {
         let Some(age_s) = self.keeps.age_s else { return 0 };
-        let limit_ms = u64::from(age_s) * 1125;
+        let limit_ms = max_age_ms(age_s);
         let retained = self.pieces.iter().filter(|piece| piece.end() > self.overdue);
         let overdue = retained.take_while(|piece| clocks.must_have_passed(piece.at.ended_ns, period, limit_ms));
         overdue.last().map_or(self.overdue, |piece| piece.end())

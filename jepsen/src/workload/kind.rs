@@ -127,6 +127,8 @@ workloads! {
         "append as idempotent producers, with several appends in flight",
     ModelClients model_clients "model-clients" was "sole-users":
         "send random requests to private streams, for the single-client model",
+    DeadlineClients deadline_clients "deadline-clients":
+        "send requests just before and just after a private stream or its data expires",
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@
 //! The number at the end of a name selects the [`Format`](crate::record::Format). A client ends at most one deadline after
 //! [`RunState::stop`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -123,6 +123,7 @@ impl Workload {
                 WorkloadKind::Retention => retention::run(task).await,
                 WorkloadKind::PipelinedProducers => pipelined::run(task).await,
                 WorkloadKind::ModelClients => model_clients::run(task).await,
+                WorkloadKind::DeadlineClients => model_clients::deadlines::run(task).await,
             }
         })
     }
@@ -137,6 +138,8 @@ pub struct RunState {
     pub streams: u32,
     stopped: Arc<AtomicBool>,
     removed: Arc<Mutex<BTreeSet<usize>>>,
+    /// The wall-clock time that each deadline client waits for.
+    deadlines: Arc<Mutex<BTreeMap<u32, u64>>>,
     /// The turns that are taken, by client and number; `None`: all.
     turns: Option<Arc<BTreeSet<(u32, u32)>>>,
 }
@@ -150,6 +153,7 @@ impl RunState {
             streams,
             stopped: Arc::default(),
             removed: Arc::default(),
+            deadlines: Arc::default(),
             turns: None,
         }
     }
@@ -194,6 +198,16 @@ impl RunState {
 
     fn removed_nodes(&self) -> MutexGuard<'_, BTreeSet<usize>> {
         self.removed.lock().expect("no client panics while it holds the lock")
+    }
+
+    /// The earliest time that a deadline client waits for, as a [`wall_clock_ms`](crate::transport::Transport::wall_clock_ms).
+    #[must_use]
+    pub fn next_deadline_ms(&self) -> Option<u64> {
+        self.deadlines().values().copied().min()
+    }
+
+    fn deadlines(&self) -> MutexGuard<'_, BTreeMap<u32, u64>> {
+        self.deadlines.lock().expect("no client panics while it holds the lock")
     }
 
     /// Signals all clients to end.

@@ -1,21 +1,28 @@
 //! Nemeses: which fault comes next, and when. Pure, so that a schedule can also be a list read from a file.
 //!
-//! A nemesis names a role, such as the leader of group 0; the simulator resolves it to nodes when it injects the fault.
+//! A nemesis names a role, such as the leader of group 0; the simulator resolves it to nodes when it injects the fault. A nemesis
+//! may also [aim](Nemesis::aim) a planned fault at an event of the run; the run records the fault as it was injected.
 
 use std::ops::Range;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use jepsen::workload::RunState;
 use net::rng::{RngSource, RngStream};
 use rand::{Rng, RngExt};
+use sim::cluster::Cluster;
 use sim::fault::Fault;
 
+mod deadline_jumps;
 mod fault_cycle;
 mod meeting;
 mod procedures;
 mod rolling_restart;
 mod schedule;
 mod sequence;
+mod snapshot_interruptions;
 
+pub use deadline_jumps::DeadlineJumps;
 pub use fault_cycle::{inject_and_heal, inject_and_heal_after};
 pub use meeting::MeetingFaults;
 pub(crate) use meeting::{any_fault, log_uniform};
@@ -23,6 +30,7 @@ pub use procedures::Procedures;
 pub use rolling_restart::RollingRestart;
 pub use schedule::Schedule;
 pub use sequence::Sequence;
+pub use snapshot_interruptions::SnapshotInterruptions;
 
 /// A fault, and how long to wait before it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,9 +42,15 @@ pub struct Injection {
 }
 
 /// A source of faults.
-pub trait Nemesis: Send {
+pub trait Nemesis: Send + Sync {
     /// The next fault; `None` when there are no more.
     fn next(&mut self, rng: &mut dyn Rng) -> Option<Injection>;
+
+    /// Waits for the moment to inject the fault that [`next`](Self::next) returned last, and adjusts it to the state of the run. By default
+    /// it is injected at once, as planned.
+    fn aim<'a>(&'a self, fault: Fault, _cluster: &'a Cluster, _clients: &'a RunState) -> BoxFuture<'a, Fault> {
+        Box::pin(async { fault })
+    }
 
     /// What it does, for the report of a run.
     fn describe(&self) -> String;

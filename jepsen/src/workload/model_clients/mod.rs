@@ -12,6 +12,7 @@ use crate::client::{BEGINNING, Client, long_names};
 use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
 
+pub(super) mod deadlines;
 mod recreation;
 
 use recreation::Recreation;
@@ -220,7 +221,7 @@ impl User {
             (first.sent, first.stored, first.gzip) = (Vec::new(), Vec::new(), false);
         }
         first.close = task.one_in(15);
-        let now_ms = task.client.transport.now_ns() / 1_000_000;
+        let now_ms = task.client.transport.wall_clock_ms();
         let knows_wall_clock = task.client.transport.epoch_ms().is_some();
         let (ttl_s, expires_ms) = match task.rng.random_range(0..8) {
             0..3 => (Some(TTLS[task.rng.random_range(0..TTLS.len())]), None),

@@ -169,7 +169,12 @@ impl Group {
         }
         self.snapshots.pacing().began = Some(rt::Instant::now());
         self.snapshots.begun.fetch_add(1, atomic::Ordering::Relaxed);
-        tracing::info!(group = self.number.0, applied = ?position.applied, "receiving a Raft snapshot");
+        tracing::info!(
+            event = "snapshot_started",
+            group = self.number.0,
+            applied = ?position.applied,
+            "receiving a Raft snapshot"
+        );
         let incoming = IncomingSnapshot::begin(&self.machine, piece.id, position);
         self.snapshots.keep(incoming);
         Ok(PieceReply::Next)

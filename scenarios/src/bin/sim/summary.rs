@@ -72,6 +72,8 @@ pub(crate) struct Summary {
     /// Rare events, also those that never happened.
     #[serde(rename = "rare")]
     rare_events: BTreeMap<String, u64>,
+    /// In how many seeds each happened.
+    rare_seeds: BTreeMap<String, u64>,
     /// How often each exemption applied.
     exemptions: BTreeMap<String, u64>,
     /// In how many seeds it did.
@@ -110,6 +112,9 @@ impl Summary {
             mean.sum += mib;
             mean.count += 1;
         }
+        for (name, times) in &result.rare_events {
+            *self.rare_seeds.entry(name.clone()).or_default() += u64::from(*times > 0);
+        }
         for name in result.exemptions.keys() {
             *self.exemption_seeds.entry(name.clone()).or_default() += 1;
         }
@@ -136,6 +141,15 @@ impl Summary {
             "{}\n  rare     {met} of {all} rare events reached",
             self.faults_and_calls()
         )
+    }
+
+    /// The rare events that happened, the most frequent first.
+    fn rare_lines(&self) -> String {
+        let line = |what: &str, times| {
+            let seeds = count_of(self.rare_seeds[what], "seed");
+            format!("{times} × {} in {seeds}", DESCRIPTIONS.current(what))
+        };
+        list_by_frequency(&self.rare_events, line, "\n           ")
     }
 
     fn faults_and_calls(&self) -> String {
@@ -196,7 +210,7 @@ impl Summary {
             );
         }
         println!("{}", self.faults_and_calls());
-        println!("  rare     {}", by_frequency(&self.rare_events, " × ", "\n           "));
+        println!("  rare     {}", self.rare_lines());
         let never = self.rare_events.iter().filter(|(_, times)| **times == 0);
         let never: Vec<&str> = never.map(|(what, _)| DESCRIPTIONS.current(what)).collect();
         if !never.is_empty() {
@@ -238,12 +252,14 @@ impl Summary {
 
 /// `12 crash, 3 heal`, the most frequent first, without those that never happened.
 fn by_frequency(times: &BTreeMap<String, u64>, of: &str, separator: &str) -> String {
+    let describe = |what: &str, count| format!("{count}{of}{}", DESCRIPTIONS.current(what));
+    list_by_frequency(times, describe, separator)
+}
+
+fn list_by_frequency(times: &BTreeMap<String, u64>, describe: impl Fn(&str, u64) -> String, separator: &str) -> String {
     let mut times: Vec<(&String, &u64)> = times.iter().filter(|(_, times)| **times > 0).collect();
     times.sort_by_key(|(_, count)| Reverse(**count));
-    let words: Vec<String> = times
-        .iter()
-        .map(|(what, count)| format!("{count}{of}{}", DESCRIPTIONS.current(what)))
-        .collect();
+    let words: Vec<String> = times.iter().map(|(what, count)| describe(what, **count)).collect();
     if words.is_empty() {
         "none".into()
     } else {
