@@ -38,6 +38,16 @@ pub(super) fn admin_operations() -> Scenario {
     scenario
 }
 
+/// A lost node is removed.
+pub(super) fn admin_guards(_source: &net::rng::RngSource) -> Scenario {
+    let procedures = faults(["shrink anyone lost"]).map(|it| (millis(1000), it));
+    Scenario {
+        clients: vec![producers(2), readers(1)],
+        nemeses: vec![Box::new(Schedule::new(procedures))],
+        ..Scenario::new("admin-guards")
+    }
+}
+
 fn changed_while_machines_fail<const N: usize>(name: &'static str, changes: [Fault; N]) -> Scenario {
     let outages = faults([
         "crash anyone",

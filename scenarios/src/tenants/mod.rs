@@ -20,7 +20,7 @@ use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use sim::cluster::{Cluster, Exemption, access::USER};
 
-pub(crate) use rules::configure;
+pub(crate) use rules::{are_configured, configure};
 
 use crate::ledger::Failure;
 use crate::transport::SimTransport;

@@ -44,3 +44,8 @@ pub(crate) fn configure(config: &mut Config) {
     config.access.rules = Some(text());
     config.http.on_snapshot = OnSnapshot::Trim;
 }
+
+/// Whether nodes have these settings.
+pub(crate) fn are_configured(config: &Config) -> bool {
+    config.access.rules.as_ref().is_some_and(|rules| rules.ends_with(RULES))
+}
