@@ -162,9 +162,11 @@ impl Parameters {
     /// When nodes refuse the settings.
     pub fn onto(&self, scenario: Scenario) -> Result<Scenario, SettingsError> {
         let simulation = self.simulation.clone().unwrap_or_default();
+        let config = self.config()?;
         Ok(Scenario {
+            has_tenants: crate::tenants::are_configured(&config),
             shape: Shape {
-                config: self.config()?,
+                config,
                 cold: scenario.shape.cold,
                 index: scenario.shape.index,
                 begins_old: self.earlier_version,
