@@ -297,12 +297,13 @@ impl Execution {
         let (control, state, record) = (self.control.clone(), self.state.clone(), self.record.clone());
         let mut rng = rng_of(&self.control.rng(), number);
         self.control.spawn_on(HostId::WORLD, "nemesis", async move {
-            while let Some(injection) = nemesis.next(&mut rng) {
+            while let Some(mut injection) = nemesis.next(&mut rng) {
                 cluster.sleep(injection.after).await;
                 // Its random numbers have been drawn, so all other faults stay as they are.
                 if without.contains(&injection.fault.kind()) {
                     continue;
                 }
+                injection.fault = nemesis.aim(injection.fault, &cluster, &state).await;
                 // What was written and not synced shows now; afterwards no node may know what is committed. A crash alone loses nothing
                 // on a disk.
                 if matches!(injection.fault, Fault::PowerLoss(_)) {

@@ -162,6 +162,8 @@ scenarios! {
         "lost disks are replaced, and nodes leave and rejoin, while leaders change";
     "admin-operations" = |_| members::admin_operations(),
         "nodes are drained, restarted, moved and replaced, and operations cancelled, while machines fail";
+    "admin-guards" = members::admin_guards,
+        "invalid admin requests, paused operations, older copies of data directories, and the removal of a lost node";
     "few-large-entries" = |_| members::few_large_entries(),
         "a lost disk is replaced over a slow network while a few log entries hold all data";
     "lifecycle" = lifecycle::lifecycle,

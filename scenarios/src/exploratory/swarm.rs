@@ -3,7 +3,9 @@
 //! A run with every fault hides what a run with only two of them would show, so each seed has few kinds of clients and faults (Groce et
 //! al., "Swarm testing"). Values at the edge of what is allowed are in `extremes`.
 
+mod boundaries;
 mod clients;
+mod guards;
 mod nemeses;
 mod settings;
 
@@ -15,7 +17,9 @@ use net::rng::RngSource;
 use rand::RngExt;
 use sim::cluster::{Shape, access};
 
+use self::boundaries::boundaries;
 use self::clients::{clients, special_clients};
+use self::guards::guards;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
 use self::settings::{scale_snapshots, settings, suspensions, ticks};
 use super::extremes::extremes;
@@ -76,8 +80,10 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
             .nemeses
             .push(inject_and_heal(full_disks(), 1000..4000, 500..4000));
     }
+    boundaries(&mut scenario, source);
     // Every nemesis injects its first fault within this time.
     scenario.fault_phase = scenario.fault_phase.max(Duration::from_secs(5));
+    guards(&mut scenario, source, has_operators);
     scenario
 }
 
