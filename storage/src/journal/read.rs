@@ -170,7 +170,11 @@ impl Shared {
                 Some(_) => JournalError::io("open", name, error),
             }
         })?;
-        self.open_files().put(segment, file.clone());
+        // If the segment was freed meanwhile, a cached handle would keep its disk space allocated.
+        let state = self.state();
+        if state.segments.contains_key(&segment) {
+            self.open_files().put(segment, file.clone());
+        }
         Ok(file)
     }
 }
