@@ -63,6 +63,11 @@ impl<K: Hash + Eq, V> SizedLru<K, V> {
         self.size
     }
 
+    /// By how much the sizes exceed the bound.
+    pub(crate) fn excess(&self) -> usize {
+        self.size.saturating_sub(self.size_max)
+    }
+
     /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();

@@ -71,6 +71,7 @@ impl Recorder {
         (self.began.elapsed(), steps)
     }
 
+    #[track_caller]
     fn steps(&self) -> MutexGuard<'_, Vec<Step>> {
         self.steps.lock().unwrap_or_else(PoisonError::into_inner)
     }

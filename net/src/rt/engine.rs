@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
+use std::panic::Location;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::{fmt, io};
@@ -49,6 +50,11 @@ pub trait Engine: Send + Sync {
     /// operating system may suspend a thread.
     fn before_lock(&self, _type_name: &'static str) {}
 
+    /// As [`Engine::before_lock`], which it calls by default, with the lock site.
+    fn before_acquisition(&self, acquisition: Acquisition) {
+        self.before_lock(acquisition.type_name);
+    }
+
     /// The running task has taken a [`Mutex`](super::Mutex).
     fn after_lock(&self) {}
 
@@ -63,6 +69,18 @@ pub trait Engine: Send + Sync {
 
     /// Connects to an address.
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Conn>>>;
+}
+
+/// An acquisition of a [`Mutex`](super::Mutex).
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Acquisition {
+    /// The type of the protected value.
+    pub type_name: &'static str,
+    /// The lock site: the place in the source code that takes the lock.
+    pub site: &'static Location<'static>,
+    /// The address of the mutex. It differs between runs, so only compare it with that of another live mutex.
+    pub mutex: usize,
 }
 
 /// A task of an engine. Dropping it detaches the task.

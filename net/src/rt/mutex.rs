@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::panic::Location;
 use std::sync::{LockResult, PoisonError, TryLockError, TryLockResult};
 
 use super::engine;
@@ -26,14 +27,20 @@ impl<T> Mutex<T> {
 }
 
 impl<T: ?Sized> Mutex<T> {
-    /// Waits for the lock and takes it.
+    /// Waits for the lock and takes it. Mark a function that returns the guard `#[track_caller]`, so that a simulator can tell its callers
+    /// apart.
     ///
     /// # Errors
     /// As [`std::sync::Mutex::lock`]: a thread panicked while it held the lock.
+    #[track_caller]
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
         let told = Told::of_this_thread();
         if let Some(engine) = &told.0 {
-            engine.before_lock(std::any::type_name::<T>());
+            engine.before_acquisition(engine::Acquisition {
+                type_name: std::any::type_name::<T>(),
+                site: Location::caller(),
+                mutex: std::ptr::from_ref(self).addr(),
+            });
             engine.after_lock();
         }
         match self.0.lock() {

@@ -19,6 +19,7 @@ use http_body::{Body, Frame, SizeHint};
 /// The memory for unread request bodies, shared by all connections of a server.
 #[derive(Debug)]
 pub struct UnreadBudget {
+    total: u64,
     free: AtomicU64,
     /// The flow-control window of a stream.
     window: u64,
@@ -28,9 +29,15 @@ impl UnreadBudget {
     /// A budget of `bytes` for streams with a flow-control window of `window` bytes.
     pub fn new(bytes: u64, window: u32) -> Self {
         Self {
+            total: bytes,
             free: AtomicU64::new(bytes),
             window: window.into(),
         }
+    }
+
+    /// The bytes that are reserved now.
+    pub fn reserved(&self) -> u64 {
+        self.total.abs_diff(self.free.load(Ordering::Acquire))
     }
 
     fn take(&self, bytes: u64) -> bool {
@@ -67,6 +74,7 @@ struct State<B> {
 }
 
 impl<'a, B> BudgetedBody<'a, B> {
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, State<B>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -53,6 +53,7 @@ impl KeyRefresh {
         (fetches.finished >= fetch).then_some(fetches.last_succeeded >= fetch)
     }
 
+    #[track_caller]
     fn fetches(&self) -> MutexGuard<'_, Fetches> {
         self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }

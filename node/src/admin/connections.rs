@@ -96,6 +96,7 @@ impl ConnectionCounts {
         }
     }
 
+    #[track_caller]
     fn rejected(&self) -> MutexGuard<'_, [Rejected; Rejection::ALL.len()]> {
         self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -191,21 +191,25 @@ impl ClusterMembership {
         decide(&Directory { identity, data }, &self.0.settings, responses)
     }
 
+    #[track_caller]
     pub(super) fn identity(&self) -> MutexGuard<'_, Identity> {
         let identity = self.0.identity.lock();
         identity.expect("nothing panics while it holds the identity")
     }
 
+    #[track_caller]
     pub(super) fn options(&self) -> MutexGuard<'_, PeerOptions> {
         let options = self.0.options.lock();
         options.expect("nothing panics while it holds the options")
     }
 
+    #[track_caller]
     pub(super) fn observed(&self) -> MutexGuard<'_, Observed> {
         let observed = self.0.observed.lock();
         observed.expect("nothing panics while it holds what was observed")
     }
 
+    #[track_caller]
     pub(super) fn agreement(&self) -> MutexGuard<'_, FormatAgreement> {
         let agreement = self.0.agreement.lock();
         agreement.expect("nothing panics while it holds the agreed format")

@@ -54,6 +54,13 @@ impl DiskCache {
         WRITING - self.writing.available_permits()
     }
 
+    /// The number of slots that are neither free nor hold a readable block.
+    pub(super) fn reserved_slots(&self) -> u64 {
+        let state = self.state();
+        let written = state.blocks.iter().filter(|(_, cached)| cached.is_written).count();
+        state.unused.start.abs_diff((state.free.len() + written) as u64)
+    }
+
     /// A cache of so many bytes of blocks of this length; none if not even one fits.
     pub(super) fn new(disk: Arc<dyn Disk>, bytes: u64, block_bytes: u64) -> Option<Self> {
         let slots = bytes / block_bytes.max(1);
@@ -71,6 +78,7 @@ impl DiskCache {
         })
     }
 
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -80,6 +80,11 @@ impl Names {
         })
     }
 
+    /// How many names are open, over all groups.
+    pub(crate) fn open_count(&self) -> u64 {
+        self.state().groups.values().map(|names| names.open.len() as u64).sum()
+    }
+
     /// The objects of this term that the log may yet refer to.
     pub(crate) fn unsettled(&self, group: GroupId, term: u64) -> BTreeSet<ObjectId> {
         self.term_names(group, term, |term_names| &term_names.open | &term_names.doubtful)
@@ -109,6 +114,7 @@ impl Names {
         term_names.map_or_else(BTreeSet::new, first_listed)
     }
 
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -234,13 +234,15 @@ impl Store {
     }
 
     /// Block fetches, reads and disk cache writes in flight.
-    pub(crate) fn reservations(&self) -> [(&'static str, u64); 3] {
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 4] {
         let permits = READS_MAX - self.read_permits.available_permits();
         let disk_writes = self.on_disk.as_ref().map_or(0, |cache| cache.writes_in_flight());
+        let disk_slots = self.on_disk.as_ref().map_or(0, |cache| cache.reserved_slots());
         [
             ("block fetches in flight", self.state().in_flight.len() as u64),
             ("object store reads", permits as u64),
             ("disk cache writes", disk_writes as u64),
+            ("disk cache slots", disk_slots),
         ]
     }
 
@@ -314,6 +316,7 @@ impl Store {
         self.state().cache.bytes()
     }
 
+    #[track_caller]
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -108,6 +108,7 @@ impl Link {
         }
     }
 
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, LinkState> {
         let state = self.state.lock();
         state.expect("nothing panics while it holds the state of a link")

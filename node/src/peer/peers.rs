@@ -54,6 +54,7 @@ impl Peers {
         }))
     }
 
+    #[track_caller]
     fn connections(&self) -> MutexGuard<'_, Connections> {
         self.0.connections()
     }
@@ -275,6 +276,7 @@ impl Peers {
 }
 
 impl Inner {
+    #[track_caller]
     fn connections(&self) -> MutexGuard<'_, Connections> {
         let connections = self.connections.lock();
         connections.expect("nothing panics while it holds the connections")

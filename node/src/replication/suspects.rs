@@ -115,6 +115,7 @@ pub(crate) struct Suspects {
 }
 
 impl Suspects {
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

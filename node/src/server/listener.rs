@@ -46,6 +46,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Listener {
     address: SocketAddr,
     connections: Arc<Connections>,
+    /// One for each listener.
+    pending: Vec<Arc<PendingConnections>>,
 }
 
 impl Listener {
@@ -79,11 +81,21 @@ impl Listener {
             None => OperatorsUse::OwnMachine,
         };
         let listeners = [(Some(listener), for_operators), (second, OperatorsUse::ThisListener)];
+        let mut pending = Vec::new();
         for (listener, operators) in listeners {
             let Some(listener) = listener else { continue };
-            drop(rt::spawn("listener", accept(listener, operators, connections.clone())));
+            let queue = PendingConnections::new(connections.counts.max.clamp(PENDING_MIN, PENDING_MAX) as usize);
+            pending.push(queue.clone());
+            drop(rt::spawn(
+                "listener",
+                accept(listener, operators, connections.clone(), queue),
+            ));
         }
-        Ok(Self { address, connections })
+        Ok(Self {
+            address,
+            connections,
+            pending,
+        })
     }
 
     /// Serves clients from now on.
@@ -99,7 +111,14 @@ impl Listener {
 
     /// What requests hold before anything carries them out.
     pub(crate) fn reservations(&self) -> Vec<(&'static str, u64)> {
-        let mut all = vec![("connections", self.connections.counts.open())];
+        let mut all = vec![
+            ("connections", self.connections.counts.open()),
+            (
+                "pending connections",
+                self.pending.iter().map(|queue| queue.count()).sum(),
+            ),
+            ("bytes of unread HTTP/2 bodies", self.connections.unread.reserved()),
+        ];
         all.extend(self.connections.http.get().into_iter().flat_map(Http::reservations));
         all
     }
@@ -203,8 +222,12 @@ impl OperatorsUse {
     }
 }
 
-async fn accept(listener: TcpListener, operators: OperatorsUse, connections: Arc<Connections>) {
-    let pending = PendingConnections::new(connections.counts.max.clamp(PENDING_MIN, PENDING_MAX) as usize);
+async fn accept(
+    listener: TcpListener,
+    operators: OperatorsUse,
+    connections: Arc<Connections>,
+    pending: Arc<PendingConnections>,
+) {
     loop {
         let Either::Right(accepted) = rt::race(connections.shutdown.begun(), listener.accept()).await else {
             return;

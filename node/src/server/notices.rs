@@ -50,6 +50,7 @@ pub(crate) struct Notices {
 }
 
 impl Notices {
+    #[track_caller]
     fn theirs(&self) -> MutexGuard<'_, BTreeMap<MemberId, (u8, Instant)>> {
         self.theirs.lock().unwrap_or_else(PoisonError::into_inner)
     }

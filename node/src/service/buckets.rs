@@ -117,6 +117,10 @@ impl Buckets {
             let seen = groups.view(REGISTRY_GROUP).bucket(bucket);
             match seen.map_err(|error| not_stored(error.to_string()))? {
                 (Some(row), registry_index) if row.deleting.is_none() => {
+                    debug_assert!(
+                        registry_index >= at_least,
+                        "a create is admitted as of entry {registry_index}, before the seal of entry {at_least}"
+                    );
                     return Ok(Admission::Open(registry_index, row.retention));
                 }
                 (Some(_), _) => {}

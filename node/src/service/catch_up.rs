@@ -151,6 +151,10 @@ impl Leaders {
         self.note_reached(group);
         let applied = rt::timeout_at(deadline, self.groups.wait_applied(group, index)).await;
         applied.map_err(|rt::Elapsed| CatchUpError::Lagging)??;
+        debug_assert!(
+            !self.groups.view(group).visibly_lacks(index),
+            "a replica counts as current before entry {index} is applied"
+        );
         self.catch_up.caught_up(group);
         Ok(())
     }

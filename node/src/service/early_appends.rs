@@ -100,6 +100,7 @@ impl EarlyAppends {
         }
     }
 
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -169,6 +170,11 @@ impl<'a> Numbered<'a> {
         let from = (self.producer.clone(), AppendNumber { epoch: 0, seq: 0 }, 0);
         let to = (self.producer.clone(), self.number.successor(), u64::MAX);
         let ready: Vec<_> = state.waiting.range(from..=to).map(|(key, _)| key.clone()).collect();
+        debug_assert!(
+            ready.iter().all(|(_, number, _)| number.epoch < self.number.epoch
+                || number.epoch == self.number.epoch && number.seq.saturating_sub(1) <= self.number.seq),
+            "an append is released before its predecessor is in the log"
+        );
         for key in ready {
             if let Some(waiting) = state.waiting.remove(&key) {
                 // A client that hung up doesn't receive it.

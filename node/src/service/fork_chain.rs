@@ -81,6 +81,11 @@ impl Reader {
             .wait_applied(group, base.reference_index, Instant::now(), deadline)
             .await?;
         let view = self.leaders.groups.view(group);
+        debug_assert!(
+            !view.visibly_lacks(base.reference_index),
+            "the source of a fork is read before its reference {} is applied",
+            base.reference_index
+        );
         let row = view.row(&base.source).map_err(Broken::of)?;
         let row = row.filter(|row| row.incarnation == base.incarnation);
         Ok(row.map(|row| (view, row)))

@@ -85,10 +85,12 @@ impl Drop for Sending<'_> {
 }
 
 impl KeepAlives {
+    #[track_caller]
     fn kept(&self) -> MutexGuard<'_, BTreeMap<StreamName, Weak<KeepAlive>>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    #[track_caller]
     fn renewals(&self) -> MutexGuard<'_, BTreeMap<Incarnation, Vec<oneshot::Sender<Renewed>>>> {
         self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -94,6 +94,10 @@ impl Leaders {
                 Ok(ReadIndex { index, now_ms }) => {
                     self.note_reached(group);
                     self.wait_applied(group, index, began, deadline).await?;
+                    debug_assert!(
+                        !self.groups.view(group).visibly_lacks(index),
+                        "a barrier ends before its read index {index} is applied"
+                    );
                     self.groups.note_caught_up(group);
                     self.catch_up.caught_up(group);
                     return Ok(now_ms);

@@ -130,6 +130,13 @@ fn gather(views: &[(GroupView, u64)], bucket: &str, listing: &Listing) -> io::Re
         let mut after = listing.after.clone();
         'group: loop {
             let rows = view.list(bucket, &listing.prefix, after.as_deref(), ROWS)?;
+            debug_assert!(
+                after
+                    .iter()
+                    .chain(rows.iter().map(|(name, _)| name))
+                    .is_sorted_by(|a, b| a < b),
+                "a group lists its streams out of order"
+            );
             let is_last = rows.len() < ROWS;
             for (name, row) in rows {
                 if !page.takes(&name, listing.limit) {

@@ -18,6 +18,9 @@
 //! | `subscriptions` | readers that wait for a stream to change |
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
+//!
+//! As in [`replication`](crate::replication), `debug_assert!` checks assumptions about order, durability and retention, and never waits
+//! for a lock.
 
 pub(crate) mod buckets;
 mod catch_up;

@@ -76,6 +76,7 @@ impl Outage {
 }
 
 impl Outages {
+    #[track_caller]
     fn by_group(&self) -> MutexGuard<'_, BTreeMap<GroupId, Outage>> {
         self.by_group.lock().unwrap_or_else(PoisonError::into_inner)
     }

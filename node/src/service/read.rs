@@ -38,6 +38,11 @@ const TOGETHER_BYTES: usize = 64 * 1024;
 impl Reading {
     /// The bytes of a plan, fetched about `piece` bytes at once.
     pub(super) fn of(chain: ForkChain, row: Arc<StreamRow>, plan: ReadPlan, piece: u64) -> Self {
+        debug_assert!(
+            plan.incarnation == row.incarnation && plan.start <= plan.end && plan.end <= row.tail,
+            "{plan:?} is outside of its stream at {:?}",
+            row.position()
+        );
         Self {
             chain,
             row,
@@ -52,6 +57,11 @@ impl Reading {
 
     /// The same, with what keeps the bytes where they are until they are read.
     pub(crate) fn holding(self, hold: Option<RetentionGuard>) -> Self {
+        debug_assert_eq!(
+            hold.as_ref().map(RetentionGuard::incarnation),
+            Some(self.plan.incarnation),
+            "a read does not retain the bytes that it returns"
+        );
         Self { _hold: hold, ..self }
     }
 
@@ -117,6 +127,13 @@ impl Reading {
             self.fetched = detached(self.fetch(self.at, self.plan.end).await?);
         }
         let bytes = self.fetched.pop_front().unwrap_or_default();
+        debug_assert!(
+            !bytes.is_empty() && bytes.len() as u64 <= self.left(),
+            "{} bytes at {:?} do not fit {:?}",
+            bytes.len(),
+            self.at,
+            self.plan
+        );
         self.at = Offset(self.at.0 + bytes.len() as u64);
         Ok(bytes)
     }

@@ -12,9 +12,12 @@ impl Service {
             ("out-of-order producer appends", self.writer.early_appends()),
             ("quota reservations", self.quotas.reserved()),
             ("read index requests", self.leaders.read_index_requests()),
+            ("live readers of accounts", self.access.accounts.readers()),
+            ("open object names", self.names.open_count()),
         ];
         all.extend(self.reader.reservations());
         all.extend(self.groups.reservations());
+        all.extend(self.groups.journal().reservations());
         all.extend(self.peers.reservations());
         if let Some(cold) = &self.cold {
             all.extend(cold.reservations());

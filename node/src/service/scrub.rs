@@ -46,6 +46,7 @@ impl Scrubs {
         }
     }
 
+    #[track_caller]
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -128,6 +128,13 @@ impl Subscriptions {
         self.each(|topic| topic.notify(None));
     }
 
+    /// Whether a topic is not the one that its stream has here. For assertions: ignores locked state.
+    fn visibly_lacks(&self, topic: &Arc<Topic>) -> bool {
+        let is_other = |watched: &Watched| !Arc::ptr_eq(&watched.topic, topic);
+        let shard = self.shards[group_of(&topic.stream, SHARDS).index()].try_lock();
+        shard.is_ok_and(|shard| shard.get(&topic.stream).is_none_or(is_other))
+    }
+
     fn each(&self, mut visit: impl FnMut(&Topic)) {
         for shard in &self.shards {
             let topics: Vec<_> = {
@@ -138,6 +145,7 @@ impl Subscriptions {
         }
     }
 
+    #[track_caller]
     fn shard(&self, stream: &StreamName) -> MutexGuard<'_, BTreeMap<StreamName, Watched>> {
         let shard = &self.shards[group_of(stream, SHARDS).index()];
         shard.lock().unwrap_or_else(PoisonError::into_inner)
@@ -177,6 +185,10 @@ impl Waiter {
     /// The last change, if it is known. A later one ends the next wait.
     pub(crate) fn last_change(&mut self) -> StreamChange {
         let (seen, last_change) = self.topic.last_change();
+        debug_assert!(
+            !self.topic.visibly_differs(seen, last_change),
+            "a live reader takes {last_change:?} for change {seen}"
+        );
         // A change before it was added may be older than what its reader has read.
         let listened = self.listening || seen != self.seen;
         self.listening = listened;
@@ -190,7 +202,16 @@ impl Waiter {
 
     /// Ready if anything changed since [`Waiter::last_change`].
     pub(crate) fn poll_change(&mut self, cx: &mut std::task::Context<'_>) -> std::task::Poll<()> {
-        self.topic.poll_change(self.slot, self.seen, cx.waker())
+        let changed = self.topic.poll_change(self.slot, self.seen, cx.waker());
+        debug_assert!(
+            changed.is_ready() || !self.topic.visibly_lost_wakeup(self.slot, self.seen),
+            "a live reader waits for a change that has already happened"
+        );
+        debug_assert!(
+            !self.tails.visibly_lacks(&self.topic),
+            "a live reader waits on a topic that receives no notifications"
+        );
+        changed
     }
 
     /// Waits until something changes after the last [`Waiter::last_change`].

@@ -66,6 +66,7 @@ impl Uploads {
         })
     }
 
+    #[track_caller]
     fn broken_until(&self) -> MutexGuard<'_, Option<Instant>> {
         self.broken_until.lock().unwrap_or_else(PoisonError::into_inner)
     }

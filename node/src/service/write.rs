@@ -164,6 +164,11 @@ impl Writer {
                 Decision::Retry { because } => because,
             };
             policy.prepare_retry(&mut command);
+            debug_assert!(
+                !policy.may_be_stored()
+                    || matches!(&command.op, Op::Append(append) if append.producer.is_some() && append.if_match.is_some()),
+                "a command that may be stored is retried without deduplication"
+            );
             backoff.pause_max = policy.pause_max().unwrap_or(backoff.pause_max);
             backoff.deadline = leaders.may_wait(group, began, deadline);
             if !backoff.wait().await {
@@ -210,6 +215,7 @@ impl Writer {
             None => None,
         };
         let command = ahead.as_ref().map_or(command, |ahead| ahead.command.clone());
+        let first_index = cfg!(debug_assertions).then(|| groups.view(group).applied_lower_bound());
         let submitted = match self.leaders.check_space(group, &command, deadline).await {
             Ok(()) => groups.submit(group, command).await,
             Err(error) => Err(error),
@@ -226,6 +232,10 @@ impl Writer {
             }
             Err(error) => Err(error),
         };
+        debug_assert!(
+            answer.is_err() || !first_index.is_some_and(|index| groups.view(group).visibly_lacks(index)),
+            "a write is acknowledged before it is applied"
+        );
         if let Some(ahead) = ahead {
             ahead.answered(&answer);
         }

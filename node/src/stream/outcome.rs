@@ -24,6 +24,14 @@ pub struct StreamPosition {
 }
 
 impl StreamPosition {
+    /// Whether this is of the same incarnation as `other`, and lacks an append, a trim or the close that `other` has.
+    pub(crate) fn is_behind(self, other: Self) -> bool {
+        self.incarnation == other.incarnation
+            && (self.tail < other.tail || self.earliest < other.earliest || other.closed && !self.closed)
+    }
+}
+
+impl StreamPosition {
     /// The entity tag of the whole stream, as writes and HEAD answer it.
     #[must_use]
     pub fn etag(&self) -> ETag {

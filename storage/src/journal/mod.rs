@@ -30,6 +30,7 @@ mod read;
 mod record;
 mod recover;
 mod remove;
+mod reservations;
 mod rewrite;
 mod salvage;
 mod scan;
@@ -503,11 +504,13 @@ impl Shared {
     }
 
     /// The state. The lock is held for arithmetic only, never across a call of the disk or of a callback.
+    #[track_caller]
     fn state(&self) -> MutexGuard<'_, JournalState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The open files. If both locks are needed, the state comes first.
+    #[track_caller]
     fn open_files(&self) -> MutexGuard<'_, LruCache<u64, Arc<dyn File>>> {
         self.open_files.lock().unwrap_or_else(PoisonError::into_inner)
     }

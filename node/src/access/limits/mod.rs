@@ -168,6 +168,7 @@ impl Used {
 pub struct Accounts(Mutex<BTreeMap<Account, Used>>);
 
 impl Accounts {
+    #[track_caller]
     fn all(&self) -> MutexGuard<'_, BTreeMap<Account, Used>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -244,6 +245,11 @@ impl Accounts {
     /// Removes a live reader.
     pub fn remove_reader(&self, account: &Account) {
         self.with(account, |used| used.own.readers = used.own.readers.saturating_sub(1));
+    }
+
+    /// The live readers on this node, over all accounts.
+    pub(crate) fn readers(&self) -> u64 {
+        self.all().values().map(|used| used.own.readers).sum()
     }
 
     /// What the other nodes have to know: the use since the last call, and what is held. Forgets idle accounts, of which JSON Web Tokens

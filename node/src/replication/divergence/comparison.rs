@@ -81,6 +81,7 @@ impl Comparisons {
         }
     }
 
+    #[track_caller]
     fn all(&self) -> MutexGuard<'_, BTreeMap<(GroupId, MemberId), Comparison>> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }

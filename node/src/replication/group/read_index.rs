@@ -19,6 +19,7 @@ use crate::replication::error::{GroupError, ReadIndexError};
 const WAITING_MAX: usize = 65_536;
 
 impl Group {
+    #[track_caller]
     fn batcher(&self) -> MutexGuard<'_, ReadIndexBatcher> {
         self.read_index.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -31,6 +32,11 @@ impl Group {
     /// How many reads wait for the next round.
     pub(crate) fn waiting_reads(&self) -> usize {
         self.batcher().waiting.len()
+    }
+
+    /// Whether a task is confirming the leadership for reads.
+    pub(crate) fn is_confirming(&self) -> bool {
+        self.batcher().is_running
     }
 
     /// The index that must be applied before a read that began before this call is answered.

@@ -172,7 +172,7 @@ impl Found {
 
 impl Groups {
     /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
-    pub(crate) fn reservations(&self) -> [(&'static str, u64); 6] {
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 10] {
         let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
         [
             (
@@ -193,6 +193,19 @@ impl Groups {
                 (self.shared.settings.body_permits() - self.group(GroupId(0)).body_bytes.available_permits()) as u64,
             ),
             ("reads waiting for a read index", sum(Group::waiting_reads)),
+            ("read index rounds", sum(|group| group.is_confirming().into())),
+            (
+                "outgoing Raft snapshots",
+                sum(|group| group.machine.retention.transfers_in_progress()),
+            ),
+            (
+                "incoming Raft snapshots",
+                sum(|group| group.snapshots.incoming().is_some().into()),
+            ),
+            (
+                "rows of the row cache beyond its limit",
+                sum(|group| group.machine.state().row_cache.excess()),
+            ),
         ]
     }
 

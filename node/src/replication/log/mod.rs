@@ -84,6 +84,7 @@ impl GroupLog {
         Self { suspects, ..self }
     }
 
+    #[track_caller]
     pub(crate) fn state(&self) -> MutexGuard<'_, GroupLogState> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -32,6 +32,13 @@ pub struct RetentionGuard {
     incarnation: u64,
 }
 
+impl RetentionGuard {
+    /// The stream or snapshot whose bytes it keeps.
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+}
+
 impl Drop for RetentionGuard {
     fn drop(&mut self) {
         let mut state = self.machine.state();
@@ -169,6 +176,11 @@ impl GroupView {
     /// One past the index of the last entry applied here, or a little less. Doesn't wait for a lock.
     pub fn applied_lower_bound(&self) -> u64 {
         self.machine.applied_lower_bound()
+    }
+
+    /// Whether the entry of this index is not applied here yet; `false` while the state is locked. For assertions, which must not wait.
+    pub(crate) fn visibly_lacks(&self, index: u64) -> bool {
+        self.machine.visibly_lacks(index)
     }
 
     /// One past the index of the last entry applied here.

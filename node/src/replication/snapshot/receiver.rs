@@ -31,10 +31,12 @@ pub(crate) struct Pacing {
 }
 
 impl SnapshotReceiver {
+    #[track_caller]
     pub(crate) fn incoming(&self) -> MutexGuard<'_, Option<IncomingSnapshot>> {
         self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    #[track_caller]
     pub(crate) fn pacing(&self) -> MutexGuard<'_, Pacing> {
         self.pacing.lock().unwrap_or_else(PoisonError::into_inner)
     }

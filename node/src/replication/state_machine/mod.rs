@@ -235,11 +235,13 @@ impl StateMachine {
         Ok(!index.scan(&objects.from, &objects.to, 1)?.is_empty())
     }
 
+    #[track_caller]
     pub(crate) fn state(&self) -> MutexGuard<'_, GroupState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Digests of the state, to compare it with other replicas.
+    #[track_caller]
     pub(crate) fn digests(&self) -> MutexGuard<'_, Digests> {
         self.digests.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -348,6 +350,13 @@ impl StateMachine {
     /// As [`StateMachine::needs_segment`], but ignores state that is locked. For assertions, which must not wait.
     pub(crate) fn visibly_needs_segment(&self, segment: u64) -> bool {
         self.log.visibly_uses_segment(segment) || self.state.try_lock().is_ok_and(|state| state.needs_segment(segment))
+    }
+
+    /// Whether the entry of this index is not applied yet; `false` while the state is locked. For assertions, which must not wait.
+    pub(crate) fn visibly_lacks(&self, index: u64) -> bool {
+        self.state
+            .try_lock()
+            .is_ok_and(|state| next_index(state.position.applied) <= index)
     }
 
     /// Whether the log, a snapshot or compaction needs the segment, so that it would stay even without chunks.

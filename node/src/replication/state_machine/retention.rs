@@ -83,6 +83,11 @@ impl LogRetention {
         self.backup_from.load(Ordering::Relaxed)
     }
 
+    /// How many snapshots are being sent.
+    pub(crate) fn transfers_in_progress(&self) -> usize {
+        self.transfers().count
+    }
+
     pub(super) fn begin_transfer(&self) {
         let mut transfers = self.transfers();
         if !transfers.keep_log() {
@@ -102,6 +107,7 @@ impl LogRetention {
         self.transfers().keep_log()
     }
 
+    #[track_caller]
     fn transfers(&self) -> MutexGuard<'_, Transfers> {
         self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -48,7 +48,7 @@ pub(super) struct Connections {
     exempt: ClientCaExempt,
     limits: Limits,
     windows: Windows,
-    unread: UnreadBudget,
+    pub(super) unread: UnreadBudget,
     first_bytes_timeout: Duration,
 }
 

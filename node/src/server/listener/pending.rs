@@ -37,8 +37,14 @@ impl PendingConnections {
         Arc::new(Self { max, queue })
     }
 
+    #[track_caller]
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// How many connections are pending.
+    pub(super) fn count(&self) -> u64 {
+        self.queue().signals.len() as u64
     }
 
     /// Adds a connection, and evicts the oldest if there are too many.

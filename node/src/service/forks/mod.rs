@@ -121,6 +121,10 @@ impl Forks {
         let outcome = self
             .commit_fork(fork, commit, (body, sequence), missing, deadline)
             .await?;
+        debug_assert!(
+            !matches!(&outcome, Outcome::Created { position } if position.incarnation <= index),
+            "a fork is committed before its intent {index}"
+        );
         if matches!(outcome, Outcome::Created { .. }) {
             self.confirm_soon(source, token, incarnation, reference_index);
         } else {
@@ -181,6 +185,11 @@ impl Forks {
     pub(crate) async fn release(&self, pending_release: PendingRelease, deadline: Instant) -> Result<(), CleanupError> {
         let mut next = Some(pending_release);
         while let Some(PendingRelease { token: index, intent }) = next.take() {
+            debug_assert!(
+                intent.release_pending,
+                "the reference of fork {} is released while the fork may need it",
+                intent.fork
+            );
             let release = ForkOp::Release {
                 token: Token {
                     group: self.group_of(&intent.fork),

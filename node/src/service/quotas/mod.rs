@@ -63,6 +63,7 @@ struct UsedQuota {
 }
 
 impl UsedQuota {
+    #[track_caller]
     fn tally(&self) -> MutexGuard<'_, Tally> {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -116,6 +117,7 @@ impl Quotas {
         Self { leaders, reader, used }
     }
 
+    #[track_caller]
     fn used(&self) -> MutexGuard<'_, BTreeMap<Quota, Arc<UsedQuota>>> {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -174,6 +176,10 @@ impl Quotas {
     /// # Errors
     /// See [`NoRoom`].
     pub(crate) async fn reserve(&self, quotas: &[Quota], write: Amount, deadline: Instant) -> Result<Room, NoRoom> {
+        debug_assert!(
+            quotas.is_sorted_by(|a, b| a < b),
+            "quotas are reserved out of order, which can deadlock"
+        );
         let reserving = async {
             let taken_from = Vec::with_capacity(quotas.len());
             let mut room = Room { write, taken_from };
@@ -209,6 +215,7 @@ impl Quotas {
         loop {
             let mut write_ended = pin!(used.write_ended.notified());
             write_ended.as_mut().enable();
+            debug_assert!(used.turn.try_lock().is_err(), "a write is admitted out of turn");
             let step = used.tally().next(quota, nodes, write, Instant::now());
             match step {
                 Step::Begin => return Ok(()),
@@ -242,6 +249,10 @@ impl Quotas {
         let counted = counting.await.map_err(io::Error::other).flatten();
         let (counted, took) = counted.map_err(NoRoom::Uncounted)?;
         let due = Instant::now() + COUNT_EVERY.max(took * PAUSE_FACTOR);
+        debug_assert!(
+            used.counting.try_lock().is_err(),
+            "a count without the lock may replace a later one"
+        );
         used.tally().note_count(counted, includes, due);
         Ok(())
     }

@@ -34,6 +34,10 @@ impl Sub for Amount {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {
+        debug_assert!(
+            other.streams <= self.streams && other.stored <= self.stored,
+            "{other:?} is released, but only {self:?} is reserved"
+        );
         Self {
             streams: self.streams - other.streams,
             stored: self.stored - other.stored,

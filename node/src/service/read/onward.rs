@@ -33,6 +33,12 @@ impl Reading {
         if row.is_expired(now_ms) {
             return Err(ReadError::of_expired(&row));
         }
+        debug_assert!(
+            !row.position().is_behind(self.row.position()),
+            "a live read sees its stream go back from {:?} to {:?}",
+            self.row.position(),
+            row.position()
+        );
         // A local read may begin ahead of this node.
         if self.at <= row.tail {
             self.plan = plan(&row, ReadPosition::At(self.at), want_bytes).map_err(ReadError::Refused)?;

@@ -53,6 +53,7 @@ impl Topic {
         }
     }
 
+    #[track_caller]
     fn changes(&self) -> MutexGuard<'_, Changes> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -81,6 +82,11 @@ impl Topic {
     /// Notes a change, with the new position if it is known and the stream still exists, and wakes all readers.
     pub(super) fn notify(&self, position: Option<Option<StreamPosition>>) {
         let mut changes = self.changes();
+        debug_assert!(
+            !matches!((changes.last_change, position), (Some(StreamChange::At(last)), Some(Some(new))) if new.is_behind(last)),
+            "live readers are notified of {position:?} after {:?}",
+            changes.last_change
+        );
         changes.count += 1;
         changes.last_change = position.map(|position| position.map_or(StreamChange::Gone, StreamChange::At));
         let woken: Vec<Waker> = changes.wakers.iter_mut().filter_map(Option::take).collect();
@@ -104,6 +110,18 @@ impl Topic {
             none => *none = Some(waker.clone()),
         }
         Poll::Pending
+    }
+
+    /// Whether the reader in this slot still waits, although there was a change after `seen`. For assertions: ignores locked state.
+    pub(super) fn visibly_lost_wakeup(&self, slot: usize, seen: u64) -> bool {
+        let changes = self.changes.try_lock();
+        changes.is_ok_and(|changes| changes.count != seen && changes.wakers[slot].is_some())
+    }
+
+    /// Whether change number `count` is the last one, and differs from `change`. For assertions: ignores locked state.
+    pub(super) fn visibly_differs(&self, count: u64, change: Option<StreamChange>) -> bool {
+        let changes = self.changes.try_lock();
+        changes.is_ok_and(|changes| changes.count == count && changes.last_change != change)
     }
 
     /// See [`super::Waiter::shared`]. The lock is held while the event is encoded, so that this happens once.
