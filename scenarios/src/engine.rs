@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use sim::cluster::Cluster;
-use sim::engine::{Engine, Halt};
+use sim::engine::{Engine, Halt, HoldCoverage};
 use sim::environment::EngineHandle;
 
 use crate::exploratory;
@@ -135,6 +135,15 @@ impl Simulation {
             Self::Default(engine) => Box::new(engine.freed()),
             #[cfg(any(feature = "turmoil", madsim))]
             _ => Box::new(|| true),
+        }
+    }
+
+    /// What holds at lock sites have covered. Only the default engine has them.
+    pub(crate) fn hold_coverage(&self) -> HoldCoverage {
+        match self {
+            Self::Default(engine) => engine.hold_coverage(),
+            #[cfg(any(feature = "turmoil", madsim))]
+            _ => HoldCoverage::default(),
         }
     }
 

@@ -82,6 +82,9 @@ pub struct SimulationSettings {
     /// The longest stall of a task that takes a lock again, in microseconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stall_max_us: u64,
+    /// The longest hold of a task at a lock site, in microseconds.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hold_max_us: u64,
 }
 
 /// Settings that no node can start with.
@@ -114,6 +117,7 @@ impl SimulationSettings {
             tick_us: us(engine.tick),
             suspend: engine.suspend,
             stall_max_us: us(engine.stall_max),
+            hold_max_us: us(engine.hold_max),
         }
     }
 }
@@ -194,6 +198,7 @@ impl Parameters {
                 tick: Duration::from_micros(simulation.tick_us),
                 suspend: simulation.suspend,
                 stall_max: Duration::from_micros(simulation.stall_max_us),
+                hold_max: Duration::from_micros(simulation.hold_max_us),
                 ..scenario.engine
             },
             ..scenario
@@ -299,6 +304,9 @@ impl fmt::Display for SimulationSettings {
             )?;
             if self.stall_max_us > 0 {
                 write!(f, " and some stall it for up to {} us", self.stall_max_us)?;
+            }
+            if self.hold_max_us > 0 {
+                write!(f, ", tasks are held until an event for up to {} us", self.hold_max_us)?;
             }
         }
         match self.tick_us {

@@ -101,6 +101,7 @@ impl Replay {
             tick_us: 0,
             suspend: 0.0,
             stall_max_us: 0,
+            hold_max_us: 0,
         });
         self
     }
@@ -123,6 +124,13 @@ impl Replay {
     #[must_use]
     pub fn stalling(mut self, max_us: u64) -> Self {
         self.parameters.simulation.get_or_insert_default().stall_max_us = max_us;
+        self
+    }
+
+    /// The longest hold of a task at a lock site, in microseconds.
+    #[must_use]
+    pub fn holding(mut self, max_us: u64) -> Self {
+        self.parameters.simulation.get_or_insert_default().hold_max_us = max_us;
         self
     }
 
@@ -233,6 +241,7 @@ pub fn source(failure: &Failure) -> Option<String> {
             tick_us,
             suspend,
             stall_max_us,
+            hold_max_us,
         } = simulation;
         call(format_args!(
             "simulation([{latency_us}, {jitter_us}], {partial:?}, {defer:?}, {defer_max_us})"
@@ -245,6 +254,9 @@ pub fn source(failure: &Failure) -> Option<String> {
         }
         if *stall_max_us > 0 {
             call(format_args!("stalling({stall_max_us})"));
+        }
+        if *hold_max_us > 0 {
+            call(format_args!("holding({hold_max_us})"));
         }
     }
     for group in &parameters.clients {

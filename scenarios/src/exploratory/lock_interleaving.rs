@@ -5,6 +5,7 @@ use jepsen::workload::{
     tailers,
 };
 use net::rng::RngSource;
+use node::config::OnSnapshot;
 use rand::RngExt;
 
 use crate::nemesis::{faults, inject_and_heal, millis};
@@ -59,5 +60,34 @@ pub(super) fn lock_interleaving(source: &RngSource) -> Scenario {
         scenario.shape.config.http.sse_heartbeat = millis(5000);
         scenario.recovery_phase = millis(15_000);
     }
+    let rng = &mut source.stream("between locks: holds");
+    if rng.random_bool(0.5) {
+        (scenario.engine.suspend, scenario.engine.stall_max) = (0.002, millis(0));
+        hold_at_locks(&mut scenario);
+        if !is_quiet {
+            contend_for_views(&mut scenario, rng);
+        }
+    }
     scenario
+}
+
+/// Holds tasks at lock sites, if the scenario suspends tasks. Two holds in a row do not cause an election.
+pub(super) fn hold_at_locks(scenario: &mut Scenario) {
+    if scenario.engine.suspend > 0.0 {
+        let election_ms = scenario.shape.config.raft.election_min.as_millis() as u64;
+        scenario.engine.hold_max = millis((election_ms / 5).min(200));
+    }
+}
+
+/// Makes the state change under the views: streams are trimmed while they are read, and followers need Raft snapshots.
+fn contend_for_views(scenario: &mut Scenario, rng: &mut impl RngExt) {
+    if rng.random_bool(0.5) {
+        scenario.streams = 3;
+    }
+    scenario.clients.push(snapshotters(3).thinking(millis(5)..millis(60)));
+    let config = &mut scenario.shape.config;
+    config.http.on_snapshot = OnSnapshot::Trim;
+    (config.raft.snapshot_entries, config.raft.keep_entries) = (30, 5);
+    let away = faults(["crash follower-of-0", "cut-off follower-of-1"]);
+    scenario.nemeses = vec![inject_and_heal(away, 500..1500, 2500..4000)];
 }

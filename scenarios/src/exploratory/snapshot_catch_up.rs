@@ -9,6 +9,7 @@ use jepsen::workload::{
 use net::rng::RngSource;
 use rand::RngExt;
 
+use super::lock_interleaving::hold_at_locks;
 use crate::nemesis::{Schedule, faults, inject_and_heal_after, millis};
 use crate::scenario::Scenario;
 
@@ -66,6 +67,9 @@ pub(super) fn snapshot_catch_up(source: &RngSource) -> Scenario {
     }
     if rng.random_bool(0.3) {
         (scenario.engine.suspend, scenario.engine.stall_max) = (0.1, millis(100));
+    } else if source.stream("snapshot catch-up: holds").random_bool(0.4) {
+        scenario.engine.suspend = 0.002;
+        hold_at_locks(&mut scenario);
     }
     let raft = &mut scenario.shape.config.raft;
     (raft.snapshot_entries, raft.keep_entries) = (30, 5);

@@ -12,7 +12,7 @@ use rand::Rng;
 
 use super::hosts::{Host, HostClock};
 use super::timer_queue::Due;
-use super::{Down, HostId, Network, Part, Shared, Trace, TrueSleep, nanos, scaled};
+use super::{Down, HoldCoverage, HostId, Network, Part, Shared, Trace, TrueSleep, nanos, scaled};
 
 /// A handle to a simulation. Clones are cheap; one that outlives the [`super::Engine`] does nothing.
 #[derive(Clone)]
@@ -51,6 +51,11 @@ impl Control {
     /// How many tasks there are.
     pub fn task_count(&self) -> usize {
         self.0.state().tasks.len()
+    }
+
+    /// The lock sites and events that holds have covered so far.
+    pub fn hold_coverage(&self) -> HoldCoverage {
+        self.0.state().holds.coverage()
     }
 
     // ---- hosts ----

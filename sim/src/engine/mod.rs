@@ -9,6 +9,7 @@
 //! | `mod.rs` | options, state, and the main loop |
 //! | `step.rs` | one step: fires timers, picks a task, polls it |
 //! | `suspension.rs` | lets others run before a task takes a lock |
+//! | `stalls.rs`, `holds.rs` | long suspensions: for a random time; until an event |
 //! | `control.rs` | what may be done to hosts ([`Control`]) |
 //! | `runtime.rs` | the engine behind `net::rt` |
 //! | `ready.rs`, `timer_queue.rs` | tasks that can run; what is due |
@@ -17,6 +18,8 @@
 
 mod control;
 mod halt;
+mod hold_coverage;
+mod holds;
 mod hosts;
 mod ready;
 mod runtime;
@@ -42,9 +45,11 @@ use net::rt;
 
 pub use control::{Control, PartId};
 pub use halt::{Halt, HaltReason};
+pub use hold_coverage::HoldCoverage;
 pub use hosts::{Down, HostId};
 pub use runtime::{Network, TrueSleep};
 
+use holds::{Holds, PollLocks};
 use hosts::Host;
 pub(crate) use hosts::HostClock;
 use ready::{Entry, Ready, TaskRef};
@@ -76,6 +81,9 @@ pub struct Options {
     pub suspend: f64,
     /// If tasks are suspended: the longest stall of one that takes a lock again within a poll. Zero: there are none.
     pub stall_max: Duration,
+    /// If tasks are suspended: the longest time for which one is held at a lock site, until an event such as an apply has occurred on
+    /// its host. Holds take at most a quarter of a host's time. Zero: there are none.
+    pub hold_max: Duration,
     /// Due times are rounded up to multiples of this, unless it is zero: more events then coincide.
     pub tick: Duration,
     /// The most steps of a run.
@@ -93,6 +101,7 @@ impl Default for Options {
             defer_max: Duration::from_millis(2),
             suspend: 0.0,
             stall_max: Duration::ZERO,
+            hold_max: Duration::ZERO,
             tick: Duration::ZERO,
             steps_max: 50_000_000,
         }
@@ -148,6 +157,7 @@ struct State {
     /// For `suspension.rs`.
     suspensions: RngStream,
     stacks: Stacks,
+    holds: Holds,
     /// Stacks of removed tasks, to be dropped when nothing runs.
     removed_stacks: Vec<(HostId, Stack)>,
     tasks: Slots<Task>,
@@ -178,6 +188,7 @@ struct Task {
     /// Code of a node started it. Tasks of the simulation borrow what others need, and are never suspended within a poll.
     may_suspend: bool,
     taken_locks: TakenLocks,
+    poll_locks: PollLocks,
     /// Where it was suspended within a poll.
     suspended: Option<Stack>,
     shared: Arc<TaskRef>,
@@ -194,6 +205,7 @@ impl Engine {
             branches: rng.stream("branches"),
             suspensions: rng.stream("suspensions"),
             stacks: Stacks::default(),
+            holds: Holds::new(rng.stream("holds")),
             removed_stacks: Vec::new(),
             tasks: Slots::default(),
             timer_queue: TimerQueue::of_ticks(nanos(options.tick)),

@@ -9,9 +9,10 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use net::rt::engine::{Conn, Engine, Listener, TaskHandle};
+use net::rt::engine::{Acquisition, Conn, Engine, Listener, TaskHandle};
 use rand::Rng;
 
+use super::holds::PollLocks;
 use super::ready::{Entry, Handle, TaskRef};
 use super::slots::Key;
 use super::stalls::TakenLocks;
@@ -50,6 +51,7 @@ impl Engine for Shared {
                 sleeping: Some((future, Waker::from(Arc::clone(&shared)))),
                 may_suspend,
                 taken_locks: TakenLocks::default(),
+                poll_locks: PollLocks::default(),
                 suspended: None,
                 shared,
                 steps: 0,
@@ -103,8 +105,9 @@ impl Engine for Shared {
         self.options.suspend > 0.0
     }
 
-    fn before_lock(&self, type_name: &'static str) {
-        self.may_suspend(type_name);
+    fn before_acquisition(&self, lock: Acquisition) {
+        self.may_suspend(lock);
+        self.end_holds(lock);
     }
 
     fn after_lock(&self) {

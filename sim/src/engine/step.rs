@@ -54,6 +54,11 @@ impl Shared {
                     }
                 }
                 Due::Deferred(key) => self.ready.borrow_mut().push(Entry::Task(key)),
+                Due::HoldLimit(key) => {
+                    if state.holds.expire(key, now_ns) {
+                        self.ready.borrow_mut().push(Entry::Task(key));
+                    }
+                }
                 Due::Part { part, kind, token } => {
                     state.host = HostId::WORLD;
                     let part = state.parts.get(part).cloned();
@@ -191,6 +196,7 @@ impl Shared {
     pub(super) fn remove_task(&self, key: Key) {
         let mut state = self.state();
         if let Some(task) = state.tasks.remove(key) {
+            state.holds.forget(key);
             task.shared.finish();
             let host = task.host;
             state

@@ -16,6 +16,7 @@ use generator::{Generator, Gn};
 use generator::{get_yield, yield_, yield_with};
 #[cfg(doc)]
 use net::rt;
+use net::rt::engine::Acquisition;
 use rand::Rng;
 
 use super::slots::Key;
@@ -37,6 +38,8 @@ enum Outcome {
     Suspended,
     /// It is suspended until this time.
     Stalled(u64),
+    /// It is held until an event, or else this time.
+    Held(u64),
 }
 
 /// A stack on which futures are polled, one after the other.
@@ -73,6 +76,7 @@ impl Shared {
             let suspended = state.tasks.get_mut(key).and_then(|task| {
                 if job.is_some() {
                     task.taken_locks.clear();
+                    task.poll_locks.clear();
                 }
                 task.suspended.take()
             });
@@ -88,7 +92,7 @@ impl Shared {
         let mut state = self.state();
         let (future, waker, polled) = match outcome {
             Some(Outcome::Polled((future, waker), polled)) => (future, waker, polled),
-            Some(Outcome::Suspended | Outcome::Stalled(_)) | None => {
+            Some(Outcome::Suspended | Outcome::Stalled(_) | Outcome::Held(_)) | None => {
                 state.running = None;
                 let host = state.host;
                 let Some(task) = state.tasks.get_mut(key) else {
@@ -101,6 +105,8 @@ impl Shared {
                 let sample = state.suspensions.next_u64();
                 if let Some(Outcome::Stalled(until)) = outcome {
                     state.timer_queue.at(until, Due::Deferred(key));
+                } else if let Some(Outcome::Held(limit)) = outcome {
+                    state.timer_queue.at(limit, Due::HoldLimit(key));
                 } else if sample & 1 == 0 {
                     self.ready.borrow_mut().push(Entry::Task(key));
                 } else {
@@ -129,8 +135,8 @@ impl Shared {
         }
     }
 
-    /// Suspends the running task by chance before it takes a lock around this type, unless it holds one.
-    pub(super) fn may_suspend(&self, lock: &'static str) {
+    /// Suspends the running task by chance before it takes a lock, unless it holds one.
+    pub(super) fn may_suspend(&self, lock: Acquisition) {
         if generator::is_generator()
             && !thread::panicking()
             && let Some(suspension) = self.draw_suspension(lock)
@@ -139,21 +145,47 @@ impl Shared {
         }
     }
 
-    fn draw_suspension(&self, lock: &'static str) -> Option<Outcome> {
+    fn draw_suspension(&self, lock: Acquisition) -> Option<Outcome> {
         let state = &mut *self.state();
-        let task = state.tasks.get_mut(state.running?)?;
+        let key = state.running?;
+        let task = state.tasks.get_mut(key)?;
         if !task.may_suspend || state.stacks.locks > 0 {
             return None;
         }
+        let (hold_max, poll) = (nanos(self.options.hold_max), &mut task.poll_locks);
+        if hold_max > 0
+            && let Some((limit, event)) = state.holds.visit((key, task.host), poll, lock, self.now_ns(), hold_max)
+        {
+            if let Some(trace) = &mut state.trace {
+                let line = format_args!("holds task {} at {}; awaited event: {event}", task.name, lock.site);
+                trace.line(self.now_ns(), &state.hosts[task.host.index()].name, line);
+            }
+            return Some(Outcome::Held(limit));
+        }
         let (longest, rng) = (self.options.stall_max, &mut state.suspensions);
         if !longest.is_zero()
-            && let Some(place) = task.taken_locks.add(task.name, lock)
+            && let Some(place) = task.taken_locks.add(task.name, lock.type_name)
             && let Some(until) = state.stacks.stalls.until(place, self.now_ns(), longest, rng)
         {
             return Some(Outcome::Stalled(until));
         }
         let chance = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64;
         (chance <= self.options.suspend).then_some(Outcome::Suspended)
+    }
+
+    /// The running task takes a lock now: resumes the tasks that are held until then.
+    pub(super) fn end_holds(&self, lock: Acquisition) {
+        if self.options.hold_max.is_zero() {
+            return;
+        }
+        let state = &mut *self.state();
+        let task = state.running.and_then(|key| state.tasks.get_mut(key));
+        if let Some(task) = task.filter(|task| task.may_suspend) {
+            let resume = |key| self.ready.borrow_mut().push(Entry::Task(key));
+            state
+                .holds
+                .observe(task.host, &mut task.poll_locks, lock, self.now_ns(), resume);
+        }
     }
 
     pub(super) fn count_lock(&self, taken: bool) {

@@ -14,6 +14,8 @@ pub(super) enum Due {
     Timer(Key),
     /// A ready task whose step was deferred becomes ready again.
     Deferred(Key),
+    /// The hold of a task reaches its limit, unless it has ended.
+    HoldLimit(Key),
     /// A part of the simulation asked to be called.
     Part { part: usize, kind: u32, token: u64 },
 }
@@ -164,6 +166,6 @@ impl TimerQueue {
 fn is_live(timers: &Slots<Timer>, asked: u64, due: Due) -> bool {
     match due {
         Due::Timer(key) => timers.get(key).is_some_and(|timer| timer.armed == Some(asked)),
-        Due::Deferred(_) | Due::Part { .. } => true,
+        Due::Deferred(_) | Due::HoldLimit(_) | Due::Part { .. } => true,
     }
 }
