@@ -38,17 +38,15 @@ pub(super) fn long_term_expiry() -> Scenario {
         let whom = Target::Everyone;
         (millis(step * 1000), Fault::ClockJump { whom, by_ms })
     });
+    let mut users = model_clients(5).thinking(millis(20)..millis(140));
+    users.long_one_in = 200;
     let scenario = Scenario::new("long-term-expiry");
     Scenario {
         shape: scenario.shape.clone().with_cold(),
-        clients: vec![
-            model_clients(8).thinking(millis(20)..millis(140)),
-            appenders(1),
-            deadline_clients(3).thinking(millis(5)..millis(60)),
-        ],
+        clients: vec![users, appenders(1), deadline_clients(3).thinking(millis(5)..millis(60))],
         nemeses: vec![
             Box::new(Schedule::new(jumps)),
-            Box::new(DeadlineJumps::new(7000, 10..60)),
+            Box::new(DeadlineJumps::new(7000, 20..80)),
         ],
         fault_phase: millis(10_500),
         ..scenario

@@ -95,10 +95,10 @@ impl Nemesis for SnapshotInterruptions {
         if let Fault::DieInOperation { after, .. } = &mut injection.fault {
             *after = rng.random_range(0..12);
         }
-        self.trigger = match rng.random_range(0..8) {
-            0..3 => Trigger::Polls(log_uniform(rng, 1, 100) as u32 - 1),
-            3..5 => Trigger::Bytes(log_uniform(rng, 100, 100_000)),
-            5..7 => Trigger::Installed,
+        self.trigger = match rng.random_range(0..10) {
+            0..4 => Trigger::Polls(log_uniform(rng, 1, 60) as u32 - 1),
+            4..7 => Trigger::Bytes(log_uniform(rng, 50, 30_000)),
+            7..9 => Trigger::Installed,
             _ => Trigger::Flushed,
         };
         Some(injection)

@@ -24,7 +24,7 @@ fn segment_turnover(scenario: &mut Scenario, source: &RngSource) {
     let rng = &mut source.stream("swarm: segment turnover");
     // Bit flips are placed on the assumption that all records are short.
     let may_rot = scenario.clients.iter().all(|workload| workload.long_one_in == 0);
-    if !rng.random_bool(0.36) || may_rot {
+    if !rng.random_bool(0.45) || may_rot {
         return;
     }
     let mut writer = recreators(1).thinking(millis(20)..millis(200));
@@ -40,7 +40,7 @@ fn segment_turnover(scenario: &mut Scenario, source: &RngSource) {
 /// In some runs a follower falls behind a short log, and the transfers that follow are interrupted.
 fn snapshot_interruptions(scenario: &mut Scenario, source: &RngSource) {
     let rng = &mut source.stream("swarm: snapshot interruptions");
-    if !rng.random_bool(0.3) {
+    if !rng.random_bool(0.4) {
         return;
     }
     let config = &mut scenario.shape.config;
