@@ -15,7 +15,11 @@ pub(super) fn holds(scenario: &mut Scenario, source: &RngSource) {
     }
     hold_at_locks(scenario);
     // Only live readers reach the locks of topics.
-    if scenario.clients.iter().all(|workload| workload.kind != WorkloadKind::Tailers) {
+    if scenario
+        .clients
+        .iter()
+        .all(|workload| workload.kind != WorkloadKind::Tailers)
+    {
         scenario.clients.push(tailers(2).thinking(millis(10)..millis(200)));
     }
 }
