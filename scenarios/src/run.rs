@@ -8,6 +8,7 @@ use jepsen::report::{RunInfo, to_text_with};
 use jepsen::verdict::{CheckResult, Verdict};
 use serde::{Deserialize, Serialize};
 use sim::cluster::{Level, Span};
+use sim::engine::HoldCoverage;
 use sim::fault::Fault;
 use sim::log_capture::LogEvent;
 
@@ -64,6 +65,8 @@ pub struct Run {
     pub exemptions: BTreeMap<&'static str, u64>,
     /// Named events in the nodes' logs.
     pub logged: Vec<LogEvent>,
+    /// The lock sites at which tasks were held.
+    pub holds: HoldCoverage,
     /// Steps of the executor.
     pub steps: u64,
 }

@@ -147,6 +147,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
             .map(|(exemption, times)| (exemption.name(), times))
             .collect(),
         logged: logs.all(),
+        holds: simulation.hold_coverage(),
         steps: control.steps(),
     };
     let of_checkers = context.exemptions().into_iter();

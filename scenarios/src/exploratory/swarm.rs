@@ -6,6 +6,7 @@
 mod boundaries;
 mod clients;
 mod guards;
+mod holds;
 mod nemeses;
 mod settings;
 
@@ -20,6 +21,7 @@ use sim::cluster::{Shape, access};
 use self::boundaries::boundaries;
 use self::clients::{clients, special_clients};
 use self::guards::guards;
+use self::holds::holds;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
 use self::settings::{scale_snapshots, settings, suspensions, ticks};
 use super::extremes::extremes;
@@ -71,6 +73,7 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
     upgrade(&mut scenario, source);
     let has_operators = members(&mut scenario, source);
     extremes(&mut scenario, source);
+    holds(&mut scenario, source);
     if !has_operators && !scenario.shape.begins_old {
         procedures(&mut scenario, source);
     }
