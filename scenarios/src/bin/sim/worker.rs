@@ -18,6 +18,7 @@ use scenarios::names::{PROPERTY_NAMES, current_scenario};
 use scenarios::run::{Coverage, describe};
 use scenarios::runner::run_under;
 use serde::{Deserialize, Serialize};
+use sim::engine::HoldCoverage;
 
 use super::input::Changes;
 use super::summary::Calls;
@@ -82,6 +83,9 @@ pub(crate) struct SeedResult {
     /// Rare events, and how often they happened.
     #[serde(rename = "rare")]
     pub(crate) rare_events: BTreeMap<String, u64>,
+    /// Holds at lock sites.
+    #[serde(default, skip_serializing_if = "HoldCoverage::is_empty")]
+    pub(crate) holds: HoldCoverage,
     /// Exemptions, and how often they applied.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) exemptions: BTreeMap<String, u64>,
@@ -247,6 +251,7 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             memory_mib: super::bench::resident_mib().map(|mib| (nth, mib)),
             hash: format!("{:016x}", run.hash),
             rare_events: run.rare_events,
+            holds: run.holds,
             exemptions: run
                 .exemptions
                 .into_iter()
