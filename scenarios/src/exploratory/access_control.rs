@@ -1,6 +1,7 @@
 //! Tenants with restricted tokens and small quotas, while leaders crash and are partitioned.
 
 use jepsen::workload::{Workload, WorkloadKind};
+use node::config::OnSnapshot;
 use sim::fault::{Fault, Target};
 
 use crate::nemesis::inject_and_heal;
@@ -17,5 +18,6 @@ pub(super) fn access_control() -> Scenario {
         ..Scenario::new("access-control")
     };
     tenants::configure(&mut scenario.shape.config);
+    scenario.shape.config.http.on_snapshot = OnSnapshot::Trim;
     scenario
 }

@@ -1,11 +1,13 @@
 //! Members come and go: disks are lost and replaced, nodes leave and join again, while leaders change and machines fail.
 
 use jepsen::workload::{Workload, WorkloadKind, appenders, local_readers, producers, readers, recreators};
-use node::config::WriteRouting;
-use sim::cluster::Shape;
+use net::rng::RngSource;
+use node::config::{GROUPS_DEFAULT, WriteRouting};
+use rand::RngExt;
+use sim::cluster::{Shape, access};
 use sim::fault::{Fault, Target};
 
-use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
+use crate::nemesis::{Nemesis, Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
 pub(super) fn membership_churn() -> Scenario {
@@ -33,17 +35,46 @@ pub(super) fn admin_operations() -> Scenario {
         "cancel-operation",
     ]);
     let mut scenario = changed_while_machines_fail("admin-operations", changes);
+    scenario.nemeses.push(pauses_and_transfers());
     // Every node must take orders, also where it sends clients to the leader.
     scenario.shape.config.http.write_routing = WriteRouting::Redirect;
     scenario
 }
 
-/// A lost node is removed.
-pub(super) fn admin_guards(_source: &net::rng::RngSource) -> Scenario {
-    let procedures = faults(["shrink anyone lost"]).map(|it| (millis(1000), it));
+/// Operations are paused and resumed, and leadership is transferred.
+pub(super) fn pauses_and_transfers() -> Box<dyn Nemesis> {
+    inject_and_heal(
+        faults(["pause-operation", "transfer-leadership anyone"]),
+        500..5000,
+        2000..8000,
+    )
+}
+
+/// Admin requests that must be rejected, and older copies of data directories, in clusters with and without learners.
+pub(super) fn admin_guards(source: &RngSource) -> Scenario {
+    let rng = &mut source.stream("admin guards");
+    let nodes = rng.random_range(2..=5);
+    let mut shape = Shape::of(nodes, GROUPS_DEFAULT);
+    shape.begins_alone = nodes != 3 && rng.random_bool(0.6);
+    if rng.random_bool(0.3) {
+        shape.config.access.rules = Some(access::rules());
+    }
+    let mut procedures = Vec::from(faults(["start-older-copy anyone", "admin-drill anyone"]));
+    if shape.begins_alone {
+        let without_routes = false;
+        procedures.insert(0, Fault::Grow { nodes, without_routes });
+    }
+    if nodes > 2 {
+        procedures.extend(faults(["shrink anyone lost"]));
+    }
+    let slow = |workload: Workload| workload.thinking(millis(100)..millis(700));
     Scenario {
-        clients: vec![producers(2), readers(1)],
-        nemeses: vec![Box::new(Schedule::new(procedures))],
+        shape,
+        clients: vec![slow(producers(2)), slow(readers(1))],
+        nemeses: vec![Box::new(Schedule::new(
+            (1..).map(|nth| millis(nth * 500)).zip(procedures),
+        ))],
+        fault_phase: millis(10_000),
         ..Scenario::new("admin-guards")
     }
 }

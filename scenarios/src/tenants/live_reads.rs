@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use jepsen::transport::{Piece, Transport};
-use node::access::{NewToken, Right, Rules};
+use node::access::{NewToken, Right};
 use sim::clock::EPOCH_MS;
 
 use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, rules};
@@ -28,6 +28,9 @@ enum Ending {
 
 const ENDINGS: [Ending; 3] = [Ending::Expiry, Ending::Revocation, Ending::PermissionRemoved];
 
+/// Each ending with each live mode.
+pub(super) const COMBINATIONS: usize = ENDINGS.len() * 2;
+
 /// The rule for the reader's token.
 fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
     let token = NewToken {
@@ -44,7 +47,10 @@ impl Tenants {
     /// Each call checks the next combination of live mode and ending.
     pub(super) async fn check_live_read(&mut self) -> CheckResult {
         self.live_reads += 1;
-        let ending = ENDINGS[self.live_reads / 2 % ENDINGS.len()];
+        let ending = match ENDINGS[self.live_reads / 2 % ENDINGS.len()] {
+            Ending::Expiry if !self.has_true_clock() => Ending::Revocation,
+            ending => ending,
+        };
         let marker = format!("marker-{}.", self.live_reads);
         self.succeed(&format!("PUT {STREAM}"), &[], "").await?;
         let now_ms = EPOCH_MS + self.transport.now_ns() / 1_000_000;
@@ -58,6 +64,9 @@ impl Tenants {
             }
         };
         let (read, appended) = join(read, self.end_and_append(ending, &marker)).await;
+        if ending == Ending::Expiry && !self.has_true_clock() {
+            return Err(CheckError::Inconclusive("the node's clock was changed".to_owned()));
+        }
         if received.contains(&marker) {
             return Err(CheckError::Violation(format!(
                 "after {ending:?}, a reader received {received:?}"
@@ -74,7 +83,7 @@ impl Tenants {
             Ending::PermissionRemoved => self.reload_rules(&token_rule(Right::Append, None))?,
         }
         self.cluster.sleep(GRACE).await;
-        self.succeed(&format!("POST {STREAM}"), &[], marker).await
+        self.succeed(&format!("POST {STREAM}"), &[], marker).await.map(drop)
     }
 
     /// Passes if the response ends.
@@ -107,12 +116,14 @@ impl Tenants {
         }
     }
 
-    /// Replaces the rules of the current node, as a change of its rule file does.
     fn reload_rules(&self, more: &str) -> CheckResult {
-        let node = self.cluster.node(self.node);
-        let node = node.ok_or_else(|| CheckError::Inconclusive("the node is down".to_owned()))?;
-        let rules = Rules::parse(&(rules::text() + more)).expect("valid rules");
-        node.access().set_rules(rules);
-        Ok(())
+        self.install_rules(&rules::with_clients(more)).map(drop)
+    }
+
+    /// Whether the clock of the current node has always shown the true time, by which tokens expire here.
+    fn has_true_clock(&self) -> bool {
+        self.cluster.clocks()[self.node]
+            .iter()
+            .all(|(_, offset_ms)| *offset_ms == 0)
     }
 }

@@ -2,22 +2,31 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `permissions-enforced` | a request succeeds exactly if its token permits it: exact names, templates, forks and trims |
+//! | `permissions-enforced` | a request succeeds exactly if its token permits it, on every route: scopes, templates, forks and trims |
 //! | `live-read-authorization` | a live read returns no data that is appended after its token has expired or was revoked |
-//! | `quota-accuracy` | a full quota rejects new data, but no duplicate, and no append that retention offsets |
+//! | `quota-accuracy` | every kind of quota accepts what fits, and when full rejects only what would increase its usage |
+//! | `rate-limit-accuracy` | the limits on requests, bytes and live readers admit what they allow, and no more |
 
 mod live_reads;
+mod permission_model;
 mod permissions;
+mod quota_model;
 mod quotas;
+mod rate_limits;
+mod routes;
 mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::header::RETRY_AFTER;
+use http::{Request, Response, StatusCode};
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
+use net::rng::RngStream;
+use node::access::Rules;
+use rand::RngExt;
 use sim::cluster::{Cluster, Exemption, access::USER};
 
 pub(crate) use rules::{are_configured, configure};
@@ -47,16 +56,27 @@ enum Check {
     Permissions,
     LiveRead,
     Quota,
+    RandomPermissions,
+    RandomQuota,
+    RateLimits,
 }
 
 impl Check {
-    const ALL: [Self; 3] = [Self::Permissions, Self::LiveRead, Self::Quota];
+    const ALL: [Self; 6] = [
+        Self::RandomPermissions,
+        Self::RandomQuota,
+        Self::Permissions,
+        Self::LiveRead,
+        Self::Quota,
+        Self::RateLimits,
+    ];
 
     fn property(self) -> &'static str {
         match self {
-            Self::Permissions => "permissions-enforced",
+            Self::Permissions | Self::RandomPermissions => "permissions-enforced",
             Self::LiveRead => "live-read-authorization",
-            Self::Quota => "quota-accuracy",
+            Self::Quota | Self::RandomQuota => "quota-accuracy",
+            Self::RateLimits => "rate-limit-accuracy",
         }
     }
 }
@@ -65,6 +85,9 @@ impl Check {
 pub(crate) struct Tenants {
     cluster: Cluster,
     transport: Arc<SimTransport>,
+    rng: RngStream,
+    /// How many buckets and tokens were named.
+    names: usize,
     /// The node of the current check.
     node: usize,
     /// How many live reads were checked.
@@ -93,13 +116,28 @@ fn describe(response: &Response<Bytes>) -> String {
     format!("{} {}", response.status().as_u16(), body.trim_end())
 }
 
+fn has_failed(status: StatusCode) -> bool {
+    status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT
+}
+
+/// How long a rejection asks to wait, with a margin for the drift of the node's clock.
+fn retry_after(response: &Response<Bytes>) -> CheckResult<Duration> {
+    let value = response.headers().get(RETRY_AFTER);
+    let seconds = value.and_then(|value| value.to_str().ok()?.parse().ok());
+    let seconds = seconds.ok_or_else(|| CheckError::Violation(format!("no Retry-After in {}", describe(response))))?;
+    Ok(Duration::from_secs(seconds).mul_f64(1.05))
+}
+
 impl Tenants {
     pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>) -> Self {
+        let mut rng = cluster.random_stream("tenants");
         Self {
+            node: rng.random_range(0..cluster.shape().nodes as usize),
+            live_reads: rng.random_range(0..live_reads::COMBINATIONS),
             cluster,
             transport,
-            node: 0,
-            live_reads: 0,
+            rng,
+            names: 0,
             acknowledged: 0,
         }
     }
@@ -107,8 +145,8 @@ impl Tenants {
     /// Runs the checks on one node after the other until the run is stopped. Then each must be conclusive.
     pub(crate) async fn run(mut self, state: RunState) -> Result<(), Failure> {
         while !state.is_stopped() {
-            self.node = (self.node + 1) % state.nodes;
-            for check in Check::ALL {
+            for check in Check::ALL.into_iter().take_while(|_| !state.is_stopped()) {
+                self.choose_next_node();
                 match self.check(check).await {
                     Ok(()) => {}
                     Err(CheckError::Inconclusive(_)) => self.cluster.exempt(Exemption::AccessCheckInterrupted),
@@ -125,6 +163,7 @@ impl Tenants {
 
     async fn check_conclusively(&mut self, check: Check) -> Result<(), Failure> {
         let mut attempt = 1;
+        self.choose_next_node();
         loop {
             match self.check(check).await {
                 Ok(()) => return Ok(()),
@@ -141,6 +180,58 @@ impl Tenants {
             Check::Permissions => self.check_permissions().await,
             Check::LiveRead => self.check_live_read().await,
             Check::Quota => self.check_quotas().await,
+            Check::RandomPermissions => self.check_random_permissions().await,
+            Check::RandomQuota => self.check_random_quota().await,
+            Check::RateLimits => self.check_rate_limits().await,
+        }
+    }
+
+    /// Goes on to another running node, if there is one.
+    fn choose_next_node(&mut self) {
+        let nodes = 0..self.cluster.shape().nodes as usize;
+        let others: Vec<usize> = nodes
+            .filter(|at| *at != self.node && self.cluster.node(*at).is_some())
+            .collect();
+        if !others.is_empty() {
+            self.node = others[self.rng.random_range(0..others.len())];
+        }
+    }
+
+    fn one_of<T: Copy, const N: usize>(&mut self, all: [T; N]) -> T {
+        all[self.rng.random_range(0..N)]
+    }
+
+    /// A name that no earlier check has used, so that no late request of one matters.
+    fn new_name(&mut self, kind: &str) -> String {
+        self.names += 1;
+        format!("{kind}-{}-of-a-tenant", self.names)
+    }
+
+    /// The version of the rules of each node. A restart resets it.
+    fn rule_versions(&self) -> Vec<Option<u64>> {
+        let nodes = (0..self.cluster.shape().nodes as usize).map(|at| self.cluster.node(at));
+        nodes.map(|node| node.map(|node| node.access().version())).collect()
+    }
+
+    /// Replaces the rules of all running nodes, as a change of their rule files does. Returns the new versions.
+    fn install_rules(&self, text: &str) -> CheckResult<Vec<Option<u64>>> {
+        let rules = Rules::parse(text).expect("valid rules");
+        let nodes = (0..self.cluster.shape().nodes as usize).filter_map(|at| self.cluster.node(at));
+        nodes.for_each(|node| node.access().set_rules(rules.clone()));
+        let versions = self.rule_versions();
+        match versions[self.node] {
+            Some(_) => Ok(versions),
+            None => Err(CheckError::Inconclusive("the node is down".to_owned())),
+        }
+    }
+
+    /// The result of a check, unless a node has restarted with its original rules since [`Tenants::install_rules`].
+    fn unless_restarted(&self, installed: &[Option<u64>], checked: CheckResult) -> CheckResult {
+        match checked {
+            Err(CheckError::Violation(reason)) if self.rule_versions() != installed => {
+                Err(CheckError::Inconclusive(reason))
+            }
+            checked => checked,
         }
     }
 
@@ -148,21 +239,21 @@ impl Tenants {
         (check.property(), format!("n{}: {reason}", self.node + 1))
     }
 
-    /// Sends a request to the current node. A 5xx response is inconclusive.
+    /// Sends a request to the current node. A timeout or a 5xx response is inconclusive.
     async fn call(&self, request: Request<Bytes>) -> CheckResult<Response<Bytes>> {
         let line = format!("{} {}", request.method(), request.uri());
         match self.transport.call(self.node, request, DEADLINE).await {
-            Ok(response) if !response.status().is_server_error() => Ok(response),
+            Ok(response) if !has_failed(response.status()) => Ok(response),
             Ok(response) => Err(CheckError::Inconclusive(format!("{line}: {}", describe(&response)))),
             Err(error) => Err(CheckError::Inconclusive(format!("{line}: {}", error.why))),
         }
     }
 
     /// Sends a request with all permissions, which must succeed.
-    async fn succeed(&self, line: &str, headers: &[(&str, &str)], body: &str) -> CheckResult {
+    async fn succeed(&self, line: &str, headers: &[(&str, &str)], body: &str) -> CheckResult<Response<Bytes>> {
         let response = self.call(request(USER, line, headers, body)).await?;
         if response.status().is_success() {
-            return Ok(());
+            return Ok(response);
         }
         Err(CheckError::Violation(format!("{line}: {}", describe(&response))))
     }

@@ -1,8 +1,9 @@
 //! `permissions-enforced`: a table of requests, and whether their tokens permit them.
 
+use node::config::OnSnapshot;
 use sim::cluster::access::USER;
 
-use super::rules::{ANN, WITH_SLASH};
+use super::rules::{self, ANN, WITH_SLASH};
 use super::{CheckError, CheckResult, Tenants, describe, request};
 
 type Headers = &'static [(&'static str, &'static str)];
@@ -42,17 +43,19 @@ const TABLE: &[(&str, &str, Headers, Option<u16>)] = &[
     (ANN, "PUT /v1/stream/users/ann/news", FORK_PUBLIC, Some(403)),
     (USER, "PUT /v1/stream/users/anna/news", FORK_PUBLIC, None),
     // Trims.
-    (ANN, "PUT /inbox/ann/snapshot/1", &[], Some(403)),
     (USER, "PUT /inbox/ann/snapshot/1", &[], None),
     (ANN, "PUT /inbox/ann/retention/1", &[], Some(403)),
 ];
 
 impl Tenants {
     pub(super) async fn check_permissions(&self) -> CheckResult {
+        self.install_rules(&rules::text())?;
         for stream in STREAMS {
             self.succeed(&format!("PUT /v1/stream/{stream}"), &[], "x").await?;
         }
-        for (token, line, headers, rejection) in TABLE {
+        let trims = self.cluster.shape().config.http.on_snapshot == OnSnapshot::Trim;
+        let publish = (ANN, "PUT /inbox/ann/snapshot/1", &[][..], trims.then_some(403));
+        for (token, line, headers, rejection) in TABLE.iter().chain([&publish]) {
             let body = if line.starts_with('P') { "y" } else { "" };
             let response = self.call(request(token, line, headers, body)).await?;
             let status = response.status();

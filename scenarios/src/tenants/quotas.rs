@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use sim::cluster::access::USER;
 
-use super::{CheckError, CheckResult, Tenants, describe, request};
+use super::{CheckError, CheckResult, Tenants, describe, request, rules};
 
 /// The `stored` quota of the buckets `metered` and `ring`.
 const QUOTA: usize = 100;
@@ -14,6 +14,7 @@ const OVERSHOOT_MAX: usize = 1;
 
 impl Tenants {
     pub(super) async fn check_quotas(&mut self) -> CheckResult {
+        self.install_rules(&rules::text())?;
         self.succeed("PUT /v1/stream/metered/log", &[], "").await?;
         self.fill_quota().await?;
         let seq = self.acknowledged.checked_sub(1);
@@ -28,6 +29,7 @@ impl Tenants {
         self.succeed("PUT /v1/stream/ring/log", &retention, "").await?;
         self.succeed("POST /v1/stream/ring/log", &[], &"x".repeat(QUOTA * 2 / 5))
             .await
+            .map(drop)
     }
 
     /// Appends until the quota rejects an append.

@@ -10,6 +10,9 @@ use node::{
 /// The token of clients, which may do everything with streams.
 pub const USER: &str = "of the users";
 
+/// The token of the operator.
+pub(super) const OPERATOR: &str = "of the operator";
+
 /// The HMAC secret of every node with rules. It is no setting of a scenario, because written parameters mask secrets.
 pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";
 
@@ -38,6 +41,7 @@ pub fn rules() -> String {
         token("users", USER, &all, &[]),
         limits.to_owned(),
         token("watcher", "of the watcher", &[Right::Metrics], &[]),
+        token("operator", OPERATOR, &[Right::Operate], &[]),
         token("stranger", "of a stranger", &all, &elsewhere),
     ]
     .concat()

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 80] = [
+    const ALL: [&str; 84] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -148,6 +148,10 @@ mod tests {
         "drain-and-activate n1,n3",
         "restart-in-turn",
         "cancel-operation",
+        "pause-operation",
+        "transfer-leadership n1",
+        "start-older-copy n1",
+        "admin-drill n1",
         "change-address n1,n3",
         "corrupt-record n1,n3",
         "fill-disk n1,n3 to 100MiB",

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use net::rng::RngStream;
 use rand::RngExt;
 
 use super::machine::Machine;
@@ -207,6 +208,12 @@ impl Cluster {
             self.engine().thaw(machine.host);
             self.boot(machine.id);
         }
+    }
+
+    /// The random numbers of this name in the run.
+    #[must_use]
+    pub fn random_stream(&self, name: &str) -> RngStream {
+        self.engine().rng().stream(name)
     }
 
     /// Lets simulated time pass.

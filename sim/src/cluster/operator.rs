@@ -1,14 +1,25 @@
 //! The operator of a cluster: orders changes of its members, again and again until a node takes the order, and waits for their end.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `model.rs` | the rules by which a node accepts or rejects an operation |
+//! | `submission.rs` | submission of operations, and the check of each response |
+//! | `admin_http.rs` | the admin API over HTTP; pausing and resuming |
+
+pub(super) mod admin_http;
+pub(super) mod model;
+pub(super) mod submission;
 
 use std::io;
 use std::time::Duration;
 
 use node::admin_api::Order;
 use node::cluster::refill::{self, Denied, QuarantineError};
-use node::ids::{MemberId, NodeId};
+use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::OpenOperation;
 use node::server::request_quarantine;
 use node::{Ending, Node, RestartReason, StartError};
+use rand::RngExt;
 
 use super::Cluster;
 use super::machine::Machine;
@@ -26,8 +37,11 @@ const ATTEMPTS_BEFORE_CANCEL: u32 = 10;
 /// How often the operator looks whether a restart of all nodes has ended before it is cancelled.
 const LOOKS_AT_RESTART: u32 = 40;
 
-/// How often in a row the operator sees no restart before it believes that there is none: nodes that have just started know of none yet.
-const LOOKS_WITHOUT_RESTART: u32 = 4;
+/// The same for a leadership transfer, which waits for the next round of balancing.
+const LOOKS_AT_TRANSFER: u32 = 12;
+
+/// How often in a row the operator sees no such operation before it believes that there is none: nodes that have just started know of none yet.
+const LOOKS_WITHOUT_OPERATION: u32 = 4;
 
 fn restart_of_all() -> Order {
     let (nodes, version) = (Vec::new(), None);
@@ -180,19 +194,31 @@ impl Cluster {
 
     /// All nodes restart, one after the other, unless another operation is under way. If one does not return, that is cancelled.
     pub(crate) fn restart_in_turn(&self) {
-        let (cluster, order) = (self.clone(), restart_of_all());
+        self.supervise_operation(restart_of_all(), LOOKS_AT_RESTART);
+    }
+
+    /// A node becomes the leader of a random group, unless another operation is under way. If it does not, that is cancelled.
+    pub(crate) fn transfer_leadership(&self, machine: &Machine) {
+        let group = GroupId(self.rng().random_range(0..self.0.shape.groups));
+        let node = NodeId(machine.id.into());
+        self.supervise_operation(Order::Transfer { group, node }, LOOKS_AT_TRANSFER);
+    }
+
+    /// Submits an operation once, and cancels it if it is still open after so many looks.
+    fn supervise_operation(&self, order: Order, looks_max: u32) {
+        let cluster = self.clone();
         self.state().restarts += 1;
         self.spawn_operator(async move {
             cluster.place_order(0, &order).await;
             let (mut looks, mut looks_without) = (0, 0);
-            while looks_without < LOOKS_WITHOUT_RESTART || !cluster.has_no_operation().await {
+            while looks_without < LOOKS_WITHOUT_OPERATION || !cluster.has_no_operation().await {
                 cluster.0.control.sleep(PAUSE).await;
                 looks += 1;
                 let is_open = cluster.known_operation().is_some_and(|open| open.order == order);
                 let is_unknown = cluster.most_others(0).is_none();
                 looks_without = if is_open || is_unknown { 0 } else { looks_without + 1 };
                 let waits_in_vain = cluster.0.machines.iter().any(|machine| machine.state().removed);
-                if is_open && (looks >= LOOKS_AT_RESTART || waits_in_vain) {
+                if is_open && (looks >= looks_max || waits_in_vain) {
                     cluster.cancel_operation();
                 }
             }
@@ -289,30 +315,6 @@ impl Cluster {
         }
     }
 
-    /// Gives an order to the other nodes, one after the other. Returns whether one took it.
-    pub(super) async fn place_order(&self, id: u32, order: &Order) -> bool {
-        for (host, node) in self.others(id) {
-            let control = &self.0.control;
-            let ordered = order.clone();
-            let ordering = control.spawn_on(host, "order", async move { node.order(ordered).await });
-            match ordering.await {
-                Ok(Ok(accepted)) => {
-                    let number = accepted.operation;
-                    let line = format_args!("operation {number} started: {order}");
-                    control.tell(HostId::WORLD, 0x0bde, line);
-                    return true;
-                }
-                Ok(Err(refused)) => {
-                    let line = format_args!("{order} rejected: {refused}");
-                    control.tell(HostId::WORLD, 0x0bdf, line);
-                }
-                // The machine went down.
-                Err(_) => {}
-            }
-        }
-        false
-    }
-
     /// Whether a node with an empty disk has become a member. Such a member has an epoch in its id.
     pub(super) fn has_joined(&self, id: u32) -> bool {
         let node = self.machine(id).node();
@@ -381,7 +383,7 @@ impl Cluster {
             return Some(format!("n{id} has not rejoined the cluster"));
         }
         if self.state().restarts > 0 {
-            return Some("a rolling restart is in progress".into());
+            return Some("a rolling restart or a leadership transfer is in progress".into());
         }
         self.open_operation()
     }

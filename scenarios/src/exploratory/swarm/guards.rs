@@ -2,14 +2,35 @@
 
 use net::rng::RngSource;
 use rand::RngExt;
+use sim::fault::{Fault, Target};
 
-use crate::nemesis::{Schedule, faults, millis};
+use crate::exploratory::members::pauses_and_transfers;
+use crate::nemesis::{Schedule, millis};
 use crate::scenario::Scenario;
+use crate::tenants;
 
 /// `has_operators`: other nemeses change the members, which rules out procedures.
 pub(super) fn guards(scenario: &mut Scenario, source: &RngSource, has_operators: bool) {
-    if !has_operators && !scenario.shape.begins_old && source.stream("swarm: guards").random_bool(0.05) {
-        let procedures = faults(["clone-node anyone"]).map(|it| (millis(3000), it));
-        scenario.nemeses.push(Box::new(Schedule::new(procedures)));
+    if scenario.shape.begins_old {
+        return;
     }
+    let rng = &mut source.stream("swarm: guards");
+    if rng.random_bool(0.5) && scenario.shape.config.access.has_rules() {
+        tenants::configure(&mut scenario.shape.config);
+        scenario.has_tenants = true;
+    }
+    if has_operators {
+        scenario.nemeses.extend(rng.random_bool(0.5).then(pauses_and_transfers));
+        return;
+    }
+    let procedure = match rng.random_range(0..100) {
+        0..8 => Fault::AdminDrill(Target::Anyone),
+        8..18 if scenario.shape.nodes > 1 => Fault::StartOlderCopy(Target::Anyone),
+        _ => return,
+    };
+    // Late, since it pauses the other faults.
+    let at = scenario.fault_phase.mul_f64(rng.random_range(0.5..0.9)).as_millis() as u64;
+    scenario
+        .nemeses
+        .push(Box::new(Schedule::new([(millis(at), procedure)])));
 }

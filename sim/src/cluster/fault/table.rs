@@ -27,8 +27,8 @@ const NOTHING: &[Fault] = &[];
 const JOURNAL: &str = "journal";
 
 /// The words of all faults that break something.
-pub const KINDS: [&str; 64] = {
-    let (mut kinds, mut next, mut row) = ([""; 64], 0, 0);
+pub const KINDS: [&str; 68] = {
+    let (mut kinds, mut next, mut row) = ([""; 68], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -308,6 +308,13 @@ faults! { |cluster|
     /// An operator cancels the operation in progress, if any.
     CancelOperation = "cancel-operation", healed by NOTHING => cluster.cancel_operation();
 
+    /// An operator pauses the operation in progress, or else the next one, and resumes it later.
+    PauseOperation = "pause-operation", healed by NOTHING => cluster.pause_operation();
+
+    /// An operator makes the node the leader of a group.
+    TransferLeadership(whom: Target) = "transfer-leadership", healed by NOTHING
+        => cluster.each(whom, |it| cluster.transfer_leadership(it));
+
     /// The node restarts at another address.
     ChangeAddress(whom: Target) = "change-address", healed by NOTHING => cluster.each(whom, |it| cluster.change_address(it));
 
@@ -370,6 +377,14 @@ faults! { |cluster|
     /// The data directory of the last removed member is started again, and must exit.
     StartFormerMember = "start-former-member", healed by NOTHING, Procedure
         => cluster.queue("start a former member", cluster.clone().start_former_member());
+
+    /// A copy of a data directory that predates a restart of its node is started, and must exit. The latest directory must not.
+    StartOlderCopy(whom: Target) = "start-older-copy", healed by NOTHING, Procedure
+        => cluster.queue("start an older copy", cluster.clone().start_older_copy(whom.clone()));
+
+    /// An operator sends valid and invalid admin requests while the node is drained, stopped or made a leader.
+    AdminDrill(whom: Target) = "admin-drill", healed by NOTHING, Procedure
+        => cluster.queue("exercise the admin API", cluster.clone().admin_drill(whom.clone()));
 
     /// A node is killed as soon as the cluster status is healthy. The others must accept writes.
     KillWhenHealthy(whom: Target) = "kill-when-healthy", healed by NOTHING, Procedure => cluster.kill_when_healthy(whom);

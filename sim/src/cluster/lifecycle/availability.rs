@@ -23,7 +23,7 @@ const OUTAGE_ELECTIONS: u32 = 12;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a node may take to notice that its disk is full.
-const SPACE_POLL: Duration = Duration::from_secs(3);
+pub(super) const SPACE_POLL: Duration = Duration::from_secs(3);
 
 /// How long peers take to connect to a node that has restarted.
 const RECONNECTS_WITHIN: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use crate::index::IndexCopy;
 use crate::invariant::Violation;
 
 /// How long a node that must exit may run.
-const EXITS_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const EXITS_WITHIN: Duration = Duration::from_secs(30);
 
 /// How long a node runs without routes: longer than it waits for peers before it bootstraps a cluster.
 const MISTAKE_LASTS: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ pub(super) struct DirectoryCopy {
 }
 
 impl Cluster {
-    fn copy_directory(&self, id: u32) -> DirectoryCopy {
+    pub(super) fn copy_directory(&self, id: u32) -> DirectoryCopy {
         let machine = self.machine(id);
         DirectoryCopy {
             config: self.config(id),
@@ -69,7 +69,7 @@ impl Cluster {
         }
         let machine = self.machine(id);
         let before = machine.disk.copy();
-        if !self.exits(machine, config).await {
+        if self.run_unobserved(machine, config, EXITS_WITHIN).await.is_none() {
             self.report(
                 "misconfiguration-rejected",
                 format!("n{id} started with a configuration that contradicts its data directory"),
@@ -141,21 +141,24 @@ impl Cluster {
     }
 
     async fn copy_exits(&self, copy: DirectoryCopy) -> bool {
-        let DirectoryCopy {
-            mut config,
-            disk,
-            index,
-        } = copy;
-        let machine = &self.0.outsider;
-        machine.disk.restore_copy(&disk);
-        machine.index.restore_copy(&index);
-        config.server.listen = machine.authority();
-        config.server.advertise = Some(machine.authority());
-        self.exits(machine, config).await
+        let config = self.install_on_outsider(&copy);
+        let ending = self.run_unobserved(&self.0.outsider, config, EXITS_WITHIN).await;
+        ending.is_some()
     }
 
-    /// Runs a node that no invariant observes and no init system restarts. Returns whether it fails to start, or exits.
-    async fn exits(&self, machine: &Machine, config: Config) -> bool {
+    /// Puts a copy on the machine outside of the cluster, and returns the configuration to start it with.
+    pub(super) fn install_on_outsider(&self, copy: &DirectoryCopy) -> Config {
+        let (machine, mut config) = (&self.0.outsider, copy.config.clone());
+        machine.disk.restore_copy(&copy.disk);
+        machine.index.restore_copy(&copy.index);
+        config.server.listen = machine.authority();
+        config.server.advertise = Some(machine.authority());
+        config
+    }
+
+    /// Runs a node that no invariant observes and no init system restarts, for at most this long. Returns why it failed to start or
+    /// exited, if it did.
+    pub(super) async fn run_unobserved(&self, machine: &Machine, config: Config, limit: Duration) -> Option<Ending> {
         self.state().lifecycle.waiting_for = "the node that was started by mistake has not exited".into();
         machine.state().incarnation += 1;
         self.engine().boot(machine.host);
@@ -167,11 +170,11 @@ impl Cluster {
             }
         };
         let run = self.engine().spawn_on(machine.host, "node", run);
-        let ending = rt::timeout(EXITS_WITHIN, run).await;
+        let ending = rt::timeout(limit, run).await;
         self.kill_machine(machine, Down::Crash);
-        let Ok(Ok(ending)) = ending else { return false };
+        let ending = ending.ok()?.ok()?;
         self.note(format_args!("sees the node exit: {ending}"));
-        true
+        Some(ending)
     }
 
     pub(super) fn report(&self, invariant: &'static str, because: String) {

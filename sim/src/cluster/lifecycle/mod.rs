@@ -8,12 +8,16 @@
 //! | `configuration.rs` | restart with other settings, add an S3 bucket |
 //! | `recovery.rs` | restore from a backup, forced recovery |
 //! | `mistakes.rs` | a wrong configuration, a clone, a former member |
+//! | `older_copy.rs` | a copy of a directory that predates a restart of its node |
+//! | `admin_drill.rs` | admin requests that must be accepted or rejected; pause, resume, cancel, leadership transfer |
 //! | `availability.rs` | failures that must not cause an outage |
 
+mod admin_drill;
 mod availability;
 mod configuration;
 mod membership;
 mod mistakes;
+mod older_copy;
 mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +55,8 @@ pub(super) struct Lifecycle {
     pub(super) deferred_repairs: Option<Vec<Fault>>,
     /// Whether the survivor of a forced recovery has yet to serve.
     pub(super) is_recovering: bool,
+    /// Whether the next operation that is accepted is to be paused.
+    pub(super) pauses_next_operation: bool,
     /// The node to kill as soon as the status is healthy.
     kill_when_healthy: Option<u32>,
     /// The data directory that left the cluster last.
@@ -146,6 +152,22 @@ impl Cluster {
         self.state().lifecycle.waiting_for = what.into();
         self.sleep(POLL).await;
         self.kill_if_healthy().await;
+    }
+
+    /// Waits until each of these nodes is connected to all of them and to no other, and follows one of them in every group.
+    async fn wait_for_connections(&self, nodes: &[u32]) {
+        let has_leaders = |id: u32| {
+            let groups = self.machine(id).node().map(|node| node.groups().status());
+            let mut leaders = groups.into_iter().flatten().map(|status| status.leader);
+            leaders.all(|leader| leader.is_some_and(|leader| nodes.contains(&(leader.node().0 as u32))))
+        };
+        let is_pending = |id: &u32| !self.is_connected_to(*id, nodes) || !has_leaders(*id);
+        while let Some(id) = nodes.iter().copied().find(is_pending) {
+            self.wait_for(format!(
+                "n{id} lacks a leader, or is not connected to exactly {nodes:?}"
+            ))
+            .await;
+        }
     }
 
     /// Waits until every deployed node is a member of every group, and has applied what is committed now.

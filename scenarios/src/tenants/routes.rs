@@ -1,0 +1,184 @@
+//! Every route and method of `docs/api.md`, with the permissions that `docs/security.md` requires for it.
+
+use net::rng::RngStream;
+use node::access::Right;
+use rand::RngExt;
+
+use super::permission_model::Policy;
+
+/// Streams whose names have one segment, as the routes below `/{bucket}/{stream}` require.
+const FLAT_STREAMS: [&str; 4] = ["shared/a", "shared/ab", "shared/b", "shared2/a"];
+const NESTED_STREAMS: [&str; 2] = ["shared/a/x", "shared/a/y"];
+
+/// What a permission must cover.
+#[derive(Clone, Debug)]
+pub(super) enum Need {
+    /// The right suffices, on whichever streams.
+    Anything,
+    Stream(String),
+    /// All streams whose paths begin with this.
+    Prefix(String),
+}
+
+/// What a route acts on.
+#[derive(Clone, Copy)]
+enum Subject {
+    /// `{}` in the route is the path of a stream, with or without `/v1/stream`.
+    Stream,
+    /// The same, below `/{bucket}/{stream}`.
+    FlatStream,
+    /// `{}` is a bucket.
+    Bucket,
+    /// `{}` is a listing of a bucket, with a prefix.
+    Listing,
+    Node,
+}
+
+/// What is special about a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Variant {
+    Plain,
+    Producer,
+    Fork,
+    Publish,
+    /// It is sent only if it must be rejected: it would disturb the run, wait long, or return data of the real process.
+    Disruptive,
+}
+
+/// `GET` stands for `HEAD`, too. `None`: the route is public.
+const ROUTES: &[(&str, Subject, Option<Right>, Variant)] = {
+    use Right::{Append, Create, Delete, Metrics, Operate, Read};
+    use Subject::{Bucket, FlatStream, Listing, Node, Stream};
+    use Variant::{Disruptive, Fork, Plain, Producer, Publish};
+    &[
+        ("PUT {}", Stream, Some(Create), Plain),
+        ("PUT {}", Stream, Some(Create), Fork),
+        ("POST {}", Stream, Some(Append), Plain),
+        ("POST {}", Stream, Some(Append), Producer),
+        ("GET {}", Stream, Some(Read), Plain),
+        ("GET {}?consistency=local", Stream, Some(Read), Plain),
+        ("GET {}?offset=now&live=long-poll", Stream, Some(Read), Disruptive),
+        ("GET {}?offset=now&live=sse", Stream, Some(Read), Disruptive),
+        ("DELETE {}", Stream, Some(Delete), Plain),
+        ("GET {}/snapshot", FlatStream, Some(Read), Plain),
+        ("GET {}/snapshot/1", FlatStream, Some(Read), Plain),
+        ("PUT {}/snapshot/1", FlatStream, Some(Append), Publish),
+        ("DELETE {}/snapshot/1", FlatStream, Some(Delete), Plain),
+        ("GET {}/bootstrap", FlatStream, Some(Read), Plain),
+        ("PUT {}/retention/1", FlatStream, Some(Delete), Plain),
+        ("PUT {}", Bucket, Some(Create), Plain),
+        ("GET {}", Bucket, Some(Read), Plain),
+        ("DELETE {}", Bucket, Some(Delete), Plain),
+        ("GET {}", Listing, Some(Read), Plain),
+        ("GET /cluster/buckets", Node, Some(Read), Plain),
+        ("GET /metrics", Node, Some(Metrics), Disruptive),
+        ("GET /cluster/status", Node, Some(Metrics), Plain),
+        ("GET /cluster/hot-cold-stats", Node, Some(Metrics), Plain),
+        ("GET /cluster/nodes", Node, Some(Metrics), Plain),
+        ("GET /cluster/operations", Node, Some(Metrics), Plain),
+        ("GET /cluster/operations/999", Node, Some(Metrics), Plain),
+        ("GET /cluster/scrub", Node, Some(Metrics), Plain),
+        // The body is no operation.
+        ("POST /cluster/operations", Node, Some(Operate), Plain),
+        ("POST /cluster/operations/check", Node, Some(Operate), Plain),
+        ("POST /cluster/operations/999/pause", Node, Some(Operate), Plain),
+        ("POST /cluster/operations/999/resume", Node, Some(Operate), Plain),
+        ("POST /cluster/operations/999/cancel", Node, Some(Operate), Plain),
+        ("POST /cluster/scrub", Node, Some(Operate), Disruptive),
+        ("POST /cluster/transfer-leader", Node, Some(Operate), Disruptive),
+        ("POST /cluster/trigger-snapshot", Node, Some(Operate), Disruptive),
+        ("POST /cluster/purge-log", Node, Some(Operate), Disruptive),
+        ("OPTIONS {}", Stream, None, Plain),
+        ("GET /", Node, None, Plain),
+        ("GET /healthz", Node, None, Plain),
+        ("GET /readyz/local", Node, None, Plain),
+        ("GET /readyz/serving", Node, None, Plain),
+        ("GET /readyz/cluster", Node, None, Plain),
+        ("HEAD /openapi.json", Node, None, Plain),
+    ]
+};
+
+/// A request, and the permissions that it requires.
+pub(super) struct Call {
+    /// The method and the target.
+    pub(super) line: String,
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) needs: Vec<(Right, Need)>,
+    /// Whether it may be sent only if it must be rejected.
+    pub(super) is_disruptive: bool,
+}
+
+fn pick<T: Copy>(rng: &mut RngStream, all: &[T]) -> T {
+    all[rng.random_range(0..all.len())]
+}
+
+fn bucket_of(path: &str) -> &str {
+    path.split('/').next().unwrap_or(path)
+}
+
+impl Call {
+    pub(super) fn sample(rng: &mut RngStream, policy: Policy) -> Self {
+        // Requests for streams have more cases, and forks the most.
+        let weight = |(_, subject, right, variant): &(_, Subject, Option<Right>, Variant)| match (subject, variant) {
+            (_, Variant::Fork) => 12,
+            (Subject::Node, _) => 1,
+            _ if right.is_none() => 1,
+            _ => 3,
+        };
+        let weighted = ROUTES
+            .iter()
+            .flat_map(|route| std::iter::repeat_n(*route, weight(route)));
+        let (route, subject, right, variant) = pick(rng, &weighted.collect::<Vec<_>>());
+        let flat = pick(rng, &FLAT_STREAMS);
+        let bucket = bucket_of(flat);
+        let (target, need) = match subject {
+            Subject::Stream if rng.random_bool(0.6) => {
+                let path = pick(rng, &[flat, flat, NESTED_STREAMS[0], NESTED_STREAMS[1]]);
+                (format!("/v1/stream/{path}"), Need::Stream(path.to_owned()))
+            }
+            Subject::Stream | Subject::FlatStream => (format!("/{flat}"), Need::Stream(flat.to_owned())),
+            Subject::Bucket => (format!("/{bucket}"), Need::Prefix(format!("{bucket}/"))),
+            Subject::Listing => {
+                let prefix = pick(rng, &["", "a", "a/", "ab", "a/x"]);
+                let need = Need::Prefix(format!("{bucket}/{prefix}"));
+                (format!("/{bucket}/streams?prefix={prefix}"), need)
+            }
+            Subject::Node => (String::new(), Need::Anything),
+        };
+        let mut call = Self {
+            line: route.replace("{}", &target),
+            headers: Vec::new(),
+            needs: right.map(|right| (right, need.clone())).into_iter().collect(),
+            is_disruptive: variant == Variant::Disruptive,
+        };
+        if !call.is_disruptive && rng.random_bool(0.3) {
+            call.line = call.line.replacen("GET", "HEAD", 1);
+        }
+        match (variant, need) {
+            (Variant::Producer, _) => {
+                let headers = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
+                call.headers = headers.map(|(name, value)| (name, value.to_owned())).into();
+            }
+            (Variant::Fork, Need::Stream(fork)) => {
+                let source = pick(rng, &FLAT_STREAMS);
+                call.headers
+                    .push(("stream-forked-from", format!("/v1/stream/{source}")));
+                let crosses = (bucket_of(source) != bucket_of(&fork)).then_some(policy.cross_bucket_fork);
+                let rights = [Right::Read, policy.fork].into_iter().chain(crosses);
+                call.needs
+                    .extend(rights.map(|right| (right, Need::Stream(source.to_owned()))));
+            }
+            (Variant::Publish, need) => call.needs.push((policy.publish, need)),
+            _ => {}
+        }
+        call
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        self.line.starts_with("GET") || self.line.starts_with("HEAD")
+    }
+
+    pub(super) fn is_producer_append(&self) -> bool {
+        self.headers.iter().any(|(name, _)| *name == "producer-id")
+    }
+}

@@ -1,0 +1,374 @@
+//! A drill of the admin API: "Change the nodes of a cluster" in `docs/operations.md`. No other faults are injected meanwhile, so the
+//! [model](crate::cluster::operator::model) determines every response.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use node::admin_api::{Accepted, Operation, OperationState, Order, Role};
+use node::ids::{GroupId, MemberId, NodeId};
+use rand::RngExt;
+use rand::seq::{IndexedRandom, SliceRandom};
+
+use super::availability::SPACE_POLL;
+use super::{Cluster, Outcome, POLL, Target, VOTERS};
+use crate::cluster::operator::admin_http::Reply;
+use crate::cluster::operator::model::{Connectivity, Model, Roster};
+use crate::cluster::operator::submission::{ADMIN_GUARDS, NO_NEEDLESS_REJECTION, connectivity, read_roster};
+use crate::engine::Down;
+use crate::invariant::Violation;
+
+/// The property that operations are paused, resumed, cancelled and completed as documented.
+const OPERATION_CONTROL: &str = "operation-control";
+
+/// How long an operation may take: a node gets no leadership for ten seconds after its disk was full, and balancing has pauses.
+const COMPLETES_WITHIN: Duration = Duration::from_secs(30);
+
+/// How many requests are in flight at once.
+const CONCURRENCY: usize = 8;
+
+/// The id of no node, group or operation.
+const UNKNOWN: u32 = 999;
+
+type Checked<T = ()> = Result<T, Violation>;
+
+fn ensure(condition: bool, because: impl FnOnce() -> String) -> Checked {
+    condition
+        .then_some(())
+        .ok_or_else(|| Violation::new(OPERATION_CONTROL, because()))
+}
+
+/// Returns the body of a response that has the expected status.
+fn expect_status(request: &str, reply: Reply, expected: u16) -> Checked<String> {
+    match reply {
+        Some((status, body)) if status == expected => Ok(body),
+        reply => {
+            let property = if expected < 400 {
+                NO_NEEDLESS_REJECTION
+            } else {
+                ADMIN_GUARDS
+            };
+            let found = reply.map_or("no response".to_owned(), |(status, body)| format!("{status} {body}"));
+            Err(Violation::new(
+                property,
+                format!("{request}: expected {expected}, got {found}"),
+            ))
+        }
+    }
+}
+
+fn to_json(order: &Order) -> String {
+    serde_json::to_string(order).expect("an order can be written as JSON")
+}
+
+impl Cluster {
+    /// Checks the guards of the admin API on the healthy cluster, and then while a node is drained, stopped or made a leader.
+    pub(crate) async fn admin_drill(self, target: Target) -> Outcome {
+        self.quiesce().await;
+        self.scrub().await;
+        if self.has_filled_disks() {
+            self.sleep(SPACE_POLL + POLL).await;
+        }
+        self.wait_for_connections(&self.deployed()).await;
+        if let Err(violation) = self.drill(self.member_for(&target)).await {
+            self.record_violation(violation);
+        }
+        self.repair_network();
+        Ok(())
+    }
+
+    async fn drill(&self, id: u32) -> Checked {
+        self.check_malformed_requests(id).await?;
+        self.check_guards().await?;
+        let is_redundant = self.voters().len() >= VOTERS;
+        if is_redundant && self.chance(0.8) {
+            let has_outage = self.chance(0.5);
+            self.drill_drain(id).await?;
+            if !has_outage {
+                return Ok(());
+            }
+            self.settle().await;
+        } else {
+            self.drill_transfer(id).await?;
+        }
+        match is_redundant {
+            true => self.drill_outage(id).await,
+            false => Ok(()),
+        }
+    }
+
+    /// A random running node.
+    fn any_node(&self, except: u32) -> u32 {
+        let mut nodes = self.deployed();
+        nodes.retain(|id| *id != except && self.machine(*id).node().is_some());
+        nodes.choose(&mut *self.rng()).copied().unwrap_or(except)
+    }
+
+    async fn expect(&self, id: u32, line: &str, body: &str, status: u16) -> Checked<String> {
+        expect_status(
+            &format!("n{id}: {line} {body}"),
+            self.admin(id, line, body).await,
+            status,
+        )
+    }
+
+    async fn check_malformed_requests(&self, id: u32) -> Checked {
+        let oversized = " ".repeat(5000);
+        let table = [
+            ("POST operations", "", 400),
+            ("POST operations", r#"{"do":"drain"}"#, 400),
+            ("POST operations", r#"{"do":"dissolve","node":1}"#, 400),
+            ("POST operations", r#"{"do":"remove","node":1,"lots":true}"#, 400),
+            ("POST operations/check", oversized.as_str(), 413),
+            ("GET operations/999", "", 404),
+            ("POST operations/999/pause", "", 404),
+            ("POST operations/999/cancel", "", 404),
+            ("GET operations/999/resume", "", 405),
+            ("DELETE operations", "", 405),
+            ("POST nodes", "", 405),
+            ("GET operations", "", 200),
+            ("GET nodes", "", 200),
+            ("POST purge-log", "", 200),
+        ];
+        for (line, body, status) in table {
+            self.expect(id, line, body, status).await?;
+        }
+        // Without access rules, neither another machine nor a web page may change the cluster.
+        let status = if self.0.shape.config.access.has_rules() {
+            404
+        } else {
+            403
+        };
+        let head = || self.admin_request(id, "POST operations/999/cancel");
+        let remote = self.send_from(self.clients()[0], head(), "").await;
+        expect_status("an admin request from another machine", remote, status)?;
+        let page = head().header("origin", "http://page.example");
+        let page = self.send_from(self.machine(id).host, page, "").await;
+        expect_status("an admin request from a web page", page, status).map(drop)
+    }
+
+    /// What a node decides on: the newest roster, and its connectivity.
+    async fn state_on(&self, id: u32) -> Checked<(Roster, Connectivity)> {
+        let machine = self.machine(id);
+        let failed = || Violation::new(NO_NEEDLESS_REJECTION, format!("n{id} cannot read the roster"));
+        let node = machine.node().ok_or_else(failed)?;
+        let read = async move { Some((read_roster(&node, false).await?, connectivity(&node))) };
+        let state = self.engine().spawn_on(machine.host, "roster", read).await;
+        state.ok().flatten().ok_or_else(failed)
+    }
+
+    /// Every kind of operation on every node, and on one that does not exist.
+    fn all_orders(&self) -> Vec<Order> {
+        let restart = |nodes| Order::Restart { nodes, version: None };
+        let (group, unknown) = (GroupId(self.0.shape.groups), NodeId(UNKNOWN.into()));
+        let mut orders = vec![
+            restart(Vec::new()),
+            restart(vec![unknown]),
+            Order::Add { node: unknown },
+        ];
+        let node = NodeId(self.any_node(0).into());
+        orders.push(Order::Transfer { group, node });
+        for node in self.deployed().into_iter().chain([UNKNOWN]) {
+            let node = NodeId(node.into());
+            let group = GroupId(self.rng().random_range(0..self.0.shape.groups));
+            orders.extend([
+                Order::Replace { node },
+                Order::Remove { node, lost: false },
+                Order::Remove { node, lost: true },
+                Order::Drain { node },
+                Order::Activate { node },
+                Order::Transfer { group, node },
+            ]);
+        }
+        orders.shuffle(&mut *self.rng());
+        orders
+    }
+
+    /// Sends a dry run of every operation to a random node, and submits those that must be rejected. None may leave a trace.
+    async fn check_guards(&self) -> Checked {
+        let id = self.any_node(0);
+        let (roster, connectivity) = self.state_on(id).await?;
+        let model = Model(&roster, &connectivity);
+        for orders in self.all_orders().chunks(CONCURRENCY) {
+            let checks = join_all(orders.iter().map(|order| self.check_guard(id, model, order))).await;
+            checks.into_iter().collect::<Checked>()?;
+        }
+        let (after, _) = self.state_on(id).await?;
+        ensure(after.operations.keys().eq(roster.operations.keys()), || {
+            "a dry run or a rejected request started an operation".to_owned()
+        })
+    }
+
+    async fn check_guard(&self, id: u32, model: Model<'_>, order: &Order) -> Checked {
+        let (is_forbidden, body) = (!model.rejections(order).is_empty(), to_json(order));
+        let status = if is_forbidden { 409 } else { 200 };
+        self.expect(id, "POST operations/check", &body, status).await?;
+        if is_forbidden && self.submit(id, order).await.is_some() {
+            let because = format!("n{id} accepted `{order}`, but rejected its dry run");
+            return Err(Violation::new(ADMIN_GUARDS, because));
+        }
+        Ok(())
+    }
+
+    /// Starts an operation that must be accepted, and returns its number.
+    async fn start_operation(&self, order: &Order) -> Checked<u64> {
+        let body = self
+            .expect(self.any_node(0), "POST operations", &to_json(order), 202)
+            .await?;
+        let accepted: Accepted = serde_json::from_str(&body).expect("the response has its documented format");
+        Ok(accepted.operation)
+    }
+
+    /// Waits until an operation is done. `observe` is called at each poll.
+    async fn complete(&self, number: u64, mut observe: impl FnMut() + Send) -> Checked {
+        let mut reply = None;
+        for _ in 0..COMPLETES_WITHIN.as_millis() / POLL.as_millis() {
+            reply = self
+                .admin(self.any_node(0), &format!("GET operations/{number}"), "")
+                .await;
+            observe();
+            let operation = reply
+                .as_ref()
+                .and_then(|(_, body)| serde_json::from_str::<Operation>(body).ok());
+            if operation.is_some_and(|operation| operation.state == OperationState::Done) {
+                return Ok(());
+            }
+            self.wait_for(format!("operation {number} is not done")).await;
+        }
+        let because = format!("operation {number} is not done after {COMPLETES_WITHIN:?}: {reply:?}");
+        Err(Violation::new(OPERATION_CONTROL, because))
+    }
+
+    /// Checks that some node has applied such voters in each group, as it must have once an operation is done.
+    fn ensure_voters(&self, order: &Order, are_wanted: impl Fn(&[NodeId]) -> bool) -> Checked {
+        (0..self.0.shape.groups).try_for_each(|group| {
+            let has_them = self.others(0).iter().any(|(_, node)| {
+                let (voters, _) = node.groups().applied_members(GroupId(group));
+                let nodes: Vec<NodeId> = voters.iter().flatten().copied().map(MemberId::node).collect();
+                voters.len() == 1 && are_wanted(&nodes)
+            });
+            ensure(has_them, || {
+                format!("`{order}` is done, but group {group} has other voters")
+            })
+        })
+    }
+
+    /// A node is drained. Its activation is paused, and then resumed or cancelled.
+    async fn drill_drain(&self, id: u32) -> Checked {
+        let node = NodeId(id.into());
+        let (drain, activate) = (Order::Drain { node }, Order::Activate { node });
+        let number = self.start_operation(&drain).await?;
+        self.complete(number, || ()).await?;
+        self.ensure_voters(&drain, |voters| !voters.contains(&node))?;
+        for action in ["pause", "resume", "cancel"] {
+            let line = format!("POST operations/{number}/{action}");
+            self.expect(self.any_node(0), &line, "", 409).await?;
+        }
+        self.check_guards().await?;
+
+        // No leader promotes a node that has missed three heartbeats, so the pause precedes every promotion. The node still counts as
+        // connected for some seconds.
+        self.cut(&Target::node(id), &self.node_hosts());
+        self.sleep(self.0.shape.config.raft.heartbeat * 3).await;
+        let paused = self.submit(self.any_node(id), &activate).await;
+        let number = match paused {
+            Some(number) if self.drill_pause(id, number).await? => number,
+            _ => {
+                self.repair_network();
+                self.wait_for_connections(&self.deployed()).await;
+                self.start_operation(&activate).await?
+            }
+        };
+        self.complete(number, || ()).await?;
+        // An odd number of voters is not increased by one.
+        self.ensure_voters(&activate, |voters| voters.contains(&node) || voters.len() % 2 == 1)
+    }
+
+    /// Pauses the activation of a partitioned node, and heals the partition. Returns whether it is then resumed or done, and not
+    /// cancelled.
+    async fn drill_pause(&self, id: u32, number: u64) -> Checked<bool> {
+        let node = NodeId(id.into());
+        let control = |action: &str| format!("POST operations/{number}/{action}");
+        let reply = self.admin(self.any_node(id), &control("pause"), "").await;
+        // A leader acts on the pause in the step after it has applied it.
+        for other in self.deployed().into_iter().filter(|other| *other != id) {
+            self.state_on(other).await?;
+        }
+        let step = self.0.shape.config.raft.heartbeat;
+        self.sleep(step * 2).await;
+        let without_vote = self.groups_without_voter(node);
+        let marks = self.highest_applied();
+        self.repair_network();
+        let has_caught_up = || {
+            let groups = self.machine(id).node().map(|node| node.groups().status());
+            let mut groups = groups.into_iter().flatten();
+            groups.all(|status| status.applied.map(|entry| entry.index) >= marks.get(&status.group.0).copied())
+        };
+        while !has_caught_up() {
+            self.wait_for(format!("n{id} has not caught up")).await;
+        }
+        self.wait_for_connections(&self.deployed()).await;
+        self.sleep(step * 3).await;
+        let (mut roster, _) = self.state_on(self.any_node(0)).await?;
+        let state = roster.operations.remove(&number).unwrap_or_default().state;
+        if state == OperationState::Done {
+            // No group had anything left to begin, which the caller checks.
+            return Ok(true);
+        }
+        expect_status(&control("pause"), reply, 200)?;
+        ensure(state == OperationState::Paused, || {
+            format!("operation {number} was paused, but is {state}")
+        })?;
+        let now = self.groups_without_voter(node);
+        ensure(without_vote.iter().all(|group| now.contains(group)), || {
+            format!("n{id} was promoted in some of the groups {without_vote:?} while operation {number} was paused")
+        })?;
+        self.check_guards().await?;
+        let resumes = self.chance(0.5);
+        let action = if resumes { "resume" } else { "cancel" };
+        self.expect(self.any_node(0), &control(action), "", 200).await?;
+        let (roster, _) = self.state_on(self.any_node(0)).await?;
+        let role = roster.nodes.get(&node).map(|node| node.role);
+        ensure(role == Some(if resumes { Role::Active } else { Role::Drained }), || {
+            format!("after the {action} of its activation, n{id} has the role {role:?}")
+        })?;
+        Ok(resumes)
+    }
+
+    /// The groups in which no replica has this node as a voter, not even in a joint configuration.
+    fn groups_without_voter(&self, node: NodeId) -> Vec<u32> {
+        let nodes = self.others(node.0 as u32);
+        let lacks_it = |group: &u32| {
+            let mut voters = nodes
+                .iter()
+                .flat_map(|(_, it)| it.groups().status_of(GroupId(*group)).voters);
+            voters.all(|voter| voter.node() != node)
+        };
+        (0..self.0.shape.groups).filter(lacks_it).collect()
+    }
+
+    /// A voter becomes the leader of group 0, and is then asked to give up its leadership.
+    async fn drill_transfer(&self, id: u32) -> Checked {
+        let voters = self.voters();
+        let id = voters[id as usize % voters.len()];
+        let (group, node) = (GroupId(0), NodeId(id.into()));
+        let leads = || self.leaders()[0] == Some(id);
+        let mut has_led = leads();
+        let number = self.start_operation(&Order::Transfer { group, node }).await?;
+        self.complete(number, || has_led |= leads()).await?;
+        ensure(has_led, || {
+            format!("operation {number} is done, but n{id} has not led group {group}")
+        })?;
+        self.expect(id, "POST transfer-leader", "", 200).await.map(drop)
+    }
+
+    /// The guards are checked while a node is down.
+    async fn drill_outage(&self, id: u32) -> Checked {
+        self.machine(id).state().is_held = true;
+        self.kill(id, Down::Crash);
+        let others: Vec<u32> = self.deployed().into_iter().filter(|other| *other != id).collect();
+        self.wait_for_connections(&others).await;
+        let checked = self.check_guards().await;
+        self.release(id);
+        checked
+    }
+}

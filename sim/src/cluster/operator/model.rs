@@ -1,0 +1,250 @@
+//! A model of the rules by which a node accepts or rejects an admin request (`docs/operations.md`, `docs/cli.md`). Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use node::admin_api::{OperationList, Order, Role};
+use node::identity::UniqueId;
+use node::ids::{MemberId, NodeId};
+use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
+use serde::Deserialize;
+
+/// The log format from which a node supports membership changes.
+const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
+
+/// The parts of the stored roster that the rules depend on.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(in crate::cluster) struct Roster {
+    pub(super) version: u64,
+    pub(in crate::cluster) nodes: BTreeMap<NodeId, RosterNode>,
+    pub(super) former: BTreeMap<UniqueId, NodeId>,
+    pub(in crate::cluster) operations: OperationList,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(in crate::cluster) struct RosterNode {
+    pub(super) member: MemberId,
+    pub(super) data: UniqueId,
+    pub(in crate::cluster) role: Role,
+}
+
+/// What a node knows about its peers and groups.
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct Connectivity {
+    /// The members that it is connected to, and itself.
+    pub(super) reachable: BTreeSet<MemberId>,
+    /// The voters of each group; `None` while they change.
+    pub(super) voters: Vec<Option<Vec<NodeId>>>,
+    /// The term and the leader of each group.
+    pub(super) leaders: Vec<(u64, Option<MemberId>)>,
+    pub(super) log_format: u8,
+}
+
+/// The state in which a node decides on a request.
+#[derive(Clone, Copy)]
+pub(in crate::cluster) struct Model<'a>(
+    pub(in crate::cluster) &'a Roster,
+    pub(in crate::cluster) &'a Connectivity,
+);
+
+impl Model<'_> {
+    /// The reasons for which this request must be rejected, provided that no node waits with an empty directory.
+    pub(in crate::cluster) fn rejections(self, order: &Order) -> Vec<OrderRefused> {
+        let Self(roster, connectivity) = self;
+        let (node, groups) = (order.node().unwrap_or_default(), connectivity.voters.len() as u32);
+        let mut invalid = vec![
+            OrderError::NoNewDirectory(node),
+            OrderError::OnlyNode(node),
+            OrderError::OnlyActiveNode(node),
+            OrderError::AlreadyDrained(node),
+            OrderError::AlreadyActive(node),
+        ];
+        invalid.extend(named(order).into_iter().map(|node| OrderError::NoSuchNode {
+            node,
+            nodes: roster.nodes.keys().copied().collect(),
+        }));
+        invalid.extend(roster.operations.keys().map(|number| OrderError::Busy {
+            number: *number,
+            order: order.clone(),
+        }));
+        let remaining = self.remaining(order);
+        let mut infeasible = vec![
+            Infeasible::ManualAdd,
+            Infeasible::ReplaceRunning(node),
+            Infeasible::LostButRunning(node),
+            Infeasible::RemoveUnreachable(node),
+            Infeasible::Inactive(node),
+            Infeasible::NoActiveNode,
+            Infeasible::Unreachable(node, Duty::Lead),
+            Infeasible::NoQuorumOfNodes {
+                reachable: self.count_reachable(&remaining),
+                remaining: remaining.len(),
+            },
+        ];
+        infeasible.extend(roster.nodes.keys().copied().map(Infeasible::RestartUnreachable));
+        infeasible.extend(
+            connectivity
+                .voters
+                .iter()
+                .flatten()
+                .cloned()
+                .map(Infeasible::NoSuccessor),
+        );
+        if let Order::Transfer { group, .. } = *order {
+            infeasible.push(Infeasible::NoSuchGroup { group, groups });
+            let voters = connectivity.voters.get(group.index()).cloned().flatten();
+            infeasible.extend(voters.map(|voters| Infeasible::Learner { node, group, voters }));
+        }
+        let all = invalid.into_iter().map(OrderRefused::from);
+        let all = all.chain(infeasible.into_iter().map(OrderRefused::from));
+        all.filter(|reason| self.justifies(order, reason)).collect()
+    }
+
+    /// Whether this is a true reason to reject the request. A full disk and an unavailable roster are outside of the model.
+    pub(super) fn justifies(self, order: &Order, reason: &OrderRefused) -> bool {
+        match reason {
+            OrderRefused::Order(reason) => self.is_invalid(order, reason),
+            OrderRefused::Harmful(reason) => self.is_infeasible(order, reason),
+            OrderRefused::Unavailable(_) => false,
+        }
+    }
+
+    fn is_invalid(self, order: &Order, reason: &OrderError) -> bool {
+        let Self(roster, _) = self;
+        match (reason, order) {
+            (OrderError::Busy { number, .. }, _) => roster.operations.get(number).is_some_and(|it| it.is_open()),
+            (OrderError::NoSuchNode { node, .. }, _) => named(order).contains(node) && self.role(*node).is_none(),
+            (OrderError::NoNewDirectory(_), Order::Replace { node }) => self.role(*node).is_some(),
+            (OrderError::OnlyNode(_), Order::Remove { node, .. }) => roster.nodes.keys().eq([node]),
+            (OrderError::OnlyActiveNode(_), Order::Drain { .. }) => self.remaining(order).is_empty(),
+            (OrderError::AlreadyDrained(_), Order::Drain { node }) => self.role(*node) == Some(Role::Drained),
+            (OrderError::AlreadyActive(_), Order::Activate { node }) => self.role(*node) == Some(Role::Active),
+            _ => false,
+        }
+    }
+
+    fn is_infeasible(self, order: &Order, reason: &Infeasible) -> bool {
+        let Self(_, connectivity) = self;
+        let remaining = self.remaining(order);
+        let is_unreachable = |node: &NodeId| self.role(*node).is_some() && !self.reaches(*node);
+        let lacks_quorum = |nodes: &[NodeId]| !nodes.is_empty() && self.count_reachable(nodes) * 2 <= nodes.len();
+        let changes_voters = matches!(
+            order,
+            Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. }
+        );
+        match (reason, order) {
+            (Infeasible::ManualAdd, Order::Add { .. }) => true,
+            (Infeasible::ReplaceRunning(_), Order::Replace { node })
+            | (Infeasible::LostButRunning(_), Order::Remove { node, lost: true }) => self.reaches(*node),
+            (Infeasible::RemoveUnreachable(_), Order::Remove { node, lost: false })
+            | (Infeasible::Unreachable(_, Duty::Lead), Order::Transfer { node, .. })
+            | (Infeasible::RestartUnreachable(node), Order::Restart { .. }) => is_unreachable(node),
+            (Infeasible::NoSuchGroup { .. }, Order::Transfer { group, .. }) => {
+                group.index() >= connectivity.voters.len()
+            }
+            (Infeasible::Inactive(_), Order::Transfer { node, .. }) => {
+                self.role(*node).is_some_and(|role| role != Role::Active)
+            }
+            (Infeasible::Learner { .. }, Order::Transfer { group, node }) => {
+                let voters = connectivity.voters.get(group.index());
+                voters.is_some_and(|voters| voters.as_ref().is_none_or(|voters| !voters.contains(node)))
+            }
+            (Infeasible::Unreachable(node, Duty::Vote), _) => changes_voters && is_unreachable(node),
+            (Infeasible::NoActiveNode, Order::Drain { .. } | Order::Remove { .. }) => remaining.is_empty(),
+            (Infeasible::NoSuccessor(voters), _) => {
+                changes_voters
+                    && !voters
+                        .iter()
+                        .any(|node| remaining.contains(node) && self.reaches(*node))
+            }
+            (Infeasible::NoQuorumOfVoters(voters), _) => changes_voters && lacks_quorum(voters),
+            (Infeasible::NoQuorumOfNodes { .. }, _) => lacks_quorum(&remaining),
+            (Infeasible::Unsupported(_), _) => connectivity.log_format < LOG_FORMAT_MEMBERSHIP_CHANGES,
+            _ => false,
+        }
+    }
+
+    fn role(self, node: NodeId) -> Option<Role> {
+        self.0.nodes.get(&node).map(|node| node.role)
+    }
+
+    pub(super) fn reaches(self, node: NodeId) -> bool {
+        let known = self.0.nodes.get(&node);
+        known.is_some_and(|node| self.1.reachable.contains(&node.member))
+    }
+
+    fn count_reachable(self, nodes: &[NodeId]) -> usize {
+        nodes.iter().filter(|node| self.reaches(**node)).count()
+    }
+
+    /// The active nodes, without the one that the request takes out of service.
+    fn remaining(self, order: &Order) -> Vec<NodeId> {
+        let leaves = matches!(
+            order,
+            Order::Drain { .. } | Order::Remove { .. } | Order::Replace { .. }
+        );
+        let leaving = order.node().filter(|_| leaves);
+        let nodes = self.0.nodes.keys().copied();
+        nodes
+            .filter(|node| self.role(*node) == Some(Role::Active) && Some(*node) != leaving)
+            .collect()
+    }
+}
+
+/// The nodes that a request names, and that must be members.
+fn named(order: &Order) -> Vec<NodeId> {
+    match order {
+        Order::Add { .. } => Vec::new(),
+        Order::Restart { nodes, .. } => nodes.clone(),
+        order => order.node().into_iter().collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Three active voters, of which the third is unreachable.
+    fn degraded() -> (Roster, Connectivity) {
+        let node = |id| {
+            let (member, data, role) = (MemberId(id), UniqueId(id.into()), Role::Active);
+            (NodeId(id), RosterNode { member, data, role })
+        };
+        let roster = Roster {
+            nodes: [1, 2, 3].map(node).into(),
+            ..Roster::default()
+        };
+        let connectivity = Connectivity {
+            reachable: [1, 2].map(MemberId).into(),
+            voters: vec![Some([1, 2, 3].map(NodeId).into())],
+            leaders: Vec::new(),
+            log_format: LOG_FORMAT_MEMBERSHIP_CHANGES,
+        };
+        (roster, connectivity)
+    }
+
+    fn remove(node: u64, lost: bool) -> Order {
+        let node = NodeId(node);
+        Order::Remove { node, lost }
+    }
+
+    #[test]
+    fn only_the_unreachable_node_may_be_removed_and_only_as_lost() {
+        let (roster, connectivity) = degraded();
+        let rejections = |order| Model(&roster, &connectivity).rejections(&order);
+        let no_quorum = Infeasible::NoQuorumOfNodes {
+            reachable: 1,
+            remaining: 2,
+        };
+        assert!(rejections(remove(3, true)).is_empty());
+        assert_eq!(rejections(remove(2, false)), [OrderRefused::from(no_quorum)]);
+        let unreachable = Infeasible::RemoveUnreachable(NodeId(3));
+        assert_eq!(rejections(remove(3, false)), [OrderRefused::from(unreachable)]);
+    }
+
+    #[test]
+    fn a_false_reason_justifies_no_rejection() {
+        let (roster, connectivity) = degraded();
+        let running = Infeasible::LostButRunning(NodeId(3)).into();
+        assert!(!Model(&roster, &connectivity).justifies(&remove(3, true), &running));
+    }
+}

@@ -1,0 +1,244 @@
+//! Submission of operations. Each response is compared with the [model](super::model), also during faults.
+//!
+//! The model gets what the node itself knows just before and just after the request, so a stale view of its peers is no violation.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use net::rt::Instant;
+use node::Node;
+use node::admin_api::{Order, Role};
+use node::ids::{MemberId, NodeId};
+use node::operations::{Infeasible, OrderError, OrderRefused};
+use node::peer::PeerState;
+use node::service::{Query, ReadError};
+use node::stream::{ReadPosition, StreamName};
+
+use super::model::{Connectivity, Model, Roster, RosterNode};
+use crate::cluster::fault::Fault;
+use crate::cluster::machine::Machine;
+use crate::cluster::{Cluster, Exemption};
+use crate::engine::HostId;
+use crate::invariant::Violation;
+
+/// The property that a node rejects what the rules forbid.
+pub(in crate::cluster) const ADMIN_GUARDS: &str = "admin-guards";
+
+/// The property that it rejects nothing else.
+pub(in crate::cluster) const NO_NEEDLESS_REJECTION: &str = "no-needless-rejection";
+
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a healed fault may have effects: a dead connection is noticed after four pings, and free space after three seconds.
+const AFTERMATH: Duration = Duration::from_secs(6);
+
+/// What a node knows at one time.
+struct View {
+    /// `None` if it cannot be read.
+    roster: Option<Roster>,
+    connectivity: Connectivity,
+}
+
+pub(in crate::cluster) fn connectivity(node: &Node) -> Connectivity {
+    let status = node.status();
+    let connected = status.peers.iter().filter(|peer| peer.state == PeerState::Connected);
+    let voters = status.groups.iter().map(|group| {
+        let voters: BTreeSet<MemberId> = group.voters.iter().copied().collect();
+        let is_applied = node.groups().applied_members(group.group).0 == std::slice::from_ref(&voters);
+        is_applied.then(|| voters.into_iter().map(MemberId::node).collect())
+    });
+    Connectivity {
+        reachable: connected.map(|peer| peer.member_id).chain([node.member_id()]).collect(),
+        voters: voters.collect(),
+        leaders: status.groups.iter().map(|group| (group.term, group.leader)).collect(),
+        log_format: status.membership.log_format,
+    }
+}
+
+/// The newest roster, or the newest that the node has applied; `None` if it cannot be read.
+pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<Roster> {
+    let status = node.status();
+    status.membership.cluster?;
+    let query = Query {
+        stream: StreamName::roster(),
+        read_from: ReadPosition::Start,
+        local,
+        deadline: Instant::now() + READ_TIMEOUT,
+    };
+    let mut text = Vec::new();
+    match node.read(query).await {
+        Ok(mut reading) => {
+            while reading.left() > 0 {
+                text.extend(reading.next().await.ok()?);
+            }
+        }
+        Err(ReadError::NotFound) => {}
+        Err(_) => return None,
+    }
+    let line = text.split(|byte| *byte == b'\n').rfind(|line| !line.is_empty());
+    let stored: Roster = line.map_or_else(Roster::default, |line| {
+        serde_json::from_slice(line).expect("the roster has its stored format")
+    });
+    let (data, role) = (status.membership.data, Role::Active);
+    if stored.nodes.values().any(|it| it.data == data) || stored.former.contains_key(&data) {
+        return Some(stored);
+    }
+    // Without a roster that lists its directory, a node uses the members of its bootstrap record.
+    let members = status.peers.iter().map(|peer| peer.member_id).chain([node.member_id()]);
+    let members = members.filter(|member| status.membership.members.contains(&member.node()));
+    Some(Roster {
+        version: stored.version,
+        nodes: members
+            .map(|member| (member.node(), RosterNode { member, data, role }))
+            .collect(),
+        ..Roster::default()
+    })
+}
+
+impl Cluster {
+    /// Submits an operation to the other nodes, until one accepts it. Returns whether one did.
+    pub(in crate::cluster) async fn place_order(&self, id: u32, order: &Order) -> bool {
+        for other in (1..=self.0.shape.nodes).filter(|other| *other != id) {
+            if let Some(number) = self.submit(other, order).await {
+                self.pause_if_planned(number);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Submits an operation to one node, and checks the response. Returns the number of the operation if it is accepted.
+    pub(in crate::cluster) async fn submit(&self, id: u32, order: &Order) -> Option<u64> {
+        let machine = self.machine(id);
+        let (node, submitted) = (machine.node()?, order.clone());
+        let undisturbed = self.undisturbed_incarnations();
+        let submitting = async move {
+            let before = View {
+                roster: read_roster(&node, true).await,
+                connectivity: connectivity(&node),
+            };
+            let response = node.order(submitted).await;
+            let after = View {
+                connectivity: connectivity(&node),
+                roster: read_roster(&node, true).await,
+            };
+            (response, [before, after])
+        };
+        // An error: the machine went down.
+        let (response, views) = self.engine().spawn_on(machine.host, "order", submitting).await.ok()?;
+        match response {
+            Ok(accepted) => {
+                let number = accepted.operation;
+                let line = format_args!("operation {number} started: {order}");
+                self.engine().tell(HostId::WORLD, 0x0bde, line);
+                if let Some(reason) = overlooked(order, number, &views) {
+                    let because = format!("n{id} accepted `{order}`, although: {reason}");
+                    self.record_violation(Violation::new(ADMIN_GUARDS, because));
+                }
+                Some(number)
+            }
+            Err(reason) => {
+                let line = format_args!("{order} rejected: {reason}");
+                self.engine().tell(HostId::WORLD, 0x0bdf, line);
+                let is_undisturbed = undisturbed.is_some() && undisturbed == self.undisturbed_incarnations();
+                if !self.is_justified(order, &reason, &views, is_undisturbed) {
+                    let because = format!("n{id} rejected `{order}` for a reason that does not apply: {reason}");
+                    self.record_violation(Violation::new(NO_NEEDLESS_REJECTION, because));
+                }
+                None
+            }
+        }
+    }
+
+    /// `is_undisturbed`: no fault, restart or operation has affected the cluster during the request.
+    fn is_justified(
+        &self,
+        order: &Order,
+        reason: &OrderRefused,
+        [before, after]: &[View; 2],
+        is_undisturbed: bool,
+    ) -> bool {
+        let (Some(old), Some(new)) = (&before.roster, &after.roster) else {
+            return self.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults);
+        };
+        let views = [&before.connectivity, &after.connectivity];
+        let mut models = [old, new]
+            .into_iter()
+            .flat_map(|roster| views.map(|view| Model(roster, view)));
+        match reason {
+            OrderRefused::Unavailable(_) => {
+                let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
+                let has_leaders = views[0].leaders.iter().all(|(_, leader)| leader.is_some());
+                let is_stable = old.version == new.version && views[0].leaders == views[1].leaders;
+                let is_healthy = is_undisturbed && is_connected && has_leaders && is_stable;
+                self.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
+            }
+            OrderRefused::Harmful(Infeasible::DiskFull(..)) => self.has_filled_disks(),
+            // It may have begun and ended during the request.
+            OrderRefused::Order(OrderError::Busy { number, .. }) if !old.operations.contains_key(number) => {
+                new.operations.contains_key(number)
+            }
+            OrderRefused::Order(OrderError::Busy { .. }) => models.any(|model| model.justifies(order, reason)),
+            // After several concurrent changes, the node may have decided on a version in between.
+            _ => new.version > old.version + 1 || models.any(|model| model.justifies(order, reason)),
+        }
+    }
+
+    /// Whether the free space of any disk was reduced in this run.
+    pub(in crate::cluster) fn has_filled_disks(&self) -> bool {
+        let fills = |(_, fault): &(u64, Fault)| matches!(fault, Fault::FullDisk(_) | Fault::FillDisk { .. });
+        self.state().injected_faults.iter().any(fills)
+    }
+
+    /// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
+    /// a while ago.
+    fn undisturbed_incarnations(&self) -> Option<Vec<u64>> {
+        let mut unhealed: BTreeSet<String> = BTreeSet::new();
+        let mut disturbed_ns = 0;
+        for (at_ns, fault) in self.injected_faults() {
+            let has_effect = match &fault {
+                Fault::Mend => !std::mem::take(&mut unhealed).is_empty(),
+                repair if repair.is_repair() => unhealed.remove(&repair.kind()),
+                fault => {
+                    unhealed.extend(fault.healed_by().iter().map(Fault::kind));
+                    true
+                }
+            };
+            if has_effect {
+                disturbed_ns = at_ns;
+            }
+        }
+        let is_healed = unhealed.is_empty() && Duration::from_nanos(self.engine().now_ns() - disturbed_ns) > AFTERMATH;
+        let is_intact = {
+            let state = self.state();
+            state.damaged.is_subset(&state.rejoining) && state.corruption.machines.is_empty() && !state.has_forgotten
+        };
+        let serves = |id| {
+            let node = self.machine(id).node();
+            node.is_some_and(|node| node.status().membership.bootstrapped)
+        };
+        let is_idle = self.deployed().into_iter().all(serves) && self.open_operation().is_none();
+        (is_healed && is_intact && is_idle).then(|| self.0.machines.iter().map(Machine::incarnation).collect())
+    }
+
+    /// Whether a node runs, and is connected to exactly these nodes, itself among them.
+    pub(in crate::cluster) fn is_connected_to(&self, id: u32, nodes: &[u32]) -> bool {
+        let expected: BTreeSet<NodeId> = nodes.iter().map(|id| NodeId((*id).into())).collect();
+        self.machine(id).node().is_some_and(|node| {
+            let reachable = connectivity(&node).reachable.into_iter();
+            reachable.map(MemberId::node).collect::<BTreeSet<_>>() == expected
+        })
+    }
+}
+
+/// Why the roster forbids an operation that was accepted. Connectivity is not judged: it may change after the node has checked it.
+fn overlooked(order: &Order, number: u64, [before, after]: &[View; 2]) -> Option<OrderRefused> {
+    let (old, new) = (before.roster.as_ref()?, after.roster.as_ref()?);
+    let is_decided_on_old = new.version == old.version + 1 && new.operations.contains_key(&number);
+    let mut reasons = Model(old, &before.connectivity).rejections(order).into_iter();
+    reasons.find(|reason| match reason {
+        OrderRefused::Order(OrderError::NoNewDirectory(_)) => false,
+        OrderRefused::Order(_) => is_decided_on_old,
+        _ => false,
+    })
+}
