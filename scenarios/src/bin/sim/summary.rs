@@ -74,6 +74,8 @@ pub(crate) struct Summary {
     rare_events: BTreeMap<String, u64>,
     /// In how many seeds each happened.
     rare_seeds: BTreeMap<String, u64>,
+    /// Holds at lock sites.
+    holds: sim::engine::HoldCoverage,
     /// How often each exemption applied.
     exemptions: BTreeMap<String, u64>,
     /// In how many seeds it did.
@@ -115,6 +117,7 @@ impl Summary {
         for (name, times) in &result.rare_events {
             *self.rare_seeds.entry(name.clone()).or_default() += u64::from(*times > 0);
         }
+        self.holds.add(&result.holds);
         for name in result.exemptions.keys() {
             *self.exemption_seeds.entry(name.clone()).or_default() += 1;
         }
@@ -215,6 +218,9 @@ impl Summary {
         let never: Vec<&str> = never.map(|(what, _)| DESCRIPTIONS.current(what)).collect();
         if !never.is_empty() {
             println!("  never    {}", never.join("\n           "));
+        }
+        if !self.holds.is_empty() {
+            println!("  holds    {}", self.holds);
         }
         for (name, times) in &self.exemptions {
             let seeds = count_of(self.exemption_seeds[name], "seed");
