@@ -8,6 +8,7 @@
 //! | [`runner`], `execution` | a run: fault phase, recovery phase, checks |
 //! | [`run`], [`page`] | the result of a run, as text and as a page for a browser |
 //! | [`coverage`], `rare_events` | what a run must have met to prove anything; rare events by name |
+//! | `liveness` | which requests must succeed during faults, and how soon a failed leader is replaced |
 //! | `one_history` | the property that no two nodes serve different histories |
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
 //! | [`names`] | current and original names of scenarios and properties |
@@ -30,6 +31,7 @@ pub mod exemptions;
 pub mod exploratory;
 pub mod explore;
 mod ledger;
+mod liveness;
 pub mod names;
 pub mod nemesis;
 mod one_history;

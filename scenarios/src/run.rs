@@ -211,6 +211,15 @@ pub struct Coverage {
     /// Procedures that the operator completed.
     #[serde(default)]
     pub procedures: u64,
+    /// Requests between the first fault and the end of the fault phase.
+    #[serde(default)]
+    pub requests_during_faults: u64,
+    /// Those of them that had to succeed.
+    #[serde(default)]
+    pub guaranteed_during_faults: u64,
+    /// Failovers that had a time limit.
+    #[serde(default)]
+    pub timed_failovers: u64,
 }
 
 impl std::fmt::Display for Coverage {
@@ -224,6 +233,9 @@ impl std::fmt::Display for Coverage {
             (self.cuts, "reads of forks that begin within a record"),
             (self.moved, "objects uploaded"),
             (self.procedures, "procedures completed"),
+            (self.requests_during_faults, "requests during faults"),
+            (self.guaranteed_during_faults, "of them required to succeed"),
+            (self.timed_failovers, "failovers timed"),
         ];
         let counts = counts.iter().filter(|(count, _)| *count > 0);
         let words: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();

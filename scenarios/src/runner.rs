@@ -1,12 +1,13 @@
 //! Runs a scenario and checks it.
 //!
-//! Safety must hold during the fault phase, whatever fails. In the recovery phase everything is healed: replicas catch up, and every call
+//! Safety must hold during the fault phase, whatever fails, and a healthy quorum must respond. In the recovery phase everything is healed: replicas catch up, and every call
 //! is answered. Then the checkers read the history.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use jepsen::checker::availability_during_faults::Guarantee;
 use jepsen::checker::{
     self, PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
 };
@@ -22,6 +23,7 @@ use sim::log_capture::{LogCapture, capture_logs};
 use crate::coverage;
 use crate::engine::{EngineKind, Simulation};
 use crate::execution::{Execution, Record, SharedRecord, lock};
+use crate::liveness::{Liveness, Timing};
 use crate::parameters::Parameters;
 use crate::rare_events::{self, Evidence};
 use crate::run::{Coverage, Run, deduplicate, describe_nemeses};
@@ -38,6 +40,7 @@ pub fn run(scenario: Scenario, seed: u64, trace: Option<Box<dyn Trace>>) -> Run 
 pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Option<Box<dyn Trace>>) -> Run {
     let mut simulation = Simulation::new(engine, seed, &scenario);
     let (control, freed) = (simulation.handle(), simulation.freed());
+    let timing = Timing::of(&scenario, engine);
     let suspends = scenario.engine.suspend > 0.0;
     control.set_trace(trace);
     let cluster = simulation.cluster(&scenario);
@@ -83,11 +86,9 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         recorder.clocks(cluster.clocks().into_iter().map(Track).collect());
     }
     let history = recorder.history();
-    count_failures_during_faults(
-        &cluster,
-        &history,
-        record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end,
-    );
+    let liveness = liveness_of(&cluster, timing, scenario.loss.map(|_| faults_ns.end), control.now_ns());
+    let during_faults = record.first_fault_ns.unwrap_or(u64::MAX)..faults_ns.end;
+    let guarantees = count_guarantees(&cluster, &history, &liveness, during_faults);
     for required in PROPERTIES {
         let is_omitted = scenario
             .properties
@@ -104,7 +105,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         rare,
         object_reads,
     });
-    let coverage = coverage_of(&cluster, &history, &record, &rare_events);
+    let coverage = coverage_of(&cluster, &history, &record, &rare_events, guarantees);
     // Calls show when they failed. All other failures have a time of their own.
     let failed_at_ns = cluster
         .broken_at_ns()
@@ -123,7 +124,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
             &cluster,
             scenario.name,
             scenario.properties,
-            (&history, &context),
+            (&history, &context, &liveness),
             coverage,
             &record,
             ended,
@@ -164,16 +165,40 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     run
 }
 
-/// No property requires a response to a request that overlaps this time.
-fn count_failures_during_faults(cluster: &Cluster, history: &History, faults_ns: Range<u64>) {
-    for event in history.events.iter().chain(&history.forks) {
+/// The guarantees of a run. They end where observation ends, and before a scenario loses more than a majority can repair.
+fn liveness_of(cluster: &Cluster, timing: Timing, loss_ns: Option<u64>, ended_ns: u64) -> Liveness {
+    let until_ns = [cluster.broken_at_ns(), loss_ns]
+        .into_iter()
+        .flatten()
+        .fold(ended_ns, u64::min);
+    Liveness::new(
+        cluster.shape(),
+        timing,
+        &cluster.injected_faults(),
+        cluster.health(),
+        until_ns,
+    )
+}
+
+/// Counts the requests that overlap this time, those of them that had to succeed, and the failures of the others.
+fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, faults_ns: Range<u64>) -> Coverage {
+    let mut coverage = Coverage {
+        timed_failovers: liveness.failovers(),
+        ..Coverage::default()
+    };
+    let overlaps =
+        |event: &&Event| event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
+    for event in history.events.iter().chain(&history.forks).filter(overlaps) {
         let has_failed = matches!(
             event.ending,
             Ending::Unknown(_) | Ending::Refused(Refusal::Unavailable { .. } | Refusal::NotSent)
         );
-        let overlaps = event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
-        cluster.exempt_if(has_failed && overlaps, Exemption::FailureDuringFaults);
+        let is_guaranteed = liveness.guarantee(event) != Guarantee::None;
+        coverage.requests_during_faults += 1;
+        coverage.guaranteed_during_faults += u64::from(is_guaranteed);
+        cluster.exempt_if(has_failed && !is_guaranteed, Exemption::FailureDuringFaults);
     }
+    coverage
 }
 
 /// The time of the first fault or procedure, or else the end of the fault phase.
@@ -207,7 +232,13 @@ fn injected_faults(cluster: &Cluster, phase_ns: &Range<u64>) -> Vec<(Duration, F
         .collect()
 }
 
-fn coverage_of(cluster: &Cluster, history: &History, record: &Record, rare_events: &BTreeMap<String, u64>) -> Coverage {
+fn coverage_of(
+    cluster: &Cluster,
+    history: &History,
+    record: &Record,
+    rare_events: &BTreeMap<String, u64>,
+    guarantees: Coverage,
+) -> Coverage {
     let (moved, flipped_in_objects) = cluster.cold_traffic();
     let fork_reads = history.forks.iter().filter_map(Event::seen);
     Coverage {
@@ -221,6 +252,7 @@ fn coverage_of(cluster: &Cluster, history: &History, record: &Record, rare_event
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
         stayed_down: record.stayed_down,
         procedures: cluster.completed_procedures().values().sum(),
+        ..guarantees
     }
 }
 
@@ -230,7 +262,7 @@ fn check(
     cluster: &Cluster,
     name: &str,
     mut properties: Vec<Property>,
-    (history, context): (&History, &Context),
+    (history, context, liveness): (&History, &Context, &Liveness),
     coverage: Coverage,
     record: &Record,
     ended: Result<(), Halt>,
@@ -252,6 +284,7 @@ fn check(
         None => results.extend(checker::check_in(&properties, history, context)),
         Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history, context)),
     }
+    results.extend(liveness.check(history, healthy_until_ns(record), context));
     let at = match ended {
         Ok(()) => results.len(),
         Err(_) => usize::from(cluster.broken().is_some()),

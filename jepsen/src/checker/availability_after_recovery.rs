@@ -119,7 +119,7 @@ pub(super) fn is_aborted_read(call: &Event, history: &History) -> bool {
 
 /// Whether a producer's append timed out while it could still be waiting for its predecessor. One leader's wait is shorter than any
 /// client's timeout, so this requires a leader change. If leader changes are unknown, one is assumed.
-fn awaits_predecessor(call: &Event, history: &History, context: &Context) -> bool {
+pub(super) fn awaits_predecessor(call: &Event, history: &History, context: &Context) -> bool {
     let (Some(own), Some(returned)) = (call.producer().filter(|own| own.seq > 0), call.returned) else {
         return false;
     };
@@ -148,7 +148,7 @@ fn is_brief(call: &Event) -> bool {
 }
 
 /// Whether this is a read of a stream that may have been deleted or trimmed meanwhile.
-fn lost_its_stream(read: &Event, history: &History) -> bool {
+pub(super) fn lost_its_stream(read: &Event, history: &History) -> bool {
     let removes = |other: &Event| {
         other.stream == read.stream && matches!(other.op, Op::Delete | Op::Trim { .. }) && !other.is_refused()
     };

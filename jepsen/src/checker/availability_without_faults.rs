@@ -37,7 +37,7 @@ pub fn check_in(history: &History, first_fault_ns: u64, context: &Context) -> Ve
 }
 
 /// Why a request failed, unless an exemption applies.
-fn failure<'a>(event: &'a Event, history: &History, context: &Context) -> Option<&'a str> {
+pub(super) fn failure<'a>(event: &'a Event, history: &History, context: &Context) -> Option<&'a str> {
     let (why, exemption) = match &event.ending {
         Ending::Unknown(why) if event.ending.is_ambiguous_duplicate() => (why, Some(Exemption::AmbiguousDuplicate)),
         Ending::Unknown(why) => (why, is_aborted_read(event, history).then_some(Exemption::AbortedRead)),

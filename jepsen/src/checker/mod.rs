@@ -23,6 +23,8 @@
 //! | [`live_read_delivery`] | live reads deliver new records and closes within a time limit |
 //! | [`live_read_freshness`] | live reads keep up with their node; checked only if all faults are between nodes |
 //! | [`availability_without_faults`] | no request fails before the first fault; the caller supplies that time |
+//! | [`availability_during_faults`] | a request to a healthy quorum succeeds in time; the caller says which requests these are |
+//! | [`pipelined_append_acceptance`] | an append is not rejected for overtaking its predecessor; the caller knows the leaders |
 //! | [`availability_after_recovery`] | no request fails in the recovery phase |
 //! | [`minimum_activity`] | the run had writes, reads and faults |
 //!
@@ -33,6 +35,7 @@ pub mod absolute_expiry;
 pub mod api_conformance;
 pub mod append_durability;
 pub mod availability_after_recovery;
+pub mod availability_during_faults;
 pub mod availability_without_faults;
 #[cfg(test)]
 pub(crate) mod bucket_history_builder;
@@ -51,6 +54,7 @@ pub mod live_read_freshness;
 pub mod log_order;
 pub mod minimum_activity;
 pub mod offset_monotonicity;
+pub mod pipelined_append_acceptance;
 pub mod producer_idempotence;
 pub mod read_integrity;
 pub mod retention_enforced;

@@ -26,7 +26,7 @@ mod loss;
 use convergence::LOOK;
 
 /// How long a client waits for an answer: a little more than an election and a retry take.
-const DEADLINE: Duration = Duration::from_secs(4);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
 
 /// How often a node that is stopping is looked at before it is started again.
 const STOPPING_LOOKS: u32 = 50;

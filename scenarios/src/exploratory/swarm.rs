@@ -9,6 +9,7 @@ mod guards;
 mod holds;
 mod nemeses;
 mod settings;
+mod single_fault;
 
 use std::time::Duration;
 
@@ -19,16 +20,20 @@ use rand::RngExt;
 use sim::cluster::{Shape, access};
 
 use self::boundaries::boundaries;
-use self::clients::{clients, special_clients};
+use self::clients::{clients, pipelined_producers, special_clients};
 use self::guards::guards;
 use self::holds::holds;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
 use self::settings::{scale_snapshots, settings, suspensions, ticks};
+use self::single_fault::single_fault;
 use super::extremes::extremes;
 use super::lifecycle::full_disks;
 use super::tiering::{object_store_faults, sample_reference};
 use crate::nemesis::{MeetingFaults, inject_and_heal, millis};
 use crate::scenario::Scenario;
+
+/// Every nemesis injects its first fault within this time.
+const FAULT_PHASE_MIN: Duration = Duration::from_secs(5);
 
 pub(super) fn swarm(source: &RngSource) -> Scenario {
     let mut scenario = Scenario::new("swarm");
@@ -84,9 +89,10 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
             .push(inject_and_heal(full_disks(), 1000..4000, 500..4000));
     }
     boundaries(&mut scenario, source);
-    // Every nemesis injects its first fault within this time.
-    scenario.fault_phase = scenario.fault_phase.max(Duration::from_secs(5));
+    pipelined_producers(&mut scenario, source);
+    scenario.fault_phase = scenario.fault_phase.max(FAULT_PHASE_MIN);
     guards(&mut scenario, source, has_operators);
+    single_fault(&mut scenario, source);
     scenario
 }
 

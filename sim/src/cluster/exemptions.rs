@@ -68,7 +68,7 @@ exemptions! {
     ProcedureSkipped "procedure-skipped"
         "A procedure is not carried out if it does not apply to the cluster, or other faults have used up its redundancy.",
     FailureDuringFaults "failure-during-faults"
-        "Any request may fail between the first fault and the end of the fault phase.",
+        "A request may fail if a fault impairs its node, its leader, a quorum or the object store that it needs, until that has settled.",
     LagUnderLoad "lag-under-load"
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
     SlowOperation "convergence-during-operation"

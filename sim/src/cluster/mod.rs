@@ -10,7 +10,7 @@
 //! | `inject.rs`, `overload.rs` | fault injection; more clients than a node has room for |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
 //! | `upgrade.rs` | nodes of an earlier version |
-//! | `levels.rs`, `spans.rs` | progress, incarnations and leaderships over time |
+//! | `levels.rs`, `spans.rs`, `health.rs` | progress, incarnations, leaderships and node states over time |
 //! | `watch.rs`, `durability.rs`, `leases.rs` | invariants and convergence; what is on the disks; what voters have promised |
 //! | `rare.rs`, `exemptions.rs` | counters of rare events, and of skipped checks |
 //! | `operator.rs`, `members.rs` | changes of the cluster's members, and checks of them |
@@ -26,6 +26,7 @@ mod durability;
 mod exemptions;
 pub mod fault;
 mod forks;
+mod health;
 mod inject;
 mod leases;
 mod levels;
@@ -64,6 +65,7 @@ pub use at_rest::Transfers;
 pub use cold::ColdLevel;
 use deployment::Deployment;
 pub use exemptions::Exemption;
+pub use health::{Health, NodeState, Term};
 pub use levels::Level;
 pub use lifecycle::Rollback;
 use machine::Machine;
@@ -225,6 +227,7 @@ struct State {
     leads: BTreeMap<u32, (u64, u32)>,
     leader_changes: u64,
     spans: Spans,
+    health: Health,
     levels: levels::Levels,
     seen: rare::Seen,
     /// Nodes with damaged copies of acknowledged data.

@@ -128,7 +128,10 @@ impl Cluster {
     fn observe_all(&self) -> Result<(), Violation> {
         let at_ns = self.0.control.now_ns();
         for machine in &self.0.machines {
-            let Some(node) = machine.node() else { continue };
+            let Some(node) = machine.node() else {
+                self.record_node_state(machine, None);
+                continue;
+            };
             let incarnation = machine.incarnation();
             self.state()
                 .spans
@@ -138,6 +141,7 @@ impl Cluster {
             }
             self.check_node(machine, &node)?;
             let statuses = node.groups().status();
+            self.record_node_state(machine, Some(&statuses));
             if !self.is_damaged(machine.id) {
                 statuses
                     .iter()
@@ -156,6 +160,7 @@ impl Cluster {
             }
         }
         self.state().spans.end_observation(at_ns);
+        self.end_node_states();
         self.check_members_of_leaders()
     }
 
@@ -186,6 +191,7 @@ impl Cluster {
         }
         self.check_directory(id, node, &groups)?;
         self.mark_applied(&groups);
+        self.record_terms(id, &groups);
         if self.exempts_replicas(id) {
             return Ok(Vec::new());
         }

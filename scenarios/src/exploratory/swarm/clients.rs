@@ -81,6 +81,16 @@ pub(super) fn special_clients(scenario: &mut Scenario, source: &RngSource) {
     }
 }
 
+/// In some runs a producer has several appends in flight.
+pub(super) fn pipelined_producers(scenario: &mut Scenario, source: &RngSource) {
+    if source.stream("swarm: pipelined producers").random_bool(0.2) {
+        let mut workload = Workload::new(WorkloadKind::PipelinedProducers, 1).thinking(millis(300)..millis(1500));
+        // Long records could exhaust the bytes that may wait for their predecessors.
+        workload.long_one_in = 0;
+        scenario.clients.push(workload);
+    }
+}
+
 /// The time between two calls of a client: the square of the sample, so that clients are busy in a few runs and slow in most. Rare events
 /// (a leader fails during an append, a conflict in a log) then happen twice as often in the same CPU time as with busy clients alone.
 fn think_time(sampled_ms: u64, busy_ms: u64) -> Range<Duration> {

@@ -1,0 +1,118 @@
+//! Three nodes and one group, in which n1 leads until a fault at 10 s.
+
+use jepsen::history::Timestamp;
+use sim::cluster::{NodeState, Term};
+
+use super::*;
+use crate::engine::EngineKind;
+use crate::scenario::Scenario;
+
+/// The faults at their times, and when n2 becomes the leader; in milliseconds.
+fn liveness(faults: &[(u64, &str)], replaced_ms: Option<u64>) -> Liveness {
+    let mut scenario = Scenario::new("any");
+    scenario.shape = Shape::of(3, 1);
+    let mut health = Health::default();
+    for (term, leader, at_ms) in [(1, 1, Some(0)), (2, 2, replaced_ms)] {
+        let led = |at_ms: u64| Term {
+            began_ns: at_ms * MS,
+            elected: Some((leader, at_ms * MS)),
+            serving_ns: Some(at_ms * MS),
+        };
+        health.terms.extend(at_ms.map(|at_ms| ((0, term), led(at_ms))));
+    }
+    let states = || (0..200).map(|at| (at * OBSERVATION, NodeState::CaughtUp)).collect();
+    health.nodes.extend((1..=3).map(|node| (node, states())));
+    let parse = |(at_ms, fault): &(u64, &str)| (at_ms * MS, fault.parse().expect("a fault"));
+    let faults: Vec<(u64, Fault)> = faults.iter().map(parse).collect();
+    let timing = Timing::of(&scenario, EngineKind::Default);
+    Liveness::new(&scenario.shape, timing, &faults, health, 80_000 * MS)
+}
+
+/// Whether a `HEAD` to the node with this id must succeed.
+fn must_succeed(liveness: &Liveness, node: usize, at_ms: u64) -> bool {
+    let at = |ms: u64| Timestamp { ns: ms * MS, order: ms };
+    let head = Event {
+        id: 0,
+        client: 1,
+        node: node - 1,
+        stream: "log-0".into(),
+        invoked: at(at_ms),
+        returned: Some(at(at_ms + 10)),
+        op: Op::Head,
+        ending: Ending::Refused(Refusal::NotSent),
+    };
+    liveness.guarantee(&head) != Guarantee::None
+}
+
+#[test]
+fn a_fault_of_a_follower_excuses_only_its_own_requests_until_it_has_settled() {
+    let run = liveness(&[(10_000, "isolate n3"), (12_000, "heal")], None);
+    for (node, at_ms, expected) in [
+        (1, 11_000, true),
+        (2, 11_000, true),
+        (3, 16_000, false),
+        (3, 18_000, true),
+    ] {
+        assert_eq!(must_succeed(&run, node, at_ms), expected, "n{node} at {at_ms} ms");
+    }
+}
+
+#[test]
+fn a_follower_must_not_depose_the_leader() {
+    assert!(must_succeed(
+        &liveness(&[(10_000, "isolate n3")], Some(13_000)),
+        2,
+        12_900
+    ));
+}
+
+#[test]
+fn nothing_is_guaranteed_without_a_healthy_quorum_and_leader() {
+    for fault in ["crash n2,n3", "slow-disk n1 by 20ms", "restart-in-turn"] {
+        let run = liveness(&[(10_000, fault)], None);
+        assert!(must_succeed(&run, 2, 9000), "{fault}");
+        assert!((1..=3).all(|node| !must_succeed(&run, node, 11_000)), "{fault}");
+    }
+}
+
+#[test]
+fn wrong_clocks_excuse_nothing() {
+    assert!(must_succeed(
+        &liveness(&[(10_000, "clock-jump n1 by 5000ms")], None),
+        1,
+        11_000
+    ));
+}
+
+#[test]
+fn requests_wait_for_the_successor_of_a_crashed_leader() {
+    let run = liveness(&[(10_000, "crash n1")], Some(11_100));
+    assert!(!must_succeed(&run, 3, 10_000) && must_succeed(&run, 3, 10_500));
+    let run = liveness(&[(10_000, "power-loss n1")], Some(13_500));
+    assert!(!must_succeed(&run, 3, 13_000) && must_succeed(&run, 3, 14_500));
+}
+
+#[test]
+fn a_leader_is_replaced_in_the_documented_time() {
+    for (fault, replaced_ms, is_valid) in [
+        ("stop n1", Some(10_050), true),
+        ("stop n1", Some(11_100), false),
+        ("crash n1", Some(11_100), true),
+        ("crash n1", Some(13_000), false),
+        ("power-loss n1", Some(14_000), true),
+        ("power-loss n1", Some(15_000), false),
+        ("isolate n1", None, false),
+    ] {
+        let run = liveness(&[(10_000, fault)], replaced_ms);
+        assert_eq!(run.failovers(), 1, "{fault}");
+        assert_eq!(run.check_failovers().passes(), is_valid, "{fault} {replaced_ms:?}");
+    }
+}
+
+#[test]
+fn a_failover_has_no_limit_if_the_leader_returns_or_another_node_fails() {
+    for second in ["restart n1", "slow-disk n2 by 300ms"] {
+        let run = liveness(&[(10_000, "crash n1"), (10_500, second)], Some(15_000));
+        assert_eq!(run.failovers(), 0, "{second}");
+    }
+}

@@ -1,0 +1,90 @@
+//! Time limits, in terms of the settings of the nodes and of the simulation. All are in nanoseconds.
+
+use std::time::Duration;
+
+use node::config::Raft;
+
+use super::impairments::Kind;
+use crate::engine::EngineKind;
+use crate::scenario::Scenario;
+
+pub(super) const MS: u64 = 1_000_000;
+
+/// The most messages, one after the other, in an election and a request. A new leader may need 16 round trips to find the end of a
+/// follower's log, but a message takes half of its longest delay on average.
+const MESSAGES: u32 = 32;
+
+/// The most tasks that are held at a lock in an election or a request: three on each of two nodes.
+const HOLDS: u32 = 6;
+
+/// The time for disk operations and polling intervals in an election or a request.
+const PROCESSING: Duration = Duration::from_millis(150);
+
+/// The time for a leadership transfer, and for the longest pause between two attempts to reach the leader.
+const RETRIES: Duration = Duration::from_millis(400);
+
+pub(super) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// The time limits of a run.
+pub(crate) struct Timing {
+    raft: Raft,
+    nodes: u32,
+    /// Whether the host of a crashed process refuses connections.
+    pub(super) refuses_connections: bool,
+    /// What the network, the disks and the scheduler may add to an election or a request without any fault.
+    pub(super) slack: u64,
+}
+
+impl Timing {
+    pub(crate) fn of(scenario: &Scenario, engine: EngineKind) -> Self {
+        let (link, options) = (scenario.net.link, &scenario.engine);
+        let mut message = link.latency + link.jitter + options.tick + options.defer_max / 4;
+        if options.suspend > 0.0 {
+            message += options.defer_max + options.stall_max;
+        }
+        let is_default = engine == EngineKind::Default;
+        if !is_default {
+            // Their timers have a resolution of 1 ms, and their links a latency of their own.
+            message += Duration::from_millis(10);
+        }
+        Self {
+            raft: scenario.shape.config.raft.clone(),
+            nodes: scenario.shape.nodes,
+            refuses_connections: is_default,
+            slack: nanos(PROCESSING + message * MESSAGES + options.hold_max * HOLDS),
+        }
+    }
+
+    /// How long a small request to a healthy quorum may take.
+    pub(super) fn response(&self) -> u64 {
+        nanos(RETRIES) + self.slack
+    }
+
+    /// How long a group may be without a serving leader after such a failure of its leader, if the replacement takes so many elections.
+    /// `None` if no time is documented. See "When a leader fails" in `docs/operations.md`.
+    pub(super) fn failover(&self, kind: Kind, elections: u64) -> Option<u64> {
+        let raft = &self.raft;
+        let first = match kind {
+            // A failed transfer is repeated after a heartbeat interval.
+            Kind::Stopped => raft.heartbeat,
+            // The followers campaign one after the other.
+            Kind::Crashed if self.refuses_connections => raft.election_min + raft.heartbeat / 5 * self.nodes,
+            Kind::Crashed | Kind::Unreachable | Kind::Partitioned => raft.election_max * 2,
+            Kind::PeerLinks | Kind::Links | Kind::Slow | Kind::Degraded | Kind::Replaced => return None,
+        };
+        let split_votes = elections.saturating_sub(1) * (nanos(raft.election_max) + self.slack);
+        Some(nanos(first) + self.slack + split_votes)
+    }
+
+    /// How long after its cause a leader change may happen: a leader without a quorum pauses its heartbeats for this long.
+    pub(super) fn leader_change(&self) -> u64 {
+        nanos(self.raft.election_max * 3)
+    }
+
+    /// How long a node that has just started does not vote.
+    pub(super) fn first_vote(&self) -> u64 {
+        nanos(self.raft.election_min)
+    }
+}

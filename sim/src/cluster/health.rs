@@ -1,0 +1,91 @@
+//! What liveness checks need to know of a run: when each term began and had a leader, and when each node ran and had caught up.
+
+use std::collections::BTreeMap;
+
+use node::replication::GroupStatus;
+
+use super::Cluster;
+use super::machine::Machine;
+use super::watch::leads;
+
+/// A term of a group. Times are simulated nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Term {
+    /// When the first replica entered it.
+    pub began_ns: u64,
+    /// The id of its leader, and when that was elected.
+    pub elected: Option<(u32, u64)>,
+    /// When its leader had applied an entry of this term, and could therefore serve requests.
+    pub serving_ns: Option<u64>,
+}
+
+/// The state of a node at a periodic observation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// It is stopped, starting or shutting down.
+    Down,
+    /// It runs, but has not caught up.
+    Lagging,
+    /// It knows a leader of every group, and has applied what any replica had applied at the previous observation.
+    CaughtUp,
+}
+
+/// Terms and node states over time.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// By group and term.
+    pub terms: BTreeMap<(u32, u64), Term>,
+    /// By node id: the time of each observation in simulated nanoseconds, and the state.
+    pub nodes: BTreeMap<u32, Vec<(u64, NodeState)>>,
+    /// The highest applied entry of each group at the previous observation.
+    applied: BTreeMap<u32, u64>,
+}
+
+impl Cluster {
+    /// Terms and node states so far.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.state().health.clone()
+    }
+
+    pub(super) fn record_terms(&self, id: u32, groups: &[GroupStatus]) {
+        let now_ns = self.engine().now_ns();
+        let terms = &mut self.state().health.terms;
+        for status in groups {
+            let term = terms.entry((status.group.0, status.term)).or_insert(Term {
+                began_ns: now_ns,
+                elected: None,
+                serving_ns: None,
+            });
+            if leads(status) {
+                term.elected.get_or_insert((id, now_ns));
+                if status.applied.is_some_and(|entry| entry.term == status.term) {
+                    term.serving_ns.get_or_insert(now_ns);
+                }
+            }
+        }
+    }
+
+    /// Records the state of a node at a periodic observation; `groups` is `None` if it does not run.
+    pub(super) fn record_node_state(&self, machine: &Machine, groups: Option<&[GroupStatus]>) {
+        let now_ns = self.engine().now_ns();
+        let is_stopping = machine.state().is_stopping;
+        let health = &mut self.state().health;
+        let has_caught_up = |status: &GroupStatus| {
+            let applied = status.applied.map(|entry| entry.index);
+            status.leader.is_some() && applied >= health.applied.get(&status.group.0).copied()
+        };
+        let state = match groups.filter(|_| !is_stopping) {
+            None => NodeState::Down,
+            Some(groups) if groups.iter().all(has_caught_up) => NodeState::CaughtUp,
+            Some(_) => NodeState::Lagging,
+        };
+        health.nodes.entry(machine.id).or_default().push((now_ns, state));
+    }
+
+    /// Ends a periodic observation of all nodes.
+    pub(super) fn end_node_states(&self) {
+        let mut state = self.state();
+        state.health.applied = state.applied_marks.clone();
+    }
+}
