@@ -36,8 +36,8 @@ pub struct Arguments {
     count: usize,
     #[command(flatten)]
     budget: Budget,
-    /// The time limit of one run, in seconds. A mutant that exceeds it is killed.
-    #[arg(long, default_value_t = 120)]
+    /// The limit of CPU time for one run, in seconds. A mutant that exceeds it is killed.
+    #[arg(long, default_value_t = 30)]
     timeout: u64,
     /// The number of parallel runs.
     #[arg(long, env = "JOBS", default_value_t = 2)]

@@ -76,8 +76,14 @@ impl Simulator {
             None => self.shell.with("MUTANTS_REACHED", reached.path()),
         };
         let seeds = format!("--seeds={}..{}", run.seed, run.seed + 1);
-        let timeout = format!("--timeout={}", self.timeout_s);
+        // CPU time, so that a busy machine does not kill mutants. The limit of the sweep itself only ends a deadlock.
+        let limited = format!("ulimit -c 0 && ulimit -t {} && exec \"$@\"", self.timeout_s);
+        let timeout = format!("--timeout={}", self.timeout_s * 30);
         let (status, output) = shell.capture(&[
+            "sh",
+            "-c",
+            &limited,
+            "sh",
             word(&self.program)?,
             "sweep",
             &run.scenario,
@@ -134,7 +140,7 @@ impl<F: Fn(&Run, Option<usize>) -> Result<Outcome> + Sync> Judge<F> {
             return Ok(outcome.clone());
         }
         let outcome = (self.execute)(run, mutant)?;
-        // A failed baseline is not kept: it may be a timeout on a busy machine.
+        // A failed baseline is not kept: it may have needed a longer time limit.
         if mutant.is_some() || outcome.violated.is_none() {
             let line = serde_json::to_string(&((run, mutant), &outcome))?;
             writeln!(self.log.lock().unwrap_or_else(PoisonError::into_inner), "{line}")?;
