@@ -284,6 +284,12 @@ fn check(
         None => results.extend(checker::check_in(&properties, history, context)),
         Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history, context)),
     }
+    // A stream with a lost record accepts appends, but every read from its beginning ends with an error.
+    if record.has_damaged_majority {
+        for _ in results.extract_if(.., has_unread_appends) {
+            cluster.exempt(Exemption::MajorityCorruption);
+        }
+    }
     results.extend(liveness.check(history, healthy_until_ns(record), context));
     let at = match ended {
         Ok(()) => results.len(),
@@ -318,14 +324,16 @@ fn check_until(
         }
     }
     let mut results = checker::check_in(&before, &earlier, context);
-    let is_unread = |result: &mut CheckResult| {
-        result.law == append_durability::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
-    };
-    for _ in results.extract_if(.., is_unread) {
+    for _ in results.extract_if(.., has_unread_appends) {
         cluster.exempt(Exemption::UnreadAppendsBeforeRollback);
     }
     results.extend(checker::check_in(&whole, history, context));
     results
+}
+
+/// Whether this is the result of a durability check that found no read after the last append.
+fn has_unread_appends(result: &mut CheckResult) -> bool {
+    result.law == append_durability::PROPERTY.name && matches!(result.verdict, Verdict::Unknown { .. })
 }
 
 /// All invariants under one name as long as they hold; a violated one under its own.

@@ -18,6 +18,7 @@ impl Execution {
     pub(super) async fn damage_majority(&self, manager: &mut Client) -> bool {
         let cluster = &self.cluster;
         cluster.allow_majority_damage();
+        lock(&self.record).has_damaged_majority = true;
         let (rng, nodes) = (&mut self.control.rng().stream("beyond repair"), cluster.shape().nodes);
         self.inject(damage(rng, nodes));
         cluster.inject(Fault::PowerLoss(Target::Everyone));

@@ -38,6 +38,8 @@ pub(crate) struct Record {
     pub(crate) faults_to_ns: u64,
     /// When the first fault was injected.
     pub(crate) first_fault_ns: Option<u64>,
+    /// Whether a majority of the disks has been corrupted.
+    pub(crate) has_damaged_majority: bool,
     /// Nodes that did not return from damage beyond repair.
     pub(crate) stayed_down: u64,
     /// What nodes served since the first disk was copied, once it is watched.

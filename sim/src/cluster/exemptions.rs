@@ -42,7 +42,7 @@ exemptions! {
     DiskRollback "disk-rollback"
         "After a disk was rolled back, Raft guarantees nothing, and no replica is checked.",
     MajorityCorruption "majority-corruption"
-        "After a majority of the disks was corrupted, leases and the identities of members and cluster are not checked.",
+        "After a majority of the disks was corrupted, leases and identities are not checked, and appends may lie behind a lost record.",
     DurabilityDuringRestore "durability-during-restore"
         "During a restore or forced recovery, committed entries are in the backup or on one node, not on a majority.",
     ForcedRecovery "forced-recovery"
