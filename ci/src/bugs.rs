@@ -29,13 +29,25 @@ pub struct Bug {
 }
 
 impl Bug {
-    /// All bugs, ordered by file name.
+    /// All bugs that the simulator must find, ordered by file name.
     ///
     /// # Errors
     /// If a patch cannot be read, or its header is incomplete.
     pub fn all() -> Result<Vec<Self>> {
+        Self::in_directory(&root().join(DIRECTORY))
+    }
+
+    /// The known misses: bugs that it does not find yet.
+    ///
+    /// # Errors
+    /// As [`Bug::all`].
+    pub fn missed() -> Result<Vec<Self>> {
+        Self::in_directory(&root().join(DIRECTORY).join("missed"))
+    }
+
+    fn in_directory(directory: &Path) -> Result<Vec<Self>> {
         let mut bugs = Vec::new();
-        for entry in fs::read_dir(root().join(DIRECTORY))? {
+        for entry in fs::read_dir(directory)? {
             let patch = entry?.path();
             if patch.extension().is_some_and(|extension| extension == "patch") {
                 let bug = Self::parse(&patch, &fs::read_to_string(&patch)?);
@@ -113,6 +125,12 @@ impl Table {
     /// The first line for a bug. Later tables of the file name some bugs, too.
     fn line(&self, bug: &str) -> Option<&str> {
         self.0.lines().find(|line| line.starts_with(&format!("| {bug} |")))
+    }
+
+    /// Whether a bug is listed as a known miss.
+    #[must_use]
+    pub fn lists_as_missed(&self, bug: &str) -> bool {
+        self.line(bug).is_some_and(|line| line.contains("| known miss |"))
     }
 
     /// The row of a bug, if it has a valid one.

@@ -37,7 +37,7 @@ pub struct Arguments {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct Which {
-    /// The names of bugs.
+    /// The names of bugs, which may be known misses.
     #[arg(value_name = "BUG")]
     names: Vec<String>,
     /// All bugs, most of them in one build. Updates the table in scenarios/planted/README.md.
@@ -75,9 +75,11 @@ struct Failure {
 /// # Errors
 /// If a patch does not apply, or the table is wrong.
 pub fn check(shell: &Shell) -> Result<()> {
-    let bugs = Bug::all()?;
-    let mut problems = Table::load()?.problems(&bugs);
-    for bug in &bugs {
+    let (bugs, missed, table) = (Bug::all()?, Bug::missed()?, Table::load()?);
+    let mut problems = table.problems(&bugs);
+    let unlisted = missed.iter().filter(|bug| !table.lists_as_missed(&bug.name));
+    problems.extend(unlisted.map(|bug| format!("{} is not in the table as a known miss", bug.name)));
+    for bug in bugs.iter().chain(&missed) {
         if shell.run(&["git", "apply", "--check", word(&bug.patch)?]).is_err() {
             problems.push(format!("{} no longer applies", bug.name));
         }
@@ -103,8 +105,9 @@ fn selected(shell: &Shell, which: &Which, all: &[Bug]) -> Result<Vec<Bug>> {
         let commits: usize = shell.read(&["git", "rev-list", "--count", "HEAD"])?.trim().parse()?;
         return Ok(all.iter().cycle().skip(2 * commits).take(2).cloned().collect());
     }
+    let missed = Bug::missed()?;
     let by_name = |name: &String| {
-        let bug = all.iter().find(|bug| bug.name == *name).cloned();
+        let bug = all.iter().chain(&missed).find(|bug| bug.name == *name).cloned();
         Ok(bug.ok_or_else(|| UsageError(format!("there is no seeded bug `{name}`")))?)
     };
     which.names.iter().map(by_name).collect()
