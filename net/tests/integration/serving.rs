@@ -259,10 +259,10 @@ fn silent_slow_and_idle_connections_are_closed() {
 fn an_http_2_connection_without_requests_is_closed_although_it_answers_pings() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
+        let began = Instant::now();
         let io = HyperIo::new(connect(&addr).await);
         let shaken = hyper::client::conn::http2::handshake::<_, _, Full<Bytes>>(HyperExec, io).await;
         let (sender, connection) = shaken.expect("a handshake");
-        let began = Instant::now();
         drop(rt::spawn("http2 client", async move { drop(connection.await) }));
         let ended = rt::timeout(secs(10), ends.recv()).await;
         assert_eq!(ended.expect("closed in time"), Some(true));
@@ -275,12 +275,12 @@ fn an_http_2_connection_without_requests_is_closed_although_it_answers_pings() {
 fn a_client_that_does_not_read_is_disconnected() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
+        let began = Instant::now();
         let mut stream = connect(&addr).await;
         stream
             .write_all(b"GET /endless HTTP/1.1\r\nhost: x\r\n\r\n")
             .await
             .expect("an open connection");
-        let began = Instant::now();
         let succeeded = rt::timeout(secs(10), ends.recv())
             .await
             .expect("closed in time")

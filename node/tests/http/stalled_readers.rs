@@ -86,8 +86,8 @@ fn a_stalled_http2_live_reader_is_reset_alone() {
         server.create("s").await;
         for window in [0, 100] {
             let sender = connection(server, window).await;
-            let events = get(server, &sender, "s?offset=-1&live=sse").await;
             let began = Instant::now();
+            let events = get(server, &sender, "s?offset=-1&live=sse").await;
             assert_eq!(until_reset(events).await, Reason::CANCEL, "{window}");
             assert!(began.elapsed() >= STALL / 2, "{window}: {:?}", began.elapsed());
             until_slot_is_free(server).await;
