@@ -1,5 +1,7 @@
 //! Exclusion: a node learns that its data directory can never be a member again, and exits.
 
+use std::io;
+
 use net::rt;
 
 use super::{ClusterMembership, rejection::Excluded, startup::Peer};
@@ -65,17 +67,23 @@ impl ClusterMembership {
         })
     }
 
+    /// Marks the data directory as one that must not be started again, if the reason requires that.
+    pub(super) async fn disable_directory(&self, excluded: &Excluded) {
+        if matches!(excluded, Excluded::Removed { .. }) {
+            return;
+        }
+        let marking = rt::offload(Self::stop_for_good(self.0.disk.clone(), excluded.to_string())).await;
+        if let Err(error) = marking.map_err(io::Error::other).flatten() {
+            // The other nodes reject it again.
+            tracing::warn!(%error, "failed to mark the data directory as disabled");
+        }
+    }
+
     /// Waits until this node can no longer be a member, and returns the reason.
     pub(crate) async fn wait_for_exclusion(&self) -> Excluded {
         loop {
             if let Some(excluded) = self.excluded() {
-                if !matches!(excluded, Excluded::Removed { .. })
-                    && let Err(error) =
-                        rt::offload(Self::stop_for_good(self.0.disk.clone(), excluded.to_string())).await
-                {
-                    // The other nodes reject it again.
-                    tracing::warn!(%error, "failed to mark the data directory as disabled");
-                }
+                self.disable_directory(&excluded).await;
                 return excluded;
             }
             self.0.changed.notified().await;

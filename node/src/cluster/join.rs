@@ -135,6 +135,7 @@ impl ClusterMembership {
         let mut responses = Responses::default();
         loop {
             if let Some(excluded) = self.excluded() {
+                self.disable_directory(&excluded).await;
                 return Err(BootstrapError::Rejected(excluded));
             }
             responses.witness.clone_from(&self.observed().witness);
