@@ -239,6 +239,11 @@ impl Holds {
         }
     }
 
+    /// Whether a task is held now.
+    pub(super) fn is_held(&self, task: Key) -> bool {
+        self.held.iter().any(|hold| hold.task == task)
+    }
+
     /// Ends the hold of a task if it has reached its limit; whether it did.
     pub(super) fn expire(&mut self, task: Key, now_ns: u64) -> bool {
         let is_due = |hold: &mut Hold| hold.task == task && hold.limit_ns <= now_ns;

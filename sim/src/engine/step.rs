@@ -4,7 +4,7 @@ use std::any::Any;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
-use std::task::Waker;
+use std::task::{Wake, Waker};
 
 use futures_util::future::BoxFuture;
 use rand::Rng;
@@ -139,6 +139,12 @@ impl Shared {
         if deferred && !is_suspended && !task.shared.is_aborted() {
             let at = now_ns + 1 + scaled(state.rng.next_u64(), nanos(options.defer_max));
             state.timer_queue.at(at, Due::Deferred(key));
+            return Pick::Again;
+        }
+        if is_suspended && state.holds.is_held(key) {
+            // It woke itself before it was held. That wake-up counts after its poll, and must not end the hold.
+            task.shared.picked();
+            task.shared.wake_by_ref();
             return Pick::Again;
         }
         if is_suspended {

@@ -1,6 +1,7 @@
 //! Holds at lock sites: they expose a race at a site that is reached once, end with their event, and take a bounded share of time.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use net::rt::{self, Instant, JoinHandle};
@@ -82,4 +83,23 @@ fn holds_end_at_their_limit_and_take_a_quarter_of_the_time_at_most() {
     let bounds = HOLD_MAX..Duration::from_secs(15) + HOLD_MAX * 2;
     assert!(bounds.contains(&held), "{held:?}");
     assert_eq!(engine.hold_coverage().sites.len(), 1);
+}
+
+#[test]
+fn a_task_that_wakes_itself_before_two_holds_is_polled_again() {
+    for seed in 0..200 {
+        let (mut engine, host) = engine(seed, HOLD_MAX);
+        let task = spawn(&engine, host, async {
+            let number = rt::Mutex::new(0);
+            std::future::poll_fn(|context| {
+                context.waker().wake_by_ref();
+                *number.lock().expect("no panic") += 1;
+                let count = *number.lock().expect("no panic");
+                if count < 3 { Poll::Pending } else { Poll::Ready(()) }
+            })
+            .await;
+            rt::sleep(RIVAL_AFTER).await;
+        });
+        assert!(matches!(engine.run_until(task), Ok(Ok(()))), "seed {seed}");
+    }
 }
