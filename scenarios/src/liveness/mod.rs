@@ -113,7 +113,8 @@ impl Liveness {
         };
         let period = event.invoked.ns..returned.ns;
         let node = self.only_node.unwrap_or(event.node as u32 + 1);
-        let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none());
+        // A local read from an offset that the replica lacks waits for the leader.
+        let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
         let affects = |kind| !is_local || !matches!(kind, Kind::Partitioned | Kind::PeerLinks);
         let mut impairments = self.impairments.during(period.clone());
         if impairments.any(|it| it.node == node && affects(it.kind)) || self.may_be_stale_connection(event, node) {
