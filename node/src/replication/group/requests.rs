@@ -52,9 +52,15 @@ impl Group {
                 answer(transferred.map(Shaped).map_err(|error| self.failed(error)))
             }
             Message::SnapshotPiece => {
-                let (piece, tail) = decode("snapshot", &payload)?;
+                let (piece, tail) = decode::<wire::Piece>("snapshot", &payload)?;
                 drop(payload);
-                answer(Box::pin(self.receive_piece(piece, tail)).await)
+                let (arrived, sender) = (rt::Instant::now(), piece.vote);
+                let reply = Box::pin(self.receive_piece(piece, tail)).await;
+                // The leader extends its lease by this reply, as by that to an AppendEntries.
+                if matches!(reply, Ok(wire::PieceReply::Done(vote)) if vote == sender) {
+                    self.last_heard.note(arrived);
+                }
+                answer(reply)
             }
             Message::SnapshotOffer => {
                 let (offer, _) = decode("offer", &payload)?;

@@ -147,10 +147,15 @@ fn a_voter_that_declines_a_raft_snapshot_promises_its_vote_to_the_sender() {
             content,
         };
         let sent = Instant::now();
-        let reply = voter.group(GroupId(0)).receive_piece(piece, Bytes::new()).await;
-        assert_eq!(reply.expect("it responds"), wire::PieceReply::Done(vote));
-        vote_is_free().await;
+        let payload = wire::encode(&piece, Vec::new()).concat().into();
+        let reply = voter.respond(Message::SnapshotPiece, GroupId(0), payload).await;
+        let reply = wire::decode_answer::<wire::PieceReply>("reply", &reply.expect("it responds").concat());
+        assert_eq!(reply.expect("it is understood"), wire::PieceReply::Done(vote));
         let promised = three.nodes[place].settings.raft.election_min;
+        // Allows for the resolution of the timestamp.
+        let until = voter.promised_until(GroupId(0)) + Duration::from_micros(1);
+        assert!(until >= sent + promised, "its election timer ignores the sender");
+        vote_is_free().await;
         assert!(sent.elapsed() >= promised, "it would vote during the sender's lease");
         three.shutdown().await;
     });
