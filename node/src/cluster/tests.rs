@@ -729,3 +729,22 @@ fn a_bootstrap_node_without_routes_admits_no_other_node() {
         assert!(member.membership.applicants().is_empty());
     });
 }
+
+#[test]
+fn a_directory_without_a_valid_identity_is_not_taken_for_an_empty_one() {
+    let too_large = " ".repeat(super::text_file::LENGTH_MAX as usize + 1);
+    let table = [
+        ("identity", too_large.as_str(), "file too large"),
+        ("identity", "holdfast identity 0\ncrc32c 0\n", "invalid format version"),
+        ("journal/0000000000000001.seg", "", &IdentityError::Missing.to_string()),
+    ];
+    for (name, text, expected) in table {
+        let read = rt::block_on(async {
+            let disk = MemoryDisk::new();
+            super::text_file::write_new(&disk, name, text.to_owned()).await.unwrap();
+            super::identity_file::Identity::read(&disk).await
+        });
+        let error = read.unwrap().expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}

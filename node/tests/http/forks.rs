@@ -267,3 +267,13 @@ fn a_fork_accepts_producer_headers_for_its_first_append() {
         assert_eq!(server.call("POST", "s", &append("0"), b"!").await.status(), 200);
     });
 }
+
+#[test]
+fn a_fork_with_if_match_is_not_created() {
+    with_server(async |server: &Server| {
+        server.create("s").await;
+        let headers = [("stream-forked-from", "/v1/stream/s"), ("if-match", "*")];
+        assert_eq!(fork(server, "f", &headers, b"").await.0, 412);
+        assert_eq!(server.call("GET", "f", &[], b"").await.status(), 404);
+    });
+}

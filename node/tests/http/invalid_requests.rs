@@ -440,3 +440,12 @@ fn listing_parameters_are_taken_literally() {
         }
     });
 }
+
+#[test]
+fn the_console_accepts_only_reads() {
+    with_server(async |server: &Server| {
+        let answer = server.call_at("POST", "/", &[], b"").await;
+        assert_eq!(answer.status(), 405);
+        assert_eq!(answer.headers()["allow"], "GET, HEAD, OPTIONS");
+    });
+}

@@ -106,3 +106,12 @@ fn a_set_without_a_usable_key_is_explained_and_replaces_nothing() {
     }
     assert_eq!(rejection(&access, &sign(RSA, None, json!({}))), None);
 }
+
+#[test]
+fn a_zero_exponent_and_an_encrypted_private_key_are_rejected() {
+    let error = KeySet::parse(&jwks(&[jwk("rsa", json!({ "e": "AA" }))])).err();
+    let error = error.expect("the only key is unusable").to_string();
+    assert!(error.contains("exponent is zero"), "{error}");
+    let encrypted = SigningKey::from_pem(&pem("ENCRYPTED PRIVATE KEY", b"any"));
+    assert!(matches!(encrypted, Err(SigningError::Encrypted)));
+}

@@ -184,3 +184,17 @@ fn permissions(access: &Access, token: &str) -> Result<String, Denied> {
 fn rejection(access: &Access, token: &str) -> Option<Denied> {
     access.grant(Some(token), NOW_MS).err()
 }
+
+#[test]
+fn two_tokens_cannot_have_the_same_secret() {
+    let token = |name| NewToken {
+        name,
+        token: "same",
+        rights: &[Right::Read],
+        on: &[],
+        expires_ms: None,
+    };
+    let error = Rules::parse(&(token("a").to_toml() + &token("b").to_toml())).err();
+    let error = error.expect("the second token is a duplicate").to_string();
+    assert!(error.contains("the same sha256"), "{error}");
+}

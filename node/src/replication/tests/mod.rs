@@ -4,6 +4,7 @@ mod batches;
 mod compaction;
 mod data_loss;
 mod expiry;
+mod invalid_messages;
 mod one_node;
 mod openraft_suite;
 mod snapshot_resume;

@@ -283,3 +283,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_content_type_of_a_snapshot_is_limited() {
+    let mut too_long = publish(3, 6, 0, 1);
+    if let Op::Snapshot(SnapshotOp::Publish(publish)) = &mut too_long.op {
+        publish.content_type = "a".repeat(CONTENT_TYPE_BYTES_MAX + 1);
+    }
+    let table = [
+        (begin(6), "begun 3"),
+        (too_long, "refused: too long: ContentType"),
+        (publish(3, 6, 0, 1), "published 0..10"),
+    ];
+    check_outcomes(&mut ten(), &table);
+}

@@ -1,0 +1,101 @@
+//! Messages that no correct peer sends. Each is rejected with its cause, and changes nothing.
+
+use openraft::entry::RaftEntry;
+
+use super::one_node::single_node;
+use super::*;
+use crate::replication::state_machine::position::AppliedPosition;
+use crate::replication::transport::runs::Run;
+
+const GROUP: GroupId = GroupId(0);
+
+fn vote() -> types::Vote {
+    types::Vote::new_committed(1_000, MemberId(2))
+}
+
+/// The reason for which a message is rejected, or for which its transfer must be restarted.
+async fn rejection(groups: &Groups, message: Message, group: GroupId, payload: Vec<u8>) -> String {
+    match groups.respond(message, group, payload.into()).await {
+        Err(NotExecuted(reason)) => reason,
+        Ok(reply) => match wire::decode_answer("reply", &reply.concat()) {
+            Ok(wire::PieceReply::Restart(reason)) => reason,
+            other => panic!("{message:?} was answered with {other:?}"),
+        },
+    }
+}
+
+#[test]
+fn a_malformed_or_misdirected_message_is_rejected() {
+    run(async {
+        let node = Node::new(1, &Arc::default());
+        let groups = node.start().await;
+        let request = wire::AppendRequest {
+            vote: vote(),
+            prev_log_id: None,
+            entries: vec![types::Entry::new_blank(types::log_id(1, 0))],
+            leader_commit: None,
+        };
+        let valid = wire::encode_append(&request).concat();
+        // The entry ends with its kind and four numbers of one byte each.
+        let mut of_unknown_kind = valid.clone();
+        of_unknown_kind[valid.len() - 5] = 9;
+        let append = Message::AppendEntries;
+        let table = [
+            (append, GroupId(groups.count()), valid.clone(), "does not exist"),
+            (Message::Scrub, GROUP, Vec::new(), "not a Raft message"),
+            (append, GROUP, valid[..valid.len() - 1].to_vec(), "truncated"),
+            (append, GROUP, [&valid[..], &[0]].concat(), "1 trailing bytes"),
+            (append, GROUP, of_unknown_kind, "unknown kind 9"),
+        ];
+        for (message, group, payload, expected) in table {
+            let reason = rejection(&groups, message, group, payload).await;
+            assert!(reason.contains(expected), "{expected}: {reason}");
+        }
+        assert_eq!(groups.status_of(GROUP).last_log, None);
+        assert!(groups.respond(append, GROUP, valid.into()).await.is_ok());
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn a_corrupt_piece_restarts_the_transfer_of_a_raft_snapshot() {
+    run(async {
+        let (_node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b"kept"), soon()).await));
+        let begin = wire::PieceContent::Begin(AppliedPosition {
+            applied: Some(types::log_id(1_000, 1_000)),
+            ..AppliedPosition::default()
+        });
+        let bytes = wire::PieceContent::Bytes {
+            runs: vec![Run {
+                incarnation: 1,
+                end: 4,
+                len: 4,
+                crc32c: crc32c::crc32c(b"data"),
+                ends: true,
+            }],
+        };
+        let table: [(_, &[u8], _); 3] = [
+            (&bytes, b"dat", "truncated piece"),
+            (&bytes, b"date", "checksum mismatch"),
+            (&begin, b"", "duplicate first piece"),
+        ];
+        for (id, (content, tail, expected)) in (1..).zip(table) {
+            let encode = |number, content: &wire::PieceContent, tail: &'static [u8]| {
+                let piece = wire::Piece {
+                    vote: vote(),
+                    id,
+                    number,
+                    content: content.clone(),
+                };
+                wire::encode(&piece, vec![Bytes::from_static(tail)]).concat()
+            };
+            let first = encode(0, &begin, b"").into();
+            assert!(groups.respond(Message::SnapshotPiece, GROUP, first).await.is_ok());
+            let reason = rejection(&groups, Message::SnapshotPiece, GROUP, encode(1, content, tail)).await;
+            assert!(reason.contains(expected), "{expected}: {reason}");
+        }
+        assert_eq!(content(&groups, GROUP, "a").await.as_deref(), Some(&b"kept"[..]));
+        groups.shutdown().await;
+    });
+}
