@@ -15,14 +15,26 @@ use crate::client::{error_code, malformed};
 use crate::history::{Action, Answer, BucketOp, Ending, Live, NewStream, Op, OwnCall, OwnReply, Policy, Write};
 use crate::transport::{Piece, Pieces};
 
+/// A condition that matches what this entity tag does, in one of the forms of RFC 9110. The other tags are of no stream.
+fn condition(tag: &str, form: u32) -> String {
+    match form % 4 {
+        0 if tag != "*" => format!("\"other\", {tag}"),
+        1 if tag != "*" => format!("{tag}\t,W/\"a,b\" ,, \"\""),
+        _ => tag.to_owned(),
+    }
+}
+
 impl Client {
     /// Sends a request to a stream that only this client uses. Returns the id of its event, too.
     pub async fn own(&self, node: usize, stream: &Arc<str>, call: &OwnCall) -> (u32, Ending) {
         let id = self.begin(node, stream, Op::Bucket(BucketOp::OfSoleUser(Box::new(call.clone()))));
         let (request, body) = self.own_request(stream, call);
         let request = request
-            .optional_header("If-Match", call.if_match.as_ref())
-            .optional_header("If-None-Match", call.if_none_match.as_ref());
+            .optional_header("If-Match", call.if_match.as_ref().map(|tag| condition(tag, id)))
+            .optional_header(
+                "If-None-Match",
+                call.if_none_match.as_ref().map(|tag| condition(tag, id)),
+            );
         let ending = match request.body(body) {
             Err(error) => malformed(error),
             Ok(request) if call.is_for_events() => self.own_events(node, request, call).await,

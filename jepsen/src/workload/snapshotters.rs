@@ -44,7 +44,7 @@ pub(super) async fn run(mut task: ClientTask, recreates: bool) {
             },
             17 if recreates => {
                 let deleted = task.client.delete(node, &stream).await;
-                // Half of the streams are created again at once, while uploads for the old one may be under way.
+                // Half of the streams are created again at once, while uploads for the old one may be in progress.
                 if matches!(deleted, Ending::Done(_)) && task.one_in(2) {
                     task.create_new(&stream).await;
                 }

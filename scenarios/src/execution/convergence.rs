@@ -21,7 +21,7 @@ const CLEAN_WITHIN: Duration = Duration::from_secs(30);
 /// than an unfinished snapshot is kept.
 const FREED_WITHIN: Duration = Duration::from_secs(90);
 
-/// How many transfers of snapshots a replica may receive from the time when the cluster is healthy to the end: one may have been under way,
+/// How many transfers of snapshots a replica may receive from the time when the cluster is healthy to the end: one may have been in progress,
 /// and a change of leaders interrupts another.
 const TRANSFERS_MAX: u64 = 3;
 

@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 
 pub(super) fn combined_faults(source: &RngSource) -> Scenario {
     let aimed = Sequence::default()
-        // Answers are under way when the leader is frozen, and it reads them when the promises in them have ended.
+        // Answers are in progress when the leader is frozen, and it reads them when the promises in them have ended.
         .then(500..2000, faults(["slow-link leader-of-0 by 60ms jitter 1ms"]))
         .then(300..900, faults(["freeze leader-of-0"]))
         .then(100..200, faults(["cut-off leader-of-0"]))

@@ -13,6 +13,7 @@ mod bucket_deletion_race;
 mod clock_chaos;
 mod close_append_race;
 mod combined_faults;
+mod degraded_operation;
 mod disk_rollback;
 mod disks;
 mod elections;
@@ -170,6 +171,10 @@ scenarios! {
         "a single node with tiered data is scaled out and in, restored and recovered, with crashes, corruption and operator mistakes";
     "disk-rollback" = disk_rollback::disk_rollback,
         "a node restarts from an older copy of its disk: the loss must be reported, and only one history served";
+    "degraded-operation" = degraded_operation::degraded_operation,
+        "a leader's disk stalls, a majority is down, a quarantine is denied, and the journal of a stopped node is inspected";
+    "tiering-thresholds" = |_| degraded_operation::tiering_thresholds(),
+        "data is tiered once it exceeds the limit on its age, its stream or its group, and not before";
 }
 
 /// The command that has a scenario.

@@ -31,7 +31,7 @@ pub(super) enum Kind {
     Stopped,
     /// Its process has ended, and its host closes its connections.
     Crashed,
-    /// It responds to nobody.
+    /// It does not respond.
     Unreachable,
     /// It reaches clients, but no healthy node.
     Partitioned,

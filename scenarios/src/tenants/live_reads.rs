@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use jepsen::transport::{Piece, Transport};
-use node::access::{NewToken, Right};
+use node::access::{NewToken, Right, without_token};
 use sim::clock::EPOCH_MS;
 
 use super::{CheckError, CheckResult, DEADLINE, Tenants, describe, request, rules};
 
+const NAME: &str = "live-reader";
 const TOKEN: &str = "of the live reader";
 const STREAM: &str = "/v1/stream/feed/log";
 
@@ -34,7 +35,7 @@ pub(super) const COMBINATIONS: usize = ENDINGS.len() * 2;
 /// The rule for the reader's token.
 fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
     let token = NewToken {
-        name: "live-reader",
+        name: NAME,
         token: TOKEN,
         rights: &[right],
         on: &["=feed/log".to_owned()],
@@ -79,7 +80,11 @@ impl Tenants {
         self.cluster.sleep(Duration::from_millis(AUTHORIZED_MS)).await;
         match ending {
             Ending::Expiry => {}
-            Ending::Revocation => self.reload_rules("")?,
+            Ending::Revocation => {
+                let rules = rules::with_clients(&token_rule(Right::Read, None));
+                let revoked = without_token(&rules, NAME).map_err(|error| CheckError::Violation(error.to_string()))?;
+                self.install_rules(&revoked)?;
+            }
             Ending::PermissionRemoved => self.reload_rules(&token_rule(Right::Append, None))?,
         }
         self.cluster.sleep(GRACE).await;

@@ -3,7 +3,7 @@
 use node::config::OnSnapshot;
 use sim::cluster::access::USER;
 
-use super::rules::{self, ANN, WITH_SLASH};
+use super::rules::{self, ANN, FORGED, UNSIGNED, WITH_SLASH};
 use super::{CheckError, CheckResult, Tenants, describe, request};
 
 type Headers = &'static [(&'static str, &'static str)];
@@ -26,6 +26,9 @@ const TABLE: &[(&str, &str, Headers, Option<u16>)] = &[
     (ANN, "HEAD /inbox/ann", &[], None),
     (ANN, "HEAD /inbox/anna", &[], Some(403)),
     (ANN, "GET /inbox/streams?prefix=ann", &[], Some(403)),
+    // Invalid signatures.
+    (FORGED, "HEAD /inbox/ann", &[], Some(401)),
+    (UNSIGNED, "HEAD /inbox/ann", &[], Some(401)),
     // A template.
     (ANN, "GET /v1/stream/users/ann/log", &[], None),
     (ANN, "POST /v1/stream/users/ann/log", PRODUCER, None),

@@ -12,6 +12,13 @@ pub(super) const ANN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4iLCJleHAiOjQxM
 pub(super) const WITH_SLASH: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4vbG9nIiwiZXhwIjo0MTAyNDQ0ODAwfQ.\
     PlL-1yK3IgVHaH49fgIDjaDAe8ha86bfQhlQ5LG_hrI";
 
+/// The claims of [`ANN`] with the signature of [`WITH_SLASH`].
+pub(super) const FORGED: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9.\
+    PlL-1yK3IgVHaH49fgIDjaDAe8ha86bfQhlQ5LG_hrI";
+
+/// The claims of [`ANN`] with the algorithm `none`.
+pub(super) const UNSIGNED: &str = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbm4iLCJleHAiOjQxMDI0NDQ4MDB9.";
+
 /// An `Authorization` header that nodes ignore. It keeps the transport from adding the token of all clients.
 pub(super) const NO_TOKEN: &str = "Basic cHJveHk6";
 

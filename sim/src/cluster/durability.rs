@@ -22,7 +22,7 @@ struct Committed {
     voters: Vec<BTreeSet<MemberId>>,
 }
 
-/// Whether no change of members is under way, by the sets of voters that are applied.
+/// Whether no change of members is in progress, by the sets of voters that are applied.
 pub(super) fn is_settled(applied: &[BTreeSet<MemberId>], status: &GroupStatus) -> bool {
     matches!(applied, [only] if only.iter().eq(&status.voters))
 }

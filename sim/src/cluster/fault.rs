@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 84] = [
+    const ALL: [&str; 89] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -171,6 +171,11 @@ mod tests {
         "start-former-member",
         "kill-when-healthy n1",
         "strand-leader",
+        "stall-leader",
+        "stop-majority",
+        "deny-quarantine n1",
+        "inspect-journal n1",
+        "exceed-tiering-limits",
         "interrupt-removal n1",
         "lying-sync n1,n3",
         "limit-disk n1,n3 to 200iops",

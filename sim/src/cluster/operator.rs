@@ -192,12 +192,12 @@ impl Cluster {
         });
     }
 
-    /// All nodes restart, one after the other, unless another operation is under way. If one does not return, that is cancelled.
+    /// All nodes restart, one after the other, unless another operation is in progress. If one does not return, that is cancelled.
     pub(crate) fn restart_in_turn(&self) {
         self.supervise_operation(restart_of_all(), LOOKS_AT_RESTART);
     }
 
-    /// A node becomes the leader of a random group, unless another operation is under way. If it does not, that is cancelled.
+    /// A node becomes the leader of a random group, unless another operation is in progress. If it does not, that is cancelled.
     pub(crate) fn transfer_leadership(&self, machine: &Machine) {
         let group = GroupId(self.rng().random_range(0..self.0.shape.groups));
         let node = NodeId(machine.id.into());

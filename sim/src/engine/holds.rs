@@ -1,6 +1,6 @@
 //! Holds: a task is suspended at a lock site until another task of its host has caused an event, or until a time limit.
 //!
-//! A random suspension rarely covers the one event that exposes a race, and rarely hits a site that is seldom reached. Here every site
+//! A random suspension rarely covers the one event that exposes a race, and rarely hits a site that few tasks reach. Here every site
 //! is held about equally often, however often it is reached, and takes the events in turn. Sites are only compared for equality, so
 //! moving code does not change a run.
 

@@ -1,4 +1,4 @@
-//! Fork cleanup: refused and crashed forks leave nothing behind. Checked after recovery, when no fork is under way:
+//! Fork cleanup: refused and crashed forks leave nothing behind. Checked after recovery, when no fork is in progress:
 //! every reference belongs to an existing fork, every fork has its reference and its source, and a deleted source is
 //! kept only for existing forks.
 

@@ -1,4 +1,4 @@
-//! Cold store grace period: an object that nothing refers to any more is kept for a while, as reads may be under way,
+//! Cold store grace period: an object that nothing refers to any more is kept for a while, as reads may be in progress,
 //! and replicas behind.
 
 use std::collections::{BTreeMap, BTreeSet};

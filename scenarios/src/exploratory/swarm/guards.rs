@@ -1,9 +1,11 @@
-//! Requests and starts that nodes must reject: tenants at their limits, invalid admin requests, older copies of a directory.
+//! Requests and starts that nodes must reject: tenants at their limits, invalid admin requests, older copies of a directory, writes
+//! without a quorum.
 
 use net::rng::RngSource;
 use rand::RngExt;
 use sim::fault::{Fault, Target};
 
+use crate::exploratory::degraded_operation;
 use crate::exploratory::members::pauses_and_transfers;
 use crate::nemesis::{Schedule, millis};
 use crate::scenario::Scenario;
@@ -26,6 +28,7 @@ pub(super) fn guards(scenario: &mut Scenario, source: &RngSource, has_operators:
     let procedure = match rng.random_range(0..100) {
         0..8 => Fault::AdminDrill(Target::Anyone),
         8..18 if scenario.shape.nodes > 1 => Fault::StartOlderCopy(Target::Anyone),
+        nth @ 18..24 => degraded_operation::procedures()[nth % 3].clone(),
         _ => return,
     };
     // Late, since it pauses the other faults.

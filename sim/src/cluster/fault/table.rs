@@ -27,8 +27,8 @@ const NOTHING: &[Fault] = &[];
 const JOURNAL: &str = "journal";
 
 /// The words of all faults that break something.
-pub const KINDS: [&str; 68] = {
-    let (mut kinds, mut next, mut row) = ([""; 68], 0, 0);
+pub const KINDS: [&str; 73] = {
+    let (mut kinds, mut next, mut row) = ([""; 73], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -395,6 +395,24 @@ faults! { |cluster|
     /// A voter is removed, and a leader fails at the end of the joint configuration. The others must accept writes.
     InterruptRemoval(whom: Target) = "interrupt-removal", healed by NOTHING, Procedure
         => cluster.queue("interrupt a removal", cluster.clone().interrupt_removal(whom.clone()));
+
+    /// The disk of a leader stalls. The other nodes must accept writes.
+    StallLeader = "stall-leader", healed by NOTHING, Procedure => cluster.queue("stall a leader", cluster.clone().stall_leader());
+
+    /// A majority of the voters is down for a while. The other nodes must reject writes in time.
+    StopMajority = "stop-majority", healed by NOTHING, Procedure => cluster.queue("stop a majority", cluster.clone().stop_majority());
+
+    /// A node that reaches no peer asks to quarantine its data, and must keep it.
+    DenyQuarantine(whom: Target) = "deny-quarantine", healed by NOTHING, Procedure
+        => cluster.queue("deny a quarantine", cluster.clone().deny_quarantine(whom.clone()));
+
+    /// A node is stopped, and its journal is inspected.
+    InspectJournal(whom: Target) = "inspect-journal", healed by NOTHING, Procedure
+        => cluster.queue("inspect a journal", cluster.clone().inspect_journal(whom.clone()));
+
+    /// An operator writes data that exceeds `cold.hot_age`, `cold.hot_stream` and `cold.hot_group` in turn.
+    ExceedTieringLimits = "exceed-tiering-limits", healed by NOTHING, Procedure
+        => cluster.queue("exceed the tiering limits", cluster.clone().exceed_tiering_limits());
 
     // Clocks.
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node::admin_api::{Accepted, Operation, OperationState, Order, Role};
+use node::admin_api::{Accepted, ClusterScrub, Operation, OperationState, Order, Role, ScrubState};
 use node::ids::{GroupId, MemberId, NodeId};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -78,6 +78,7 @@ impl Cluster {
 
     async fn drill(&self, id: u32) -> Checked {
         self.check_malformed_requests(id).await?;
+        self.check_scrub(id).await?;
         self.check_guards().await?;
         let is_redundant = self.voters().len() >= VOTERS;
         if is_redundant && self.chance(0.8) {
@@ -144,6 +145,26 @@ impl Cluster {
         let page = head().header("origin", "http://page.example");
         let page = self.send_from(self.machine(id).host, page, "").await;
         expect_status("an admin request from a web page", page, status).map(drop)
+    }
+
+    /// A scrub that one node starts must finish on all of them. All journals have just been repaired.
+    async fn check_scrub(&self, id: u32) -> Checked {
+        self.expect(id, "POST scrub", "", 202).await?;
+        let mut body = String::new();
+        for _ in 0..COMPLETES_WITHIN.as_millis() / POLL.as_millis() {
+            self.wait_for("the requested scrub has not finished").await;
+            body = self.expect(self.any_node(0), "GET scrub", "", 200).await?;
+            let scrub: ClusterScrub = serde_json::from_str(&body).expect("the response has its documented format");
+            let intact = scrub
+                .nodes
+                .iter()
+                .filter(|node| matches!(&node.state, ScrubState::Finished(report) if report.corrupt == 0));
+            if intact.map(|node| node.node.0 as u32).eq(self.deployed()) {
+                return Ok(());
+            }
+        }
+        let because = format!("a scrub has not verified every journal after {COMPLETES_WITHIN:?}: {body}");
+        Err(Violation::new(OPERATION_CONTROL, because))
     }
 
     /// What a node decides on: the newest roster, and its connectivity.

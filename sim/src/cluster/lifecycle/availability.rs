@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use net::rt::Instant;
 use node::Node;
 use node::config::WriteRouting;
 use node::ids::{GroupId, NodeId};
 use node::operations::Order;
-use node::stream::{self, Append, Command, Create, Lifetime, Op, Retention, StreamName, group_of};
 use rand::seq::SliceRandom;
 
+use super::probe::{Probe, WRITE_TIMEOUT};
 use super::{Cluster, Outcome, POLL, Skipped, Target, VOTERS, require};
 use crate::cluster::watch::leads;
 use crate::engine::Down;
@@ -19,8 +17,8 @@ use crate::engine::Down;
 /// How many election timeouts an outage may last: a leader without a quorum must notice that, and several elections may fail.
 const OUTAGE_ELECTIONS: u32 = 12;
 
-/// How long one attempt to write may take.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the status may report a stalled disk after it has recovered, in election timeouts.
+const STALL_ELECTIONS: u32 = 6;
 
 /// How long a node may take to notice that its disk is full.
 pub(super) const SPACE_POLL: Duration = Duration::from_secs(3);
@@ -32,6 +30,7 @@ const RECONNECTS_WITHIN: Duration = Duration::from_secs(2);
 const JOINT_WITHIN: Duration = Duration::from_secs(5);
 const JOINT_POLL: Duration = Duration::from_millis(10);
 
+const HEALTH_STATUS_ACCURACY: &str = "health-status-accuracy";
 const QUORUM_LIVENESS: &str = "quorum-liveness";
 
 impl Cluster {
@@ -63,7 +62,7 @@ impl Cluster {
             self.machine(victim).state().is_held = true;
             self.kill(victim, Down::PowerLoss);
             let failure = format!("the status was healthy, and n{victim} was killed");
-            self.expect_writes("health-status-accuracy", &failure, &self.deployed())
+            self.expect_writes(HEALTH_STATUS_ACCURACY, &failure, &self.deployed())
                 .await;
             self.release(victim);
         }
@@ -117,6 +116,40 @@ impl Cluster {
         self.expect_writes(QUORUM_LIVENESS, &failure, &quorum).await;
         self.repair_all();
         Ok(())
+    }
+
+    /// The disk of the leader of group 0 stops completing operations, while its heartbeats go on.
+    pub(crate) async fn stall_leader(self) -> Outcome {
+        require(self.voters().len() >= VOTERS, "it would lose quorum")?;
+        self.quiesce().await;
+        self.wait_for_connections(&self.deployed()).await;
+        require(self.is_reported_healthy().await, "the status is not healthy")?;
+        let leader = self.leaders()[0].ok_or(Skipped("group 0 has no leader"))?;
+        let others: Vec<u32> = self.deployed().into_iter().filter(|id| *id != leader).collect();
+        self.machine(leader).disk.freeze();
+        let failure = format!("the disk of the leader n{leader} has stalled");
+        self.expect_writes(QUORUM_LIVENESS, &failure, &others).await;
+        self.machine(leader).disk.thaw();
+        let within = self.0.shape.config.raft.election_max * STALL_ELECTIONS;
+        self.sleep(within / 3).await;
+        if !self.becomes_healthy(within).await {
+            let because = format!("the status is not healthy {within:?} after the disk of n{leader} has recovered");
+            self.report(HEALTH_STATUS_ACCURACY, because);
+        }
+        // Without a restart it gets no leadership for a minute, which later procedures would have to allow for.
+        self.shut_down(leader).await;
+        self.release(leader);
+        Ok(())
+    }
+
+    async fn becomes_healthy(&self, within: Duration) -> bool {
+        for _ in 0..within.as_millis() / POLL.as_millis() {
+            if self.is_reported_healthy().await {
+                return true;
+            }
+            self.sleep(POLL).await;
+        }
+        false
     }
 
     /// A voter is removed. A leader fails when only that voter has received the entry that ends the joint configuration.
@@ -199,8 +232,8 @@ impl Cluster {
             }
             let machine = self.machine(self.after_redirect(*id, group));
             if let Some(node) = machine.node() {
-                let write = write(node, stream_in(group, self.0.shape.groups));
-                if matches!(self.engine().spawn_on(machine.host, "probe", write).await, Ok(true)) {
+                let write = Probe::new("probe", group, self.0.shape.groups).write(node, 1, WRITE_TIMEOUT);
+                if matches!(self.engine().spawn_on(machine.host, "probe", write).await, Ok(Ok(_))) {
                     return true;
                 }
             }
@@ -208,43 +241,4 @@ impl Cluster {
         }
         false
     }
-}
-
-/// A stream of this group that no client uses.
-fn stream_in(group: u32, groups: u32) -> StreamName {
-    let mut names = (0_u32..).filter_map(|number| StreamName::flat(&format!("probe-{number}")).ok());
-    let name = names.find(|name| group_of(name, groups) == GroupId(group));
-    name.expect("names are spread over all groups")
-}
-
-/// Creates a stream, and appends to it. Returns whether that was acknowledged.
-async fn write(node: Node, stream: StreamName) -> bool {
-    const CONTENT_TYPE: &str = "text/plain";
-    let create = Op::Create(Create {
-        content_type: CONTENT_TYPE.into(),
-        closed: false,
-        if_match: None,
-        lifetime: Lifetime::default(),
-        retention: Retention::default(),
-        retention_default: Retention::default(),
-        registry_index: 0,
-    });
-    let append = Op::Append(Append {
-        content_type: Some(CONTENT_TYPE.into()),
-        close: false,
-        producer: None,
-        seq: None,
-        if_match: None,
-    });
-    let submit = |op, body| {
-        let command = Command {
-            now_ms: 0,
-            stream: stream.clone(),
-            op,
-            external_body: None,
-            body: Bytes::from_static(body),
-        };
-        node.write(command, Instant::now() + WRITE_TIMEOUT)
-    };
-    submit(create, b"").await.is_ok() && matches!(submit(append, b".").await, Ok(stream::Outcome::Appended { .. }))
 }

@@ -11,14 +11,23 @@
 //! | `older_copy.rs` | a copy of a directory that predates a restart of its node |
 //! | `admin_drill.rs` | admin requests that must be accepted or rejected; pause, resume, cancel, leadership transfer |
 //! | `availability.rs` | failures that must not cause an outage |
+//! | `outage.rs` | a temporary loss of the quorum |
+//! | `quarantine.rs` | a quarantine that must be denied |
+//! | `inspection.rs` | inspection of a stopped node's journal |
+//! | `tiering.rs` | data that exceeds each limit of the journal |
 
 mod admin_drill;
 mod availability;
 mod configuration;
+mod inspection;
 mod membership;
 mod mistakes;
 mod older_copy;
+mod outage;
+mod probe;
+mod quarantine;
 mod recovery;
+mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,0 +1,107 @@
+//! When data moves to the object store: the three limits in `docs/cold.md`.
+
+use std::time::Duration;
+
+use node::ids::GroupId;
+use node::stream::Offset;
+
+use super::probe::{Probe, WRITE_TIMEOUT};
+use super::{Cluster, Outcome, POLL, Skipped, require};
+
+/// The property that data is tiered once it exceeds a limit, and not before.
+const TIERING_THRESHOLDS: &str = "tiering-thresholds";
+
+/// How long it may take to find, upload and commit data that is due, besides the pause between two rounds.
+const MOVES_WITHIN: Duration = Duration::from_secs(2);
+
+/// The size of each append.
+const APPEND: u64 = 16 << 10;
+
+/// The largest `cold.hot_group` that the operator fills.
+const FILLED_MAX: u64 = 1 << 20;
+
+impl Cluster {
+    /// Writes to group 0 until it exceeds each limit in turn.
+    pub(crate) async fn exceed_tiering_limits(self) -> Outcome {
+        let cold = &self.0.shape.config.cold;
+        require(self.has_backup(), "the cluster has no S3 bucket")?;
+        let moves_within = MOVES_WITHIN + cold.every * 2;
+        require(cold.hot_age >= moves_within * 2, "age would hide the other limits")?;
+        let are_small = cold.hot_group <= FILLED_MAX && (APPEND..cold.hot_group / 2).contains(&cold.hot_stream);
+        require(are_small, "the size limits are too large or too close")?;
+        require(!(1..=APPEND).contains(&cold.reference), "appends bypass the journal")?;
+        // The time of a group does not go back with its leader's clock.
+        let mut offsets = self.clocks().into_iter().flatten();
+        require(offsets.all(|(_, offset_ms)| offset_ms == 0), "a clock was changed")?;
+        self.quiesce().await;
+        let was_small = self.has_small_journals();
+        let aged = cold.hot_age + (cold.hot_age / 2).max(cold.every * 12) + moves_within;
+        let small = self.fill("by-age", 1).await?;
+        self.sleep(moves_within).await;
+        if self.is_tiered(small) && was_small && self.has_small_journals() {
+            self.report(
+                TIERING_THRESHOLDS,
+                format!("a byte was tiered within {moves_within:?}, below every limit"),
+            );
+        }
+        self.expect_tiered(small, aged - moves_within, "cold.hot_age").await;
+
+        let large = self.fill("by-size", cold.hot_stream + 1).await?;
+        self.expect_tiered(large, moves_within, "cold.hot_stream").await;
+
+        let oldest = self.fill("by-group", cold.hot_stream).await?;
+        for number in 0..cold.hot_group / cold.hot_stream {
+            self.fill(&format!("by-group-{number}"), cold.hot_stream).await?;
+        }
+        self.expect_tiered(oldest, moves_within, "cold.hot_group").await;
+        Ok(())
+    }
+
+    /// Appends so many bytes to a stream of group 0. Returns its incarnation, and the offset of the first of them.
+    async fn fill(&self, prefix: &str, len: u64) -> Result<(u64, Offset), Skipped> {
+        let probe = Probe::new(prefix, 0, self.0.shape.groups);
+        let mut first = None;
+        for written in (0..len).step_by(APPEND as usize) {
+            let leader = self.leaders()[0].map(|id| self.machine(id));
+            let leader = leader.and_then(|machine| Some((machine.host, machine.node()?)));
+            let (host, node) = leader.ok_or(Skipped("group 0 has no leader"))?;
+            let part = APPEND.min(len - written);
+            let write = probe.clone().write(node, part as usize, WRITE_TIMEOUT);
+            let Ok(Ok(position)) = self.engine().spawn_on(host, "probe", write).await else {
+                return Err(Skipped("the leader of group 0 has changed"));
+            };
+            first.get_or_insert((position.incarnation, Offset(position.tail.0 - part)));
+        }
+        Ok(first.expect("at least one byte is written"))
+    }
+
+    fn is_tiered(&self, (incarnation, offset): (u64, Offset)) -> bool {
+        let mut views = self
+            .others(0)
+            .into_iter()
+            .map(|(_, node)| node.groups().view(GroupId(0)));
+        views.any(|view| view.is_cold(incarnation, offset).unwrap_or(false))
+    }
+
+    /// Whether every journal is smaller than `cold.hot_group`, so that no group exceeds it.
+    fn has_small_journals(&self) -> bool {
+        self.others(0).iter().all(|(_, node)| {
+            let segments = node.groups().journal().segments();
+            segments.iter().map(|segment| segment.bytes).sum::<u64>() < self.0.shape.config.cold.hot_group
+        })
+    }
+
+    async fn expect_tiered(&self, byte: (u64, Offset), within: Duration, limit: &str) {
+        for _ in 0..within.as_millis() / POLL.as_millis() {
+            self.state().lifecycle.waiting_for = format!("data beyond `{limit}` is not tiered");
+            self.sleep(POLL).await;
+            if self.is_tiered(byte) {
+                return;
+            }
+        }
+        self.report(
+            TIERING_THRESHOLDS,
+            format!("data beyond `{limit}` was not tiered within {within:?}"),
+        );
+    }
+}
