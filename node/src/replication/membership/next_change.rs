@@ -85,6 +85,11 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
         let end = voters.iter().find(|set| **set == target).unwrap_or(&last);
         return hand_over(current, end).unwrap_or_else(|| NextChange::Members(vec![end.clone()], all.clone()));
     }
+    // A voter of the committed joint configuration can be elected after the entry that demotes it. If it went on to remove itself, it
+    // would serve no requests, and its heartbeats would prevent an election.
+    if let Some(transfer) = hand_over(current, &last) {
+        return transfer;
+    }
     let members: BTreeSet<MemberId> = wanted.all.keys().copied().collect();
     let superfluous: BTreeSet<MemberId> = &(all - &members) - &last;
     if target == last && superfluous.is_empty() && members.is_subset(all) {
@@ -265,6 +270,23 @@ mod tests {
             ..wanted(&[1, 2, 13], &[])
         };
         assert_eq!(follow(group(&[1, 2, 3], &[1, 2, 3]), &paused, &[1, 2, 13]).2, "paused");
+    }
+
+    #[test]
+    fn a_leader_that_was_elected_after_its_demotion_transfers_its_leadership_first() {
+        let demoted = CurrentMembers {
+            leader: MemberId(2),
+            ready: set(&[1, 2, 3]),
+            ..group(&[1, 3], &[1, 2, 3])
+        };
+        let (removed, drained) = (wanted(&[1, 3], &[]), wanted(&[1, 3], &[2]));
+        let paused = WantedMembers {
+            may_begin: false,
+            ..removed.clone()
+        };
+        for wanted in [removed, drained, paused] {
+            assert_eq!(next_change(&demoted, &wanted), NextChange::Transfer(MemberId(1)));
+        }
     }
 
     #[test]
