@@ -161,6 +161,11 @@ pub async fn inspect(disk: Arc<dyn Disk>, folder: &str, detail: Detail) -> Resul
     let verify = async || recover::verify(&disk, folder, &options, &mut |_| ()).await;
     let verified = until_stable(verify, |verified| verified.as_ref().err().map(ToString::to_string)).await;
     let (unfinished, freed, damage) = match verified {
+        // Checksums depend on the identity, so without it synced records look like an unfinished write.
+        Ok((Some(_), _)) if identity.is_none() => {
+            let damage = "no segment has a valid header, so the data in the journal cannot be verified";
+            (None, Vec::new(), Some(damage.to_owned()))
+        }
         Ok((tail, freed)) => (tail, freed.ranges().map(|(from, to)| (from, to - 1)).collect(), None),
         Err(error @ JournalError::Io { .. }) => return Err(error),
         Err(JournalError::Damaged { segment, offset, what })
