@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node::Node;
+
 use super::Cluster;
 
 /// How many transfers of snapshots have begun, by node, incarnation and group.
@@ -28,11 +30,25 @@ impl Cluster {
     #[must_use]
     pub fn leftover(&self) -> Option<String> {
         self.members().find_map(|machine| {
-            let leftover = match machine.node()?.groups().leftover() {
-                Ok(leftover) => leftover?,
+            let node = machine.node()?;
+            let leftover = match node.groups().leftover() {
+                Ok(leftover) => leftover.or_else(|| self.unpurged_log(&node))?,
                 Err(error) => format!("cannot read the index: {error}"),
             };
             Some(format!("n{}: {leftover}", machine.id))
+        })
+    }
+
+    /// A log with more flushed entries than `raft.keep_entries`. At rest, neither a follower nor the backup needs them.
+    fn unpurged_log(&self, node: &Node) -> Option<String> {
+        let limit = self.0.shape.config.raft.keep_entries;
+        node.groups().status().into_iter().find_map(|status| {
+            let first = status.purged.map_or(0, |purged| purged.index + 1);
+            let kept = (status.flushed?.index + 1).saturating_sub(first);
+            let group = status.group;
+            (kept > limit).then(|| {
+                format!("group {group}: the log has {kept} flushed entries, but `raft.keep_entries` is {limit}")
+            })
         })
     }
 

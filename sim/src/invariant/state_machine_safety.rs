@@ -10,6 +10,20 @@ pub struct StateMachineSafety {
     digests: BTreeMap<(u32, u64), (u64, u64)>,
 }
 
+impl StateMachineSafety {
+    /// Equal digests prove nothing unless entries change them. One repetition is allowed: a restore advances the index without an entry.
+    fn check_digest_changes(&self, group: u32, index: u64, digest: u64) -> Result<(), Violation> {
+        let earlier = self.digests.range((group, 0)..(group, index)).rev().take(2);
+        if earlier.filter(|(_, (seen, _))| *seen == digest).count() < 2 {
+            return Ok(());
+        }
+        Violation::of(
+            "state-machine-safety",
+            format!("group {group}: the digest is {digest:016x} at applied index {index} and at two earlier indexes"),
+        )
+    }
+}
+
 impl Invariant for StateMachineSafety {
     fn observe(&mut self, seen: &Observation) -> Result<(), Violation> {
         let Some((index, _)) = seen.applied else { return Ok(()) };
@@ -18,7 +32,7 @@ impl Invariant for StateMachineSafety {
             .entry((seen.group, index))
             .or_insert((seen.digest, seen.node));
         if digest == seen.digest {
-            return Ok(());
+            return self.check_digest_changes(seen.group, index, digest);
         }
         Violation::of(
             "state-machine-safety",
@@ -65,6 +79,15 @@ mod tests {
         let mut invariant = StateMachineSafety::default();
         assert_eq!(invariant.observe(&applied(1, 5, 50)), Ok(()));
         assert!(invariant.observe(&applied(3, 5, 51)).is_err());
+    }
+
+    #[test]
+    fn a_constant_digest_is_a_violation() {
+        let mut invariant = StateMachineSafety::default();
+        for seen in [applied(1, 4, 7), applied(2, 4, 7), applied(1, 5, 7)] {
+            assert_eq!(invariant.observe(&seen), Ok(()));
+        }
+        assert!(invariant.observe(&applied(1, 6, 7)).is_err());
     }
 
     #[test]
