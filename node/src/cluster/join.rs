@@ -142,7 +142,14 @@ impl ClusterMembership {
             responses.waited = began.elapsed();
             match self.next_step(Data::Open, &responses) {
                 Step::Serve => break,
-                Step::Create(members) => self.create_cluster(members).await?,
+                Step::Create(members) => {
+                    self.create_cluster(members).await?;
+                    // The members have just told their formats. So the first write to a new cluster can use the newest one.
+                    for (_, peer) in responses.peers() {
+                        self.agreement().note(peer.hello.member_id, peer.hello.formats);
+                    }
+                    self.update_log_format();
+                }
                 Step::Initialise(record) => {
                     self.connect(peers, &record);
                     self.initialise(groups, &record).await?;

@@ -16,8 +16,10 @@ use crate::stream::{BadFormat, ObjectId, Offset, REGISTRY_GROUP, StreamName, Tok
 
 #[cfg(test)]
 mod tests;
+mod times;
 mod value;
 
+pub use times::CommitTimes;
 pub use value::{Applied, Chunk, HotRow, Location, ObjectLocation, ObjectRow, number};
 
 /// The version of the layout. It is stored under [`Key::Version`] when an index is created, and checked whenever it is
@@ -172,6 +174,8 @@ key_layout! {
     0x23 Buckets {};
     /// A [`number`]: the seal of the group. Absent: 0.
     0x24 Sealed {} seal;
+    /// A [`History`](crate::stream::History). Absent before log format 6.
+    0x26 History {} history;
 }
 
 impl<'a> Key<'a> {

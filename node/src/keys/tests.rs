@@ -132,11 +132,47 @@ fn keys_are_written_as_they_were_by_the_first_release() {
         ),
         (Key::Buckets { group, generation }, "10000000030000000000000001 23"),
         (Key::Sealed { group, generation }, "10000000030000000000000001 24"),
+        (Key::History { group, generation }, "10000000030000000000000001 26"),
     ];
     for (key, golden) in table {
         assert_eq!(hex(&key.encode()), golden.replace(' ', ""), "{key:?}");
         assert_eq!(Key::decode(&key.encode()), Ok(key));
     }
+}
+
+/// Golden: these bytes are on disks.
+#[test]
+fn chunks_with_commit_times_keep_their_format() {
+    let now_ms = 1_700_000_000_000;
+    let hot = Chunk {
+        location: Location::Journal(Position {
+            segment: 2,
+            offset: 300,
+        }),
+        len: 1024,
+        crc32c: 0xdead_beef,
+        ends: true,
+        cuts: vec![],
+        times: CommitTimes::single(Some(now_ms)),
+    };
+    let times = [None, Some(now_ms), Some(now_ms + 300)];
+    let object = ObjectId { term: 3, sequence: 258 };
+    let cold = Chunk {
+        location: Location::Cold(ObjectLocation { object, offset: 300 }),
+        cuts: vec![100, 300],
+        times: times.into_iter().collect(),
+        ..hot.clone()
+    };
+    assert!(cold.part_times().eq(times));
+    for (chunk, golden) in [
+        (&hot, "030002ac028008effdb6f50d01 80d095ffbc31"),
+        (&cold, "0401038202ac028008effdb6f50d010264c801 0180d095ffbc31 01ac02"),
+    ] {
+        assert_eq!(hex(&chunk.encode()), golden.replace(' ', ""));
+        assert_eq!(Chunk::decode(&chunk.encode()).as_ref(), Ok(chunk));
+    }
+    let too_many_times = Chunk { cuts: vec![], ..cold };
+    assert!(Chunk::decode(&too_many_times.encode()).is_err());
 }
 
 #[test]
@@ -158,6 +194,7 @@ fn values_are_written_as_they_were_by_the_first_release() {
         crc32c: 0xdead_beef,
         ends: true,
         cuts: vec![],
+        times: CommitTimes::default(),
     };
     assert_eq!(hex(&chunk.encode()), "010002ac028008effdb6f50d01");
     assert_eq!(Chunk::decode(&chunk.encode()), Ok(chunk));
@@ -169,6 +206,7 @@ fn values_are_written_as_they_were_by_the_first_release() {
         crc32c: 0xdead_beef,
         ends: false,
         cuts: vec![100, 300],
+        times: CommitTimes::default(),
     };
     assert_eq!(hex(&chunk.encode()), "0201038202ac028008effdb6f50d000264c801");
     assert_eq!(Chunk::decode(&chunk.encode()), Ok(chunk.clone()));
@@ -383,6 +421,7 @@ fn rank<'a>(key: Key<'a>) -> (u8, u64, u64, u8, Key<'a>) {
         Key::Deleting { group, generation, .. } => (5, group.0.into(), generation, 0x22, key),
         Key::Buckets { group, generation } => (5, group.0.into(), generation, 0x23, key),
         Key::Sealed { group, generation } => (5, group.0.into(), generation, 0x24, key),
+        Key::History { group, generation } => (5, group.0.into(), generation, 0x26, key),
         Key::Blob { group, generation, .. } => (5, group.0.into(), generation, 7, key),
         Key::Hot { group, generation, .. } => (5, group.0.into(), generation, 0x0a, key),
         Key::Object { group, generation, .. } => (5, group.0.into(), generation, 0x0b, key),

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use storage::journal::Position;
 
+use super::times::CommitTimes;
 use crate::stream::versioned::{self, stored};
 use crate::stream::{BadFormat, ObjectId, Offset};
 
@@ -29,6 +30,8 @@ pub struct Chunk {
     /// Where other appends end in it, counted from its first byte, ascending. Empty in the journal, where a chunk
     /// belongs to one append; tiering joins chunks to longer ones.
     pub cuts: Vec<u32>,
+    /// When its appends were committed. All chunks of a long append have the same time.
+    pub times: CommitTimes,
 }
 
 /// Where bytes are stored.
@@ -88,6 +91,12 @@ const CHUNK_VERSION: u8 = 1;
 /// Version byte of a [`Chunk`] in the object store.
 const COLD_CHUNK_VERSION: u8 = 2;
 
+/// Version byte of a [`Chunk`] in the journal with a commit time, which follows the fields of [`CHUNK_VERSION`].
+const TIMED_CHUNK_VERSION: u8 = 3;
+
+/// Version byte of a [`Chunk`] in the object store with [`CommitTimes`], which follow the fields of [`COLD_CHUNK_VERSION`].
+const TIMED_COLD_CHUNK_VERSION: u8 = 4;
+
 /// What both kinds of chunks store. Those in the object store are followed by the lengths of the appends that end in
 /// them: small numbers, which take little room.
 #[derive(Serialize, Deserialize)]
@@ -108,12 +117,16 @@ impl Chunk {
             crc32c: self.crc32c,
             ends: self.ends,
         };
-        match self.location {
-            Location::Journal(_) => versioned::encode(CHUNK_VERSION, &chunk),
-            Location::Cold(_) => {
+        match (self.location, self.times.first_ms) {
+            (Location::Journal(_), None) => versioned::encode(CHUNK_VERSION, &chunk),
+            (Location::Journal(_), Some(time_ms)) => versioned::encode(TIMED_CHUNK_VERSION, &(chunk, time_ms)),
+            (Location::Cold(_), first_ms) => {
                 let before = std::iter::once(&0).chain(&self.cuts);
                 let lens: Vec<u32> = self.cuts.iter().zip(before).map(|(cut, before)| cut - before).collect();
-                versioned::encode(COLD_CHUNK_VERSION, &(chunk, lens))
+                match first_ms {
+                    None => versioned::encode(COLD_CHUNK_VERSION, &(chunk, lens)),
+                    Some(_) => versioned::encode(TIMED_COLD_CHUNK_VERSION, &(chunk, lens, &self.times)),
+                }
             }
         }
     }
@@ -124,10 +137,23 @@ impl Chunk {
     /// When the bytes are damaged or of an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
         let what = "chunk row";
-        let (chunk, lens): (StoredChunk, Vec<u32>) = match bytes.first() {
-            Some(&CHUNK_VERSION) => (versioned::decode(what, CHUNK_VERSION, bytes)?, Vec::new()),
-            _ => versioned::decode(what, COLD_CHUNK_VERSION, bytes)?,
+        let untimed = CommitTimes::default();
+        let (chunk, lens, times): (StoredChunk, Vec<u32>, CommitTimes) = match bytes.first() {
+            Some(&CHUNK_VERSION) => (versioned::decode(what, CHUNK_VERSION, bytes)?, Vec::new(), untimed),
+            Some(&COLD_CHUNK_VERSION) => {
+                let (chunk, lens) = versioned::decode(what, COLD_CHUNK_VERSION, bytes)?;
+                (chunk, lens, untimed)
+            }
+            Some(&TIMED_CHUNK_VERSION) => {
+                let (chunk, time_ms) = versioned::decode(what, TIMED_CHUNK_VERSION, bytes)?;
+                (chunk, Vec::new(), CommitTimes::single(Some(time_ms)))
+            }
+            _ => versioned::decode(what, TIMED_COLD_CHUNK_VERSION, bytes)?,
         };
+        if times.count() > lens.len() + 1 {
+            let because = format!("{} commit times for {} appends", times.count(), lens.len() + 1);
+            return Err(BadFormat::Damaged { what, because });
+        }
         let cuts = lens.into_iter().scan(0_u32, |at, len| {
             *at = at.saturating_add(len);
             Some(*at)
@@ -138,6 +164,7 @@ impl Chunk {
             crc32c: chunk.crc32c,
             ends: chunk.ends,
             cuts: cuts.collect(),
+            times,
         })
     }
 
@@ -147,6 +174,12 @@ impl Chunk {
         let start = end.0.saturating_sub(self.len.into());
         let inside = self.cuts.iter().map(move |cut| Offset(start + u64::from(*cut)));
         inside.chain(self.ends.then_some(end))
+    }
+
+    /// The commit time of each part between its cuts, in Unix milliseconds: one for each of [`Chunk::append_ends`], and one more if
+    /// the last append continues in the next chunk.
+    pub fn part_times(&self) -> impl Iterator<Item = Option<u64>> + '_ {
+        self.times.of_parts(self.cuts.len() + 1)
     }
 }
 

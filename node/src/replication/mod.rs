@@ -15,7 +15,7 @@
 //! | access | `read/`, `transport/` | [`GroupView`] of rows and bytes; payloads and calls to peers |
 //! | state | `state_machine/` | the rows of a replica in the index |
 //! | log | `log/` | entries and votes, in the journal that all groups share |
-//! | base | `adapter/`, `error`, `fatal`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
+//! | base | `adapter/`, `cluster_info`, `error`, `fatal`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
 //!
 //! Below `group/` there is no `Group`, so recovery, repair and recall work before openraft runs. Below `groups/` there is no [`Groups`]:
 //! a task is given the groups that it works on. A layer may add methods to a type of a lower one, which must not call them.
@@ -34,6 +34,7 @@
 
 mod adapter;
 mod applier;
+mod cluster_info;
 mod divergence;
 mod error;
 mod fatal;
@@ -59,6 +60,8 @@ mod tail_cache;
 mod tests;
 mod transport;
 
+pub use cluster_info::ClusterInfo;
+pub(crate) use cluster_info::NoCluster;
 pub use divergence::comparison::DivergedReplica;
 pub use error::{GroupError, ReadIndexError, StartError};
 pub use group::Leader;
@@ -73,6 +76,7 @@ pub use leadership::disk_stall::{DiskStallDetector, DiskState};
 pub use membership::{MembersStatus, WantedMembers};
 pub use observer::Observer;
 pub use read::error::ReadError;
+pub use read::layout::Layout;
 pub use read::pending::UnconfirmedReference;
 pub use read::tiers::{TierSizes, TieringLimits};
 pub use read::view::{GroupView, RetentionGuard};

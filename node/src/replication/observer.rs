@@ -8,6 +8,9 @@ pub trait Observer: Send + Sync + 'static {
     /// A stream was created, appended to, closed or trimmed; or deleted (no row). Not called for the time of its last use.
     fn changed(&self, group: GroupId, stream: &StreamName, row: Option<&StreamRow>);
 
+    /// A stream was created, or forked. Called after [`Observer::changed`].
+    fn created(&self, _stream: &StreamName) {}
+
     /// A snapshot has replaced all rows of a group: any stream may have changed.
     fn replaced(&self, group: GroupId);
 }

@@ -15,10 +15,11 @@ use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{
+    cluster_info::ClusterInfo,
     divergence::comparison::{self, Comparisons},
     error::StartError,
     fatal::FatalLatch,
-    group::Group,
+    group::{Group, start_history},
     groups::{Groups, Shared},
     leadership::heartbeat,
     log::{GroupLog, codec::next_index, recovery::Recovery},
@@ -51,6 +52,8 @@ pub struct Dependencies {
     pub transport: Arc<dyn Transport>,
     /// Notified of changes.
     pub observer: Arc<dyn Observer>,
+    /// The cluster that the groups belong to.
+    pub cluster: Arc<dyn ClusterInfo>,
 }
 
 impl Groups {
@@ -231,6 +234,10 @@ fn spawn_tasks(shared: &Shared) -> Vec<rt::JoinHandle<()>> {
     let mut tasks = vec![
         rt::spawn("maintenance", maintenance.run()),
         rt::spawn("expiry", expiry::run(groups.clone(), shared.clock.clone(), ticks)),
+        rt::spawn(
+            "history",
+            start_history::run(groups.clone(), shared.clock.clone(), heartbeat, ticks),
+        ),
         rt::spawn("heartbeats", heartbeat::run(groups.clone(), heartbeat, ticks)),
         rt::spawn(
             "digests",
@@ -322,6 +329,7 @@ async fn open_machines(
         cold,
         former_cold,
         observer,
+        cluster,
         ..
     } = dependencies;
     let RecoveredLogs { logs, references, .. } = recovered;
@@ -351,7 +359,7 @@ async fn open_machines(
     }
     let mut machines = Vec::with_capacity(logs.len());
     for (group, log) in (0..).map(GroupId).zip(logs) {
-        let machine = Arc::new(open(log, cold)?);
+        let machine = Arc::new(open(log, cold)?.in_cluster(cluster.clone()));
         let next = next_index(machine.flush_point().applied);
         let first = next_index(machine.log.state().purged);
         if next < first {

@@ -153,6 +153,7 @@ async fn open_groups(
         clock: world.clock.clone(),
         transport: Arc::new(checked.peers.clone()),
         observer: tails,
+        cluster: Arc::new(membership.clone()),
     };
     Ok((OpenedGroups::open(settings, dependencies).await?, cold))
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketRow;
 use super::fork::{ForkIntent, Reference, Token};
+use super::history::History;
 use super::name::StreamName;
 use super::row::{ProducerState, StreamRow};
 use super::snapshot::BlobRow;
@@ -13,6 +14,9 @@ use super::versioned::{self, BadFormat};
 
 /// Version byte of a block.
 const VERSION: u8 = 1;
+
+/// Version byte of a block with rows of log format 6: the rows, then the indexes of the streams in JSON mode.
+const VERSION_HISTORY: u8 = 2;
 
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,12 +79,19 @@ pub enum ImageRow {
         /// Its row.
         row: Reference,
     },
+    /// The history of the group.
+    History(History),
 }
 
-/// Encodes a block of rows.
+/// Encodes a block of rows, in the oldest version that can hold them.
 #[must_use]
 pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
-    versioned::encode(VERSION, &rows)
+    let has_json_mode = |at: &usize| matches!(&rows[*at], ImageRow::Stream { row, .. } if row.json_mode);
+    let json_modes: Vec<usize> = (0..rows.len()).filter(has_json_mode).collect();
+    if json_modes.is_empty() && !rows.iter().any(|row| matches!(row, ImageRow::History(_))) {
+        return versioned::encode(VERSION, &rows);
+    }
+    versioned::encode(VERSION_HISTORY, &(rows, json_modes))
 }
 
 /// Decodes a block of rows.
@@ -88,5 +99,62 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
 /// # Errors
 /// When the block is damaged or of an unknown version.
 pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
-    versioned::decode("image block", VERSION, block)
+    let what = "image block";
+    if block.first() == Some(&VERSION) {
+        return versioned::decode(what, VERSION, block);
+    }
+    let (mut rows, json_modes): (Vec<ImageRow>, Vec<usize>) = versioned::decode(what, VERSION_HISTORY, block)?;
+    for at in json_modes {
+        let Some(ImageRow::Stream { row, .. }) = rows.get_mut(at) else {
+            let because = format!("row {at} is in JSON mode, but is not a stream");
+            return Err(BadFormat::Damaged { what, because });
+        };
+        row.json_mode = true;
+    }
+    Ok(rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HISTORY: ImageRow = ImageRow::History(History {
+        times_since_ms: 300,
+        restores: 2,
+    });
+
+    fn stream(json_mode: bool) -> ImageRow {
+        let row = StreamRow {
+            json_mode,
+            ..StreamRow::new(7, "application/ld+json".into(), 300)
+        };
+        let name = StreamName::from_parts("a", "b");
+        ImageRow::Stream { name, row }
+    }
+
+    #[test]
+    fn only_rows_of_log_format_6_need_the_second_version() {
+        for (rows, version) in [
+            (vec![stream(false)], 1),
+            (vec![HISTORY, stream(false)], 2),
+            (vec![stream(false), stream(true), stream(false)], 2),
+        ] {
+            let block = encode_rows(&rows);
+            assert_eq!((block[0], decode_rows(&block)), (version, Ok(rows)));
+        }
+    }
+
+    /// Golden: these bytes are in backups.
+    #[test]
+    fn the_history_keeps_its_format() {
+        assert_eq!(encode_rows(&[HISTORY]), [2, 1, 8, 0xac, 2, 2, 0]);
+    }
+
+    #[test]
+    fn a_json_mode_without_a_stream_is_rejected() {
+        for at in [0_usize, 1] {
+            let block = versioned::encode(VERSION_HISTORY, &(vec![HISTORY], vec![at]));
+            assert!(matches!(decode_rows(&block), Err(BadFormat::Damaged { .. })));
+        }
+    }
 }

@@ -125,6 +125,7 @@ mod tests {
             crc32c: 0,
             ends: true,
             cuts: vec![],
+            times: crate::keys::CommitTimes::default(),
         };
         (Offset(end), chunk)
     }

@@ -206,13 +206,7 @@ impl GroupRound<'_> {
     /// counted.
     async fn commit(&self, moved: Tiered) -> Result<bool, TieringError> {
         let doubtful = self.service.names.doubtful(self.group, self.term);
-        let command = Command {
-            now_ms: 0,
-            stream: Tiered::placeholder_stream(),
-            op: Op::Tiered(moved),
-            external_body: None,
-            body: Bytes::new(),
-        };
+        let command = Command::new(Tiered::placeholder_stream(), Op::Tiered(moved), Bytes::new());
         let deadline = Instant::now() + DEADLINE;
         match self.service.groups.propose(self.group, command, deadline).await {
             Ok(Outcome::Tiered { is_valid }) => {

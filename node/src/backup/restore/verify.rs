@@ -24,7 +24,7 @@ use crate::identity::UniqueId;
 use crate::ids::{GroupId, MemberId};
 use crate::objects::{Options, Store};
 use crate::peer::{PeerError, PeerErrorKind};
-use crate::replication::{Dependencies, Groups, Inventory, Observer, Settings, Transport};
+use crate::replication::{Dependencies, Groups, Inventory, NoCluster, Observer, Settings, Transport};
 use crate::stream::{LostRange, StreamName, StreamRow};
 
 /// Runs read at once.
@@ -252,6 +252,7 @@ async fn started(config: &Config, groups: u32, scratch: Scratch, store: Arc<Stor
         clock: scratch.clock,
         transport: Arc::new(NoPeers),
         observer: Arc::new(IgnoreChanges),
+        cluster: Arc::new(NoCluster),
     };
     Groups::start(settings, dependencies)
         .await

@@ -131,7 +131,7 @@ impl Peer {
 }
 
 impl Responses {
-    fn peers(&self) -> impl Iterator<Item = (&String, &Peer)> {
+    pub(super) fn peers(&self) -> impl Iterator<Item = (&String, &Peer)> {
         let asked = self.asked.iter().flatten();
         asked.filter_map(|(address, response)| Some((address, response.as_ref().ok()?)))
     }

@@ -3,6 +3,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `propose` | submits a command to the log, and waits for its outcome |
+//! | `start_history` | proposes the row that starts commit times and records the last restore |
 //! | `read_index` | confirms leadership before a linearizable read |
 //! | `requests`, `snapshots` | responds to the Raft messages of other nodes; receives Raft snapshots |
 //! | `members`, `status` | the voters and their progress; the status for operators |
@@ -14,6 +15,7 @@ mod read_index;
 mod requests;
 mod snapshots;
 pub(super) mod stalled;
+pub(super) mod start_history;
 pub(super) mod status;
 pub(super) mod timing;
 mod waiting_reads;
@@ -72,6 +74,15 @@ pub(crate) struct HistoryCheck {
     pub(crate) turn: tokio::sync::Mutex<()>,
 }
 
+/// Whether the group's [`History`](crate::stream::History) row is current.
+#[derive(Default)]
+struct HistoryStart {
+    /// Spares each write the lock of the state. The row stays current until the process exits.
+    is_done: AtomicBool,
+    /// Held while the row is proposed.
+    turn: tokio::sync::Mutex<()>,
+}
+
 /// One group.
 pub(crate) struct Group {
     pub(crate) number: GroupId,
@@ -101,6 +112,7 @@ pub(crate) struct Group {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) history: HistoryCheck,
+    history_start: HistoryStart,
     /// Entries that are left in the log when it is purged.
     pub(crate) keep_entries: u64,
     /// Dead bytes of the journal beyond which fewer are left.
@@ -179,6 +191,7 @@ impl Group {
             transport,
             snapshots: SnapshotReceiver::default(),
             history: HistoryCheck::default(),
+            history_start: HistoryStart::default(),
             keep_entries: raft_settings.keep_entries,
             keep_bytes: raft_settings.keep_bytes,
             purge_requested: AtomicU64::new(0),

@@ -63,7 +63,7 @@ impl Group {
                 answer(reply)
             }
             Message::SnapshotOffer => {
-                let (offer, _) = decode("offer", &payload)?;
+                let offer = wire::Offer::decode(&payload)?;
                 answer(self.receive_offer(offer).await)
             }
             other => Err(RequestError::NotRaft(other)),

@@ -92,12 +92,12 @@ impl Group {
         let added = match piece.content {
             PieceContent::Begin(_) => Err(damaged("snapshot", "duplicate first piece").into()),
             PieceContent::Rows => incoming.add_rows(&tail),
-            PieceContent::Bytes { runs } => {
+            PieceContent::Bytes { runs } | PieceContent::TimedBytes { runs } => {
                 incoming.size.missing = incoming.size.missing.saturating_sub(len);
                 self.snapshots.bytes.fetch_add(len, atomic::Ordering::Relaxed);
                 incoming.add_bytes(&runs, tail).await
             }
-            PieceContent::Cold { runs } => incoming.add_cold(runs),
+            PieceContent::Cold { runs } | PieceContent::TimedCold { runs } => incoming.add_cold(runs),
             PieceContent::Objects { lens } => {
                 incoming.add_objects(&lens);
                 Ok(())

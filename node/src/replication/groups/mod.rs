@@ -137,12 +137,28 @@ impl Groups {
     }
 
     /// Submits a command to the log of a group that this node leads, stamped with its time. Commands submitted after this has returned come
-    /// later in the log.
+    /// later in the log. If the group is due to start its history, that is committed first, until `deadline`.
     ///
     /// # Errors
     /// When the log did not take it; see [`ProposeError`].
-    pub(crate) async fn submit(&self, group: GroupId, command: Command) -> Result<Proposal, ProposeError> {
-        self.group(group).submit(command, self.shared.clock.now_ms()).await
+    pub(crate) async fn submit(
+        &self,
+        group: GroupId,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<Proposal, ProposeError> {
+        let (group, clock) = (self.group(group), &*self.shared.clock);
+        if group.needs_history_before(&command) {
+            // Boxed to keep the future small.
+            Box::pin(group.start_history(clock, deadline)).await?;
+        }
+        group.submit(command, clock.now_ms()).await
+    }
+
+    /// As [`GroupView::restores`], which is the same in all groups.
+    #[must_use]
+    pub fn restores(&self) -> u64 {
+        self.group(GroupId(0)).machine.cluster.restores()
     }
 
     /// The state of a group on this node, for reading.

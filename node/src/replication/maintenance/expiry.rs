@@ -66,13 +66,7 @@ async fn expire_due(group: &Group, clock: &dyn Clock) -> io::Result<()> {
 
 /// Proposes what is due in a stream. Returns whether there was an outcome.
 async fn expire(group: &Group, clock: &dyn Clock, stream: StreamName) -> bool {
-    let command = Command {
-        now_ms: 0,
-        stream,
-        op: Op::Expire,
-        external_body: None,
-        body: Bytes::new(),
-    };
+    let command = Command::new(stream, Op::Expire, Bytes::new());
     let deadline = Instant::now() + DEADLINE;
     match group.propose(command, clock.now_ms(), deadline).await {
         Ok(Outcome::Alive { .. } | Outcome::Refused(_)) => true,

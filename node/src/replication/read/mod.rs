@@ -3,12 +3,16 @@
 //! | file | what it does |
 //! |---|---|
 //! | `view` | rows and bytes of a group, as of the last entry applied |
+//! | `layout` | where appends end in a range, and which of its chunks are cold |
+//! | `times` | commit times of appends, and the history of the group |
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
 //! | `chunks` | verified bytes from the journal and the object store |
 //! | `error` | why bytes cannot be read |
 
 pub(super) mod chunks;
 pub(super) mod error;
+pub(super) mod layout;
 pub(super) mod pending;
 pub(super) mod tiers;
+mod times;
 pub(super) mod view;

@@ -24,7 +24,7 @@ use crate::replication::{
     },
     transport::runs::{ColdRun, Run},
 };
-use crate::stream::{ImageRow, ObjectId, Offset, decode_rows};
+use crate::stream::{BadFormat, ImageRow, LOG_FORMAT_HISTORY, ObjectId, Offset, decode_rows};
 
 /// A snapshot that is being received, or has been.
 pub(crate) struct IncomingSnapshot {
@@ -162,6 +162,13 @@ impl IncomingSnapshot {
                 }
                 ImageRow::Sealed { at } => batch.put(rows.sealed_key(), number::encode(at)),
                 ImageRow::Blob { blob, row } => batch.put(rows.blob_key(blob), row.encode()),
+                ImageRow::History(history) => {
+                    let (found, log_format) = (LOG_FORMAT_HISTORY, self.machine.limits.log_format);
+                    if found > log_format {
+                        return Err(BadFormat::HeldBack { found, log_format }.into());
+                    }
+                    batch.put(rows.history_key(), history.encode());
+                }
             }
         }
         self.machine.index.write(batch)
@@ -293,6 +300,7 @@ impl StateMachine {
             );
             let rows = self.rows_of(generation);
             let uploads = rows.uploads()?;
+            let history = rows.history()?;
             let backlog = Backlog::load(rows)?;
             let mut batch = Batch::default();
             let old = KeyRange::generation(group, state.generation);
@@ -311,6 +319,7 @@ impl StateMachine {
             state.position = incoming.position.clone();
             state.freed_next = next_index(state.position.applied);
             state.uploads = uploads;
+            state.history = history;
             state.row_cache.clear();
             state.has_garbage = false;
             state.swept.clear();

@@ -30,9 +30,9 @@ const RUNS_MAX: usize = 16 << 10;
 const OFFER_RUNS: usize = 2048;
 const OFFER_BYTES: usize = 16 << 20;
 
-/// Bytes that describe a run in the cold store, and each end of an append in it. There may be thousands of these.
+/// Bytes that describe a run in the cold store, and the end and commit time of each append in it. There may be thousands of these.
 const COLD_RUN_BYTES: usize = 64;
-const CUT_BYTES: usize = 5;
+const CUT_BYTES: usize = 8;
 
 /// The pieces that are still to be sent.
 pub(crate) struct Pieces {
@@ -127,13 +127,13 @@ impl Pieces {
         let hot = self.hot.take_bytes(RUNS_MAX, self.piece_bytes, size_if_missing).await?;
         if !hot.is_empty() {
             let (runs, tail) = load(&self.view.machine, hot).await?;
-            return Ok(Some((PieceContent::Bytes { runs }, tail)));
+            return Ok(Some((PieceContent::bytes(runs), tail)));
         }
         let description = |located: &LocatedChunk| Some(COLD_RUN_BYTES + CUT_BYTES * located.chunk.cuts.len());
         let cold = self.cold.take_bytes(ROWS_MAX, self.piece_bytes, description).await?;
         if !cold.is_empty() {
             let runs = cold.iter().filter_map(ColdRun::of).collect();
-            return Ok(Some((PieceContent::Cold { runs }, Vec::new())));
+            return Ok(Some((PieceContent::cold(runs), Vec::new())));
         }
         let lens = self.objects.take(ROWS_MAX).await?;
         Ok((!lens.is_empty()).then(|| (PieceContent::Objects { lens }, Vec::new())))

@@ -93,7 +93,7 @@ fn appends_in(located: &LocatedChunk, bytes: &Bytes) -> Vec<Run> {
         .iter()
         .map(|cut| (*cut, true))
         .chain([(chunk.len, chunk.ends)]);
-    let run = |(to, ends): (u32, bool)| {
+    let run = |((to, ends), time_ms): ((u32, bool), Option<u64>)| {
         let part = &bytes[from as usize..to as usize];
         from = to;
         Run {
@@ -102,9 +102,10 @@ fn appends_in(located: &LocatedChunk, bytes: &Bytes) -> Vec<Run> {
             len: part.len() as u32,
             crc32c: crc32c::crc32c(part),
             ends,
+            time_ms,
         }
     };
-    ends.map(run).collect()
+    ends.zip(chunk.part_times()).map(run).collect()
 }
 
 #[cfg(test)]
@@ -125,11 +126,13 @@ mod tests {
                 crc32c: 0,
                 ends: false,
                 cuts: vec![3, 4],
+                times: [None, Some(50), Some(70)].into_iter().collect(),
             },
         };
         let runs = appends_in(&located, &Bytes::from_static(b"abcdefghij"));
         let found: Vec<_> = runs.iter().map(|run| (run.end, run.len, run.ends)).collect();
         assert_eq!(found, [(103, 3, true), (104, 1, true), (110, 6, false)]);
+        assert!(runs.iter().map(|run| run.time_ms).eq([None, Some(50), Some(70)]));
         assert_eq!(runs[1].crc32c, crc32c::crc32c(b"d"));
     }
 }

@@ -138,7 +138,7 @@ impl PeerClient {
 
     /// Asks which of these runs the receiver has.
     async fn send_offer(self, offer: Offer) -> Result<OfferReply> {
-        let parts = wire::encode(&offer, Vec::new());
+        let parts = offer.encode();
         let (transport, group) = (&self.network.transport, self.network.group);
         match transport
             .request(self.target, Message::SnapshotOffer, group, parts, INSTALL_TIMEOUT)

@@ -18,7 +18,7 @@ use crate::replication::state_machine::{
     rows::{LocatedChunk, PAGE, each_row, next_key},
 };
 use crate::stream::{
-    BlobRow, BucketRow, ForkIntent, ImageRow, ObjectId, ProducerState, Reference, StreamName, StreamRow,
+    BlobRow, BucketRow, ForkIntent, History, ImageRow, ObjectId, ProducerState, Reference, StreamName, StreamRow,
 };
 
 /// The state of a group at one moment.
@@ -69,6 +69,7 @@ impl SnapshotView {
     /// All rows that don't follow from others, except for chunks and objects.
     pub(crate) fn rows(self: &Arc<Self>) -> Cursor<ImageRow> {
         let kinds = [
+            KeyRange::history,
             KeyRange::streams,
             KeyRange::all_producers,
             KeyRange::buckets,
@@ -267,6 +268,7 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<ImageRow> {
             token,
             row: Reference::decode(value)?,
         },
+        Key::History { .. } => ImageRow::History(History::decode(value)?),
         other => return Err(io::Error::other(format!("unexpected key {other:?} in a Raft snapshot"))),
     })
 }

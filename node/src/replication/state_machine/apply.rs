@@ -15,7 +15,7 @@ use crate::replication::{
     log::codec::next_index,
 };
 use crate::stream::{
-    BlobChange, Command, EVICTED_PRODUCERS, ForkOp, LogPosition, Op, Outcome, PIECE_BYTES, PRODUCERS_MAX,
+    BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LogPosition, Op, Outcome, PIECE_BYTES, PRODUCERS_MAX,
     ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow, Transition, apply,
 };
 
@@ -82,6 +82,13 @@ impl StateMachine {
         }
         for (stream, ChangedStream { row, .. }) in changed {
             self.observer.changed(self.group, &stream, row.as_deref());
+            // An incarnation is the index of the entry that created the stream.
+            if row
+                .zip(entries.first())
+                .is_some_and(|(row, first)| row.incarnation >= first.log_id.index)
+            {
+                self.observer.created(&stream);
+            }
         }
         Ok(results)
     }
@@ -120,6 +127,13 @@ impl StateMachine {
                 apply_tiered(state, changes, tiered)?;
             }
             return Ok(Outcome::Tiered { is_valid });
+        }
+        if let Op::StartHistory { restores } = command.op {
+            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
+            let history = History::started(state.history, state.position.last_now_ms, restores);
+            changes.batch.put(changes.rows.history_key(), history.encode());
+            state.history = Some(history);
+            return Ok(Outcome::Tiered { is_valid: true });
         }
         let row = match changes.streams.get(&command.stream) {
             Some(changed) => changed.row.clone(),
@@ -175,6 +189,10 @@ impl StateMachine {
             sealed,
             blob: command.blob().and_then(|blob| state.uploads.get(&blob)),
             uploads: state.uploads.len(),
+            // No command checks a token before the row exists. Until then this only enters the token of the response.
+            restores: state
+                .history
+                .map_or_else(|| self.cluster.restores(), |history| history.restores),
         };
         Ok(apply(read, command, log_position))
     }
@@ -245,10 +263,11 @@ impl StateMachine {
         stored: &StoredBody,
         command: &Command,
     ) -> io::Result<()> {
+        let time_ms = state.history.map(|_| state.position.last_now_ms);
         if let Some(external_body) = &command.external_body {
             let object = external_body.object;
             let placed = |(offset, len, crc32c)| (Location::Cold(ObjectLocation { object, offset }), len, crc32c);
-            changes.put_chunks(stored, external_body.pieces().map(placed));
+            changes.put_chunks(stored, time_ms, external_body.pieces().map(placed));
             state.tiers.refer(object, stored.len, stored.len);
             state.tiers.put_objects(&mut changes.batch, changes.rows, [object]);
             return Ok(());
@@ -273,7 +292,7 @@ impl StateMachine {
             (location, piece.len() as u32, crc32c::crc32c(piece))
         };
         let pieces = (0_u64..).step_by(PIECE_BYTES).zip(command.body.chunks(PIECE_BYTES));
-        changes.put_chunks(stored, pieces.map(placed));
+        changes.put_chunks(stored, time_ms, pieces.map(placed));
         state.add_live(at.segment, stored.len);
         if changes.segments.last() != Some(&at.segment) {
             changes.segments.push(at.segment);

@@ -11,7 +11,7 @@ use storage::index::Batch;
 
 use super::rows::{PAGE, Rows};
 use super::tier_accounting::TierAccounting;
-use crate::keys::{Chunk, KeyRange, Location, number};
+use crate::keys::{Chunk, CommitTimes, KeyRange, Location, number};
 use crate::stream::{
     BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
 };
@@ -129,7 +129,12 @@ impl<'a> Changes<'a> {
     }
 
     /// Puts the rows of the pieces of a body: the place, length and checksum of each.
-    pub(super) fn put_chunks(&mut self, body: &StoredBody, pieces: impl Iterator<Item = (Location, u32, u32)>) {
+    pub(super) fn put_chunks(
+        &mut self,
+        body: &StoredBody,
+        time_ms: Option<u64>,
+        pieces: impl Iterator<Item = (Location, u32, u32)>,
+    ) {
         let mut end = body.offset.0;
         for (location, len, crc32c) in pieces {
             end += u64::from(len);
@@ -139,6 +144,7 @@ impl<'a> Changes<'a> {
                 crc32c,
                 ends: end == body.offset.0 + body.len,
                 cuts: Vec::new(),
+                times: CommitTimes::single(time_ms),
             };
             let key = self.rows.chunk_key(body.incarnation, Offset(end));
             self.batch.put(key, chunk.encode());

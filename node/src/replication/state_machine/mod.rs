@@ -45,11 +45,12 @@ use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location, number};
 use crate::objects::Store;
 use crate::replication::{
+    cluster_info::{ClusterInfo, NoCluster},
     log::{GroupLog, codec::next_index},
     observer::Observer,
     tail_cache::TailCache,
 };
-use crate::stream::{BlobRow, ObjectId, Offset, StreamName, StreamRow};
+use crate::stream::{BlobRow, History, ObjectId, Offset, StreamName, StreamRow};
 use backlog::Backlog;
 use digests::{DigestPoint, Digests};
 use idle_producers::IdleProducers;
@@ -68,6 +69,7 @@ pub(crate) struct StateMachine {
     pub(crate) log: GroupLog,
     pub(crate) tail: Arc<TailCache>,
     pub(crate) observer: Arc<dyn Observer>,
+    pub(crate) cluster: Arc<dyn ClusterInfo>,
     /// Notified after every batch.
     pub(crate) applied_more: Notify,
     /// Notified when there is much to flush, or garbage.
@@ -76,7 +78,7 @@ pub(crate) struct StateMachine {
     applied_next: AtomicU64,
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
-    limits: Limits,
+    pub(crate) limits: Limits,
     state: Mutex<GroupState>,
     pub(crate) retention: LogRetention,
     digests: Mutex<Digests>,
@@ -137,6 +139,8 @@ pub(crate) struct GroupState {
     pub(crate) freed_next: u64,
     /// The blobs that are being uploaded.
     pub(crate) uploads: BTreeMap<u64, BlobRow>,
+    /// Appends get a commit time once this is set.
+    pub(crate) history: Option<History>,
     /// Segments that snapshots and compaction need, and how many of them.
     pub(crate) pins: BTreeMap<u64, usize>,
     /// Whether there may be chunks to delete.
@@ -200,6 +204,7 @@ impl StateMachine {
             live,
             hot_bytes: hot_bytes.clone(),
             uploads,
+            history: rows.history()?,
             pins: BTreeMap::new(),
             has_garbage: true,
             swept: BTreeMap::new(),
@@ -216,6 +221,7 @@ impl StateMachine {
             log,
             tail,
             observer,
+            cluster: Arc::new(NoCluster),
             applied_more: Notify::new(),
             maintenance_due,
             applied_next,
@@ -225,6 +231,11 @@ impl StateMachine {
             retention: LogRetention::new(limits.hold_bytes),
             digests: Mutex::default(),
         })
+    }
+
+    /// Makes it a replica in this cluster.
+    pub(crate) fn in_cluster(self, cluster: Arc<dyn ClusterInfo>) -> Self {
+        Self { cluster, ..self }
     }
 
     /// Whether a group has bytes in a cold store.

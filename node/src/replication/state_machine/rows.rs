@@ -8,7 +8,7 @@ use storage::index::{Batch, Index, Page};
 
 use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, number};
-use crate::stream::{BadFormat, BlobRow, BucketRow, ObjectId, Offset, StreamName, Token};
+use crate::stream::{BadFormat, BlobRow, BucketRow, History, ObjectId, Offset, StreamName, Token};
 
 /// Rows that are scanned or deleted at once.
 pub(crate) const PAGE: usize = 1024;
@@ -58,6 +58,7 @@ impl<'a> Rows<'a> {
         bucket_count_key: BucketCount(name: &str);
         buckets_key: Buckets();
         sealed_key: Sealed();
+        history_key: History();
     }
 
     pub(crate) fn stream_key(self, name: &StreamName) -> Bytes {
@@ -96,6 +97,11 @@ impl<'a> Rows<'a> {
     /// The seal of the group.
     pub(crate) fn sealed(self) -> io::Result<u64> {
         self.get_number(&self.sealed_key())
+    }
+
+    /// The history of the group, if it has started.
+    pub(crate) fn history(self) -> io::Result<Option<History>> {
+        self.get(&self.history_key(), History::decode)
     }
 
     /// Puts the row of a bucket, and the one that finds its deletion.

@@ -50,6 +50,7 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
             crc32c: run.crc32c,
             ends: last.ends,
             cuts,
+            times: part_times(&replaced).collect(),
         };
         let was_hot = matches!(first.location, Location::Journal(_));
         let key = rows.chunk_key(run.incarnation, run.end());
@@ -71,6 +72,16 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
     state.tiers.put_objects(batch, rows, objects);
     Ok(())
 }
+
+/// The commit time of each part of the chunk that these are joined to.
+fn part_times(chunks: &[(Offset, Chunk)]) -> impl Iterator<Item = Option<u64>> {
+    chunks.iter().enumerate().flat_map(move |(at, (_, chunk))| {
+        // An append that continues in the next chunk is counted there.
+        let continues = !chunk.ends && at + 1 < chunks.len();
+        chunk.part_times().take(chunk.cuts.len() + usize::from(!continues))
+    })
+}
+
 /// The chunks that a run was made of, as far as they are there, with their ends.
 fn replaced_chunks(rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, Chunk)>> {
     let range = KeyRange {
@@ -106,7 +117,7 @@ pub(crate) fn find_next_hot(
         if matches!(chunk.location, Location::Journal(_)) {
             let row = HotRow {
                 from: Offset(end.0.saturating_sub(chunk.len.into())),
-                // The time of each chunk is not stored. It is no older than this, so it moves at most one age too late.
+                // Not every chunk has a commit time. It is no newer than this, so it moves at most one age too late.
                 since_ms: state.position.last_now_ms,
             };
             state.tiers.set_hot(batch, rows, incarnation, row);

@@ -44,15 +44,13 @@ fn a_ttl_renewal_does_not_notify_the_observer() {
         assert_eq!(notified(), 1);
         let row = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap();
         for later in 1..=20 {
-            let renew = Command {
-                now_ms: 0,
-                stream: name("a"),
-                op: Op::RenewTtl(RenewTtl {
+            let renew = Command::new(
+                name("a"),
+                Op::RenewTtl(RenewTtl {
                     incarnation: row.incarnation,
                 }),
-                external_body: None,
-                body: Bytes::new(),
-            };
+                Bytes::new(),
+            );
             // The time advances, so that each renewal is a newer one.
             let noted = groups
                 .group(GroupId(0))

@@ -73,6 +73,7 @@ fn a_corrupt_piece_restarts_the_transfer_of_a_raft_snapshot() {
                 len: 4,
                 crc32c: crc32c::crc32c(b"data"),
                 ends: true,
+                time_ms: None,
             }],
         };
         let table: [(_, &[u8], _); 3] = [

@@ -1,6 +1,7 @@
 //! Groups on one node, and on three, in one process, with a transport that can be partitioned and an index that can lose unflushed batches.
 
 mod batches;
+mod commit_times;
 mod compaction;
 mod data_loss;
 mod expiry;
@@ -15,7 +16,7 @@ mod votes;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -123,16 +124,34 @@ impl Observer for RecordingObserver {
     fn replaced(&self, _: GroupId) {}
 }
 
-struct FixedClock;
-impl Clock for FixedClock {
+/// The clock and the cluster of all nodes. They change only when a test says so.
+#[derive(Default)]
+pub(super) struct TestWorld {
+    pub(super) elapsed_ms: AtomicU64,
+    pub(super) log_format: AtomicU8,
+    pub(super) restores: AtomicU64,
+}
+
+impl Clock for TestWorld {
     fn now_ms(&self) -> u64 {
-        1_000
+        1_000 + self.elapsed_ms.load(Ordering::Relaxed)
+    }
+}
+
+impl ClusterInfo for TestWorld {
+    fn log_format(&self) -> u8 {
+        self.log_format.load(Ordering::Relaxed)
+    }
+
+    fn restores(&self) -> u64 {
+        self.restores.load(Ordering::Relaxed)
     }
 }
 
 /// A network between nodes. Calls go directly to the groups of the other node.
 #[derive(Default)]
 pub(super) struct TestNetwork {
+    pub(super) world: Arc<TestWorld>,
     nodes: Mutex<BTreeMap<MemberId, Groups>>,
     cut: Mutex<Vec<MemberId>>,
     slow_snapshots: AtomicBool,
@@ -309,7 +328,8 @@ impl Node {
             former_cold: None,
             disk,
             index,
-            clock: Arc::new(FixedClock),
+            clock: self.network.world.clone(),
+            cluster: self.network.world.clone(),
             transport,
             observer: self.observer.clone(),
         };
@@ -346,13 +366,7 @@ pub(super) fn name(text: &str) -> StreamName {
 }
 
 fn command(stream: &str, op: Op, body: &[u8]) -> Command {
-    Command {
-        now_ms: 0,
-        stream: name(stream),
-        op,
-        external_body: None,
-        body: Bytes::copy_from_slice(body),
-    }
+    Command::new(name(stream), op, Bytes::copy_from_slice(body))
 }
 
 pub(super) fn create(stream: &str, body: &[u8]) -> Command {

@@ -33,7 +33,7 @@ const EVERYTHING: TieringLimits = TieringLimits {
     max_wait_ms: 0,
 };
 
-fn store() -> Arc<Store> {
+pub(super) fn store() -> Arc<Store> {
     store_in(Arc::new(MemoryColdStore::new()), Duration::from_secs(1))
 }
 
@@ -51,7 +51,7 @@ fn store_in(backend: Arc<dyn ColdStore>, patience: Duration) -> Arc<Store> {
 }
 
 /// Moves all bytes of group 0 into one object, by commands of two runs each.
-async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Result<Outcome, ProposeError>> {
+pub(super) async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -> Vec<Result<Outcome, ProposeError>> {
     let view = groups.view(GroupId(0));
     let mut filling = ObjectBuilder::default();
     for incarnation in view.streams_to_tier(u64::MAX, EVERYTHING, 100).unwrap() {
@@ -89,7 +89,7 @@ async fn create_a_and_b(groups: &Groups) {
     }
 }
 
-fn term(groups: &Groups) -> u64 {
+pub(super) fn term(groups: &Groups) -> u64 {
     groups.leading_term(GroupId(0)).expect("it leads")
 }
 

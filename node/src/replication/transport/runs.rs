@@ -1,9 +1,10 @@
 //! Runs of bytes in a snapshot, as they are described between nodes and in backups.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use storage::journal::Position;
 
-use crate::keys::{Chunk, Location, ObjectLocation};
+use crate::keys::{Chunk, CommitTimes, Location, ObjectLocation};
 use crate::replication::state_machine::rows::LocatedChunk;
 
 /// A run of bytes that the sender has in its journal.
@@ -14,6 +15,9 @@ pub(crate) struct Run {
     pub(crate) len: u32,
     pub(crate) crc32c: u32,
     pub(crate) ends: bool,
+    /// Sent only in the forms of log format 6: see [`with_times`].
+    #[serde(skip)]
+    pub(crate) time_ms: Option<u64>,
 }
 
 impl Run {
@@ -24,6 +28,7 @@ impl Run {
             len: located.chunk.len,
             crc32c: located.chunk.crc32c,
             ends: located.chunk.ends,
+            time_ms: located.chunk.part_times().next().flatten(),
         }
     }
 
@@ -35,6 +40,7 @@ impl Run {
             crc32c: self.crc32c,
             ends: self.ends,
             cuts: Vec::new(),
+            times: CommitTimes::single(self.time_ms),
         }
     }
 }
@@ -49,6 +55,9 @@ pub(crate) struct ColdRun {
     crc32c: u32,
     ends: bool,
     cuts: Vec<u32>,
+    /// As [`Run::time_ms`].
+    #[serde(skip)]
+    pub(crate) times: CommitTimes,
 }
 
 impl ColdRun {
@@ -66,6 +75,7 @@ impl ColdRun {
             crc32c: chunk.crc32c,
             ends: chunk.ends,
             cuts: chunk.cuts.clone(),
+            times: chunk.times.clone(),
         })
     }
 
@@ -76,6 +86,61 @@ impl ColdRun {
             crc32c: self.crc32c,
             ends: self.ends,
             cuts: self.cuts,
+            times: self.times,
         }
+    }
+}
+
+/// A run whose commit times are not part of its own encoding, which is older than they are.
+pub(super) trait Timed: Serialize + DeserializeOwned {
+    type Times: Serialize + DeserializeOwned;
+
+    fn times(&self) -> &Self::Times;
+
+    fn with_times(self, times: Self::Times) -> Self;
+}
+
+impl Timed for Run {
+    type Times = Option<u64>;
+
+    fn times(&self) -> &Self::Times {
+        &self.time_ms
+    }
+
+    fn with_times(self, time_ms: Self::Times) -> Self {
+        Self { time_ms, ..self }
+    }
+}
+
+impl Timed for ColdRun {
+    type Times = CommitTimes;
+
+    fn times(&self) -> &Self::Times {
+        &self.times
+    }
+
+    fn with_times(self, times: Self::Times) -> Self {
+        Self { times, ..self }
+    }
+}
+
+/// For `#[serde(with)]`: runs, each followed by its commit times.
+pub(super) mod with_times {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::Timed;
+
+    pub(in crate::replication::transport) fn serialize<R: Timed, S: Serializer>(
+        runs: &[R],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(runs.iter().map(|run| (run, run.times())))
+    }
+
+    pub(in crate::replication::transport) fn deserialize<'de, R: Timed, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<R>, D::Error> {
+        let runs = Vec::<(R, R::Times)>::deserialize(deserializer)?;
+        Ok(runs.into_iter().map(|(run, times)| run.with_times(times)).collect())
     }
 }

@@ -74,6 +74,7 @@ pub(crate) fn command(now_ms: u64, op: Op, body: &'static [u8]) -> Command {
         now_ms,
         stream: StreamName::flat("log").unwrap(),
         op,
+        options: crate::stream::WriteOptions::default(),
         external_body: None,
         body: Bytes::from_static(body),
     }
