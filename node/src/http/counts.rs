@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 use net::rt::Mutex;
 
-use super::body::Budget;
+use super::{body::Budget, routes::FOLLOW_PATH};
 use crate::admin::exposition::{self, Metric, Samples, metric_table};
 
 const METRICS: &[Metric<Counts>] = metric_table! {
@@ -24,7 +24,7 @@ const METRICS: &[Metric<Counts>] = metric_table! {
 };
 
 /// Methods with a label of their own.
-const METHODS: [&str; 7] = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS", "other"];
+const METHODS: [&str; 8] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS", "other"];
 
 /// Statuses from 100 to 599, each with its own count; the server makes no others.
 const STATUSES: usize = 500;
@@ -66,7 +66,7 @@ impl Counts {
     }
 
     /// Counts an answer whose head was ready this long after the request's head; its body may still be on its way.
-    pub(super) fn answered(&self, method: &Method, query: Option<&str>, status: StatusCode, after: Duration) {
+    pub(super) fn answered(&self, method: &Method, uri: &Uri, status: StatusCode, after: Duration) {
         let last = METHODS.len() - 1;
         let method_at = METHODS.iter().position(|name| name == &method.as_str()).unwrap_or(last);
         let status_at = usize::from(status.as_u16()).saturating_sub(100).min(STATUSES - 1);
@@ -74,8 +74,8 @@ impl Counts {
 
         let is_live = |query: &str| query.split('&').any(|pair| pair.starts_with("live="));
         let times = match *method {
-            Method::PUT | Method::POST | Method::DELETE => &self.writes,
-            _ if query.is_some_and(is_live) => &self.live_reads,
+            Method::PUT | Method::POST | Method::PATCH | Method::DELETE => &self.writes,
+            _ if uri.query().is_some_and(is_live) || uri.path() == FOLLOW_PATH => &self.live_reads,
             _ => &self.reads,
         };
         let us = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
@@ -147,15 +147,17 @@ mod tests {
     #[test]
     fn answers_are_counted_by_method_status_and_class() {
         let counts = Counts::new(Budget::new(0));
-        let answered = |method: Method, query, status: u16, us| {
+        let answered = |method: Method, target, status: u16, us| {
             let status = StatusCode::from_u16(status).expect("a status");
-            counts.answered(&method, query, status, Duration::from_micros(us));
+            counts.answered(&method, &Uri::from_static(target), status, Duration::from_micros(us));
         };
-        answered(Method::POST, None, 204, 250);
-        answered(Method::POST, None, 204, 251);
-        answered(Method::GET, Some("offset=-1"), 200, 20_000_000);
-        answered(Method::GET, Some("offset=-1&live=sse"), 200, 100);
-        answered(Method::from_bytes(b"BREW").expect("a method"), None, 405, 1);
+        answered(Method::POST, "/a", 204, 250);
+        answered(Method::POST, "/a", 204, 251);
+        answered(Method::PATCH, "/a", 204, 0);
+        answered(Method::GET, "/v1/follow?stream=a", 400, 100);
+        answered(Method::GET, "/a?offset=-1", 200, 20_000_000);
+        answered(Method::GET, "/a?offset=-1&live=sse", 200, 100);
+        answered(Method::from_bytes(b"BREW").expect("a method"), "/a", 405, 1);
         counts.rejected(StatusCode::SERVICE_UNAVAILABLE, "no_leader");
         counts.rejected(StatusCode::INSUFFICIENT_STORAGE, "disk_full");
         counts.rejected(StatusCode::INSUFFICIENT_STORAGE, "disk_full");
@@ -165,12 +167,13 @@ mod tests {
         for line in [
             "holdfast_http_requests_total{method=\"POST\",status=\"204\"} 2",
             "holdfast_http_requests_total{method=\"GET\",status=\"200\"} 2",
+            "holdfast_http_requests_total{method=\"PATCH\",status=\"204\"} 1",
             "holdfast_http_requests_total{method=\"other\",status=\"405\"} 1",
-            "holdfast_http_first_byte_seconds_bucket{errand=\"write\",le=\"0.00025\"} 1",
-            "holdfast_http_first_byte_seconds_bucket{errand=\"write\",le=\"0.0005\"} 2",
+            "holdfast_http_first_byte_seconds_bucket{errand=\"write\",le=\"0.00025\"} 2",
+            "holdfast_http_first_byte_seconds_bucket{errand=\"write\",le=\"0.0005\"} 3",
             "holdfast_http_first_byte_seconds_bucket{errand=\"read\",le=\"10\"} 1",
             "holdfast_http_first_byte_seconds_bucket{errand=\"read\",le=\"+Inf\"} 2",
-            "holdfast_http_first_byte_seconds_count{errand=\"live\"} 1",
+            "holdfast_http_first_byte_seconds_count{errand=\"live\"} 2",
             "holdfast_http_first_byte_seconds_sum{errand=\"write\"} 0.000501",
             "holdfast_http_rejections_total{reason=\"no_leader\"} 1",
             "holdfast_http_rejections_total{reason=\"disk_full\"} 2",

@@ -4,6 +4,7 @@
 //! unknown query parameters are ignored, as the protocol requires.
 
 mod buckets;
+mod follow;
 mod forks;
 mod listing;
 mod read;
@@ -13,9 +14,11 @@ mod write;
 use http::{Method, Uri, header, request::Parts};
 
 pub(super) use buckets::{BucketRequest, not_a_stream};
-pub(super) use read::{HeadRequest, LiveOptions, Mode, ReadRequest};
+pub(super) use follow::{FollowRequest, too_many_streams};
+pub(super) use forks::source_incarnation;
+pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
-pub(super) use write::{no_messages, sequence, typed};
+pub(super) use write::{RetentionRequest, asks_for_json, implied_create, json_mode, no_messages, sequence, typed};
 
 use super::{
     console::ConsoleFile,
@@ -24,7 +27,8 @@ use super::{
     routes::{AdminEndpoint, ClusterPath, Route, route, stream_at, stream_in},
 };
 use crate::{
-    service::listing::Listing,
+    config::Config,
+    service::{follow::Selection, listing::Listing},
     stream::{Append, Create, Delete, ForkRequest, StreamName},
 };
 use listing::listing;
@@ -40,9 +44,11 @@ pub(super) enum ApiRequest {
     Console(ConsoleFile),
     /// GET or HEAD of the list of buckets.
     ListBuckets(Listing),
+    /// GET or HEAD of the permissions of the request's token.
+    Permissions,
     /// GET, HEAD or POST of a path that concerns the whole cluster.
     Cluster(ClusterPath),
-    /// PUT, GET, HEAD or DELETE of a bucket.
+    /// PUT, GET, HEAD, PATCH or DELETE of a bucket.
     Bucket(String, BucketRequest),
     /// GET or HEAD of the list of a bucket's streams.
     List(String, Listing),
@@ -52,29 +58,52 @@ pub(super) enum ApiRequest {
     Fork(StreamName, ForkRequest),
     /// POST.
     Append(StreamName, Append),
+    /// POST with `Stream-Create: true`.
+    AppendOrCreate(StreamName, Append),
+    /// PATCH.
+    SetRetention(StreamName, RetentionRequest),
     /// DELETE.
     Delete(StreamName, Delete),
     /// GET.
     Read(StreamName, ReadRequest),
     /// HEAD.
     Head(StreamName, HeadRequest),
-    /// Anything about its snapshots.
-    Snapshots(StreamName, SnapshotRequest),
+    /// Anything about its snapshots, with the incarnation that the client expects.
+    Snapshots(StreamName, SnapshotRequest, Expected),
+    /// GET of many streams as one event stream.
+    Follow(Box<FollowRequest>),
 }
 
 impl ApiRequest {
-    /// The bucket that it concerns.
+    /// The bucket of a request about one bucket or one stream.
     pub(super) fn bucket(&self) -> Option<&str> {
         match self {
-            Self::Preflight | Self::Console(_) | Self::Admin(_) | Self::Cluster(_) | Self::ListBuckets(_) => None,
             Self::Bucket(bucket, _) | Self::List(bucket, _) => Some(bucket),
+            _ => self.stream().map(StreamName::bucket),
+        }
+    }
+
+    /// The stream of a request about one stream.
+    pub(super) fn stream(&self) -> Option<&StreamName> {
+        match self {
+            Self::Preflight
+            | Self::Console(_)
+            | Self::Admin(_)
+            | Self::Permissions
+            | Self::Cluster(_)
+            | Self::ListBuckets(_)
+            | Self::Bucket(..)
+            | Self::List(..)
+            | Self::Follow(_) => None,
             Self::Create(stream, _)
             | Self::Fork(stream, _)
             | Self::Append(stream, _)
+            | Self::AppendOrCreate(stream, _)
+            | Self::SetRetention(stream, _)
             | Self::Delete(stream, _)
             | Self::Read(stream, _)
             | Self::Head(stream, _)
-            | Self::Snapshots(stream, _) => Some(stream.bucket()),
+            | Self::Snapshots(stream, ..) => Some(stream),
         }
     }
 
@@ -83,6 +112,16 @@ impl ApiRequest {
         match self {
             Self::Read(stream, read) if read.live.is_some() => Some(stream),
             _ => None,
+        }
+    }
+
+    /// The streams that a live read or a follower keeps reading.
+    pub(super) fn live_selection(&self) -> Option<Selection> {
+        match self {
+            Self::Follow(follow) => Some(follow.query.selection.clone()),
+            _ => self
+                .live_stream()
+                .map(|stream| Selection::Streams([stream.clone()].into())),
         }
     }
 
@@ -102,7 +141,9 @@ impl ApiRequest {
                 SnapshotRequest::Newest { local }
                 | SnapshotRequest::Fetch { local, .. }
                 | SnapshotRequest::Bootstrap { local },
+                _,
             ) => *local = true,
+            Self::Follow(follow) => follow.query.local = true,
             _ => {}
         }
     }
@@ -117,7 +158,7 @@ impl ApiRequest {
 }
 
 /// Parses the head of a request.
-pub(super) fn parse(head: &Parts) -> Result<ApiRequest, ApiError> {
+pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiError> {
     let Parts {
         method, uri, headers, ..
     } = head;
@@ -128,8 +169,16 @@ pub(super) fn parse(head: &Parts) -> Result<ApiRequest, ApiError> {
         Route::Stream(path) => stream_at(&path)?,
         Route::InBucket(bucket, name) => stream_in(bucket, &name)?,
         Route::SubResource(bucket, name, resource) => {
-            let request = snapshots::request(head, resource)?;
-            return Ok(ApiRequest::Snapshots(stream_in(bucket, &name)?, request));
+            let (request, expected) = snapshots::request(head, resource)?;
+            return Ok(ApiRequest::Snapshots(stream_in(bucket, &name)?, request, expected));
+        }
+        Route::Resource(resource, path) => {
+            let (request, expected) = snapshots::request_with_query(head, resource)?;
+            return Ok(ApiRequest::Snapshots(stream_at(&path)?, request, expected));
+        }
+        Route::Follow => {
+            let request = follow::request(head, config.http.follow_streams as usize)?;
+            return Ok(ApiRequest::Follow(Box::new(request)));
         }
         Route::Bucket(bucket) => {
             let request = BucketRequest::parse(&bucket, method, uri, headers)?;
@@ -145,21 +194,24 @@ pub(super) fn parse(head: &Parts) -> Result<ApiRequest, ApiError> {
             path.check(method)?;
             return Ok(ApiRequest::Cluster(path));
         }
-        Route::Admin(_) => return Err(not_allowed("GET, HEAD, OPTIONS")),
+        Route::Permissions if method == Method::GET || method == Method::HEAD => return Ok(ApiRequest::Permissions),
+        Route::Admin(_) | Route::Permissions => return Err(not_allowed("GET, HEAD, OPTIONS")),
     };
-    if matches!(*method, Method::PUT | Method::POST | Method::DELETE) {
+    if matches!(*method, Method::PUT | Method::POST | Method::PATCH | Method::DELETE) {
         // Evaluated when the stream is known; an invalid one is refused before the body arrives.
         condition(headers, &header::IF_NONE_MATCH)?;
     }
     Ok(match *method {
         Method::GET => ApiRequest::Read(stream, read::read(uri, headers)?),
         Method::HEAD => ApiRequest::Head(stream, read::head(uri, headers)?),
+        Method::POST if write::creates_missing(headers)? => ApiRequest::AppendOrCreate(stream, write::append(headers)?),
         Method::POST => ApiRequest::Append(stream, write::append(headers)?),
+        Method::PATCH => ApiRequest::SetRetention(stream, write::retention(headers)?),
         Method::PUT => match forks::request(headers)? {
             Some(request) => ApiRequest::Fork(stream, request),
             None => ApiRequest::Create(stream, write::create(headers)?),
         },
         Method::DELETE => ApiRequest::Delete(stream, write::delete(headers)?),
-        _ => return Err(not_allowed("GET, HEAD, PUT, POST, DELETE, OPTIONS")),
+        _ => return Err(not_allowed("GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS")),
     })
 }

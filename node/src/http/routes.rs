@@ -1,7 +1,8 @@
 //! Routes: what a path names.
 //!
 //! Streams have two forms of paths: `/v1/stream/{path}`, where the path may hold slashes, and `/{bucket}/{stream}`, where each
-//! is one segment and further segments name a resource of the stream.
+//! is one segment and further segments name a resource of the stream. The resources of a stream with any name are at
+//! `/v1/{resource}/{path}`: a suffix would be part of the name.
 
 mod cluster;
 
@@ -23,6 +24,10 @@ use crate::stream::{BadName, StreamName};
 pub(super) enum Route<'a> {
     /// `/v1/stream/{path}`, the path percent-decoded and not yet checked as a name.
     Stream(Cow<'a, str>),
+    /// `/v1/snapshot/{path}`, `/v1/retention/{path}` or `/v1/bootstrap/{path}`, the path as above.
+    Resource(Resource, Cow<'a, str>),
+    /// `/v1/follow`
+    Follow,
     /// `/{bucket}`, percent-decoded: any name that a path may begin with.
     Bucket(Cow<'a, str>),
     /// `/{bucket}/streams`, the same.
@@ -35,6 +40,8 @@ pub(super) enum Route<'a> {
     Console(ConsoleFile),
     /// `/cluster/buckets`
     Buckets,
+    /// `/cluster/permissions`
+    Permissions,
     /// A path of the node itself.
     Admin(AdminEndpoint),
     /// A path of the whole cluster.
@@ -62,6 +69,20 @@ pub(super) enum AdminEndpoint {
     OpenApi,
 }
 
+/// A resource of a stream with any name. Its offset is a query parameter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Resource {
+    Snapshot,
+    Retention,
+    Bootstrap,
+}
+
+const RESOURCES: [(&str, Resource); 3] = [
+    ("/v1/snapshot/", Resource::Snapshot),
+    ("/v1/retention/", Resource::Retention),
+    ("/v1/bootstrap/", Resource::Bootstrap),
+];
+
 /// A resource of a stream in a bucket. (On the route `/v1/stream/{path}` the same segments are part of a stream's name.)
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SubResource<'a> {
@@ -88,6 +109,8 @@ impl<'a> SubResource<'a> {
     }
 }
 
+pub(super) const FOLLOW_PATH: &str = "/v1/follow";
+
 /// First segments of other routes, which no bucket may be named after.
 const RESERVED: [&str; 7] = ["__ds", "cluster", "healthz", "metrics", "readyz", "streams", "v1"];
 
@@ -106,10 +129,16 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
         }
         return Ok(Route::Stream(decoded(rest)?));
     }
+    for (prefix, resource) in RESOURCES {
+        if let Some(rest) = path.strip_prefix(prefix) {
+            return Ok(Route::Resource(resource, decoded(rest)?));
+        }
+    }
     if let Some(file) = ConsoleFile::at(path) {
         return Ok(Route::Console(file));
     }
     match path {
+        FOLLOW_PATH => Ok(Route::Follow),
         "/healthz" => Ok(Route::Admin(AdminEndpoint::Health)),
         "/readyz" | "/readyz/local" => Ok(Route::Admin(AdminEndpoint::ReadyLocal)),
         "/readyz/cluster" => Ok(Route::Admin(AdminEndpoint::ReadyCluster)),
@@ -117,6 +146,7 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
         "/cluster/status" => Ok(Route::Admin(AdminEndpoint::Status)),
         "/cluster/hot-cold-stats" => Ok(Route::Admin(AdminEndpoint::TierSizes)),
         "/cluster/buckets" => Ok(Route::Buckets),
+        "/cluster/permissions" => Ok(Route::Permissions),
         "/metrics" => Ok(Route::Admin(AdminEndpoint::Metrics)),
         "/openapi.json" => Ok(Route::Admin(AdminEndpoint::OpenApi)),
         _ => match path.strip_prefix("/cluster/").and_then(ClusterPath::parse) {
@@ -230,8 +260,17 @@ mod tests {
     fn each_path_has_its_route() {
         let stream = |name: &str| Some(Route::Stream(name.to_owned().into()));
         let sub_resource = |bucket, sub_resource| Some(Route::SubResource(bucket, "stream".into(), sub_resource));
+        let resource = |resource, path: &str| Some(Route::Resource(resource, path.to_owned().into()));
         let inside = |bucket, name: &str| Some(Route::InBucket(bucket, name.to_owned().into()));
-        let table: [(&str, Option<Route<'_>>, u16); 41] = [
+        let table: [(&str, Option<Route<'_>>, u16); 49] = [
+            ("/v1/snapshot/a/b%20c", resource(Resource::Snapshot, "a/b c"), 0),
+            ("/v1/retention/a/7", resource(Resource::Retention, "a/7"), 0),
+            ("/v1/bootstrap/a", resource(Resource::Bootstrap, "a"), 0),
+            ("/v1/snapshot/%ff", None, 400),
+            ("/v1/snapshot", None, 404),
+            ("/v1/follow", Some(Route::Follow), 0),
+            ("/v1/follow/a", None, 404),
+            ("/cluster/permissions", Some(Route::Permissions), 0),
             ("/v1/stream/a", stream("a"), 0),
             ("/v1/stream/a/b%20c", stream("a/b c"), 0),
             ("/v1/stream/%E2%82%AC", stream("€"), 0),

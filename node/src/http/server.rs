@@ -16,6 +16,7 @@ use super::{
     errors::ErrorCode,
     framing, gzip,
     handlers::{self, Context},
+    offsets,
     request::{self, ApiRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
@@ -130,7 +131,7 @@ impl Http {
         headers.insert(header::DATE, self.date.now());
         self.cx
             .counts
-            .answered(&method, uri.query(), response.status(), started.elapsed());
+            .answered(&method, &uri, response.status(), started.elapsed());
         if method == Method::HEAD {
             *response.body_mut() = ResponseBody::from(Bytes::new());
         }
@@ -175,7 +176,7 @@ impl Http {
         let denied = |error| avoid_forbidden_for_producers(error, &head);
         framing::check(&head)?;
         self.origins.check(&head).map_err(denied)?;
-        let mut request = request::parse(&head)?;
+        let mut request = request::parse(&head, &self.cx.node.config)?;
         if !knows_its_tags && !matches!(request, ApiRequest::Console(_) | ApiRequest::Admin(_)) {
             let message = "this node has not joined its cluster yet, and cannot evaluate entity tags; retry later";
             return Err(ErrorCode::NoLeader.with_message(message));
@@ -191,12 +192,16 @@ impl Http {
             context = authorized.map_err(denied)?;
             caller.consumer = context.consumer.take();
         }
+        let qualified = handlers::wants_qualified(&self.cx, &head.uri, &request).await?;
         let received = AtomicU64::new(0);
         let counted = CountedRequest {
             body,
             received: &received,
         };
-        let result = handlers::handle(&self.cx, &head, &mut context, request, counted).await;
+        let mut result = handlers::handle(&self.cx, &head, &mut context, request, counted).await;
+        if qualified {
+            offsets::qualify(&mut result);
+        }
         if let (Some(consumer), received @ 1..) = (&caller.consumer, received.into_inner()) {
             consumer.take_bytes(received);
         }

@@ -1,6 +1,7 @@
 //! Usage: what a request takes from the limits of its token and its bucket.
 
 use std::{
+    collections::BTreeMap,
     pin::Pin,
     sync::{
         Arc,
@@ -23,7 +24,7 @@ use super::{
 };
 use crate::{
     access::{Access, Account, Grant, LimitReached, Limits},
-    service::Broken,
+    service::{Broken, follow::Selection},
 };
 
 /// The token and the bucket that pay for a request, until its response has ended.
@@ -31,8 +32,8 @@ pub(super) struct Consumer {
     access: Arc<Access>,
     /// Those with limits.
     accounts: Vec<(Account, Limits)>,
-    /// How many of them count this as a live reader.
-    reads_live: usize,
+    /// The number of live readers that each of them counts for this request.
+    readers: usize,
 }
 
 impl Consumer {
@@ -42,25 +43,47 @@ impl Consumer {
     /// If one is reached.
     pub(super) fn new(access: Arc<Access>, grant: &Grant, request: &ApiRequest) -> Result<Self, LimitReached> {
         let bucket = request.bucket().map(|bucket| Account::Bucket(bucket.to_owned()));
-        let accounts = [Some(grant.account.clone()), bucket].into_iter().flatten();
-        let limited = accounts.filter_map(|account| access.limits_of(&account).map(|limits| (account, limits)));
-        let mut consumer = Self {
-            accounts: limited.collect(),
-            access,
-            reads_live: 0,
-        };
-        let (accounts, now) = (&consumer.access.accounts, Instant::now());
-        for (account, limits) in &consumer.accounts {
-            accounts.admit(account, limits, now)?;
-        }
-        if request.live_stream().is_some() {
-            for (account, limits) in &consumer.accounts {
-                // Those that were added are removed when this is dropped.
-                accounts.add_reader(account, limits, now)?;
-                consumer.reads_live += 1;
-            }
-        }
+        let mut consumer = Self::of(access, [Some(grant.account.clone()), bucket].into_iter().flatten());
+        consumer.admit()?;
+        consumer.set_readers(request.live_stream().is_some().into())?;
         Ok(consumer)
+    }
+
+    fn of(access: Arc<Access>, accounts: impl IntoIterator<Item = Account>) -> Self {
+        let with_limits = |account| access.limits_of(&account).map(|limits| (account, limits));
+        Self {
+            accounts: accounts.into_iter().filter_map(with_limits).collect(),
+            access,
+            readers: 0,
+        }
+    }
+
+    fn admit(&self) -> Result<(), LimitReached> {
+        let now = Instant::now();
+        let mut accounts = self.accounts.iter();
+        accounts.try_for_each(|(account, limits)| self.access.accounts.admit(account, limits, now))
+    }
+
+    /// Changes the number of live readers that the request counts as. Lowering it cannot fail.
+    fn set_readers(&mut self, readers: usize) -> Result<(), LimitReached> {
+        let usage = &self.access.accounts;
+        let remove = |accounts: &[(Account, Limits)]| {
+            for (account, _) in accounts {
+                usage.remove_reader(account);
+            }
+        };
+        while self.readers > readers {
+            remove(&self.accounts);
+            self.readers -= 1;
+        }
+        while self.readers < readers {
+            for (added, (account, limits)) in self.accounts.iter().enumerate() {
+                let result = usage.add_reader(account, limits, Instant::now());
+                result.inspect_err(|_| remove(&self.accounts[..added]))?;
+            }
+            self.readers += 1;
+        }
+        Ok(())
     }
 
     /// Takes bytes of a body. Returns how long it takes until all accounts have bytes again, if one has none.
@@ -88,9 +111,65 @@ impl Consumer {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        for (account, _) in self.accounts.iter().take(self.reads_live) {
-            self.access.accounts.remove_reader(account);
+        let released = self.set_readers(0);
+        debug_assert!(released.is_ok());
+    }
+}
+
+/// The usage of a follower beyond that of its [`Consumer`], which charges the token for the request and the whole response.
+///
+/// Every stream is a live reader of the token and of its bucket. Every bucket is charged one request, and the bytes of its own streams.
+pub(super) struct FollowUsage {
+    token: Consumer,
+    buckets: BTreeMap<String, Consumer>,
+    is_prefix: bool,
+}
+
+impl FollowUsage {
+    /// # Errors
+    /// If a limit is reached.
+    pub(super) fn new(access: &Arc<Access>, grant: &Grant, selection: &Selection) -> Result<Self, LimitReached> {
+        let mut readers = BTreeMap::<&str, usize>::new();
+        match selection {
+            Selection::Streams(streams) => {
+                for stream in streams.iter() {
+                    *readers.entry(stream.bucket()).or_default() += 1;
+                }
+            }
+            // The prefix itself counts, so that followers of prefixes without streams are limited, too.
+            Selection::Prefix { bucket, .. } => readers.extend([(bucket.as_str(), 1)]),
         }
+        let mut token = Consumer::of(access.clone(), [grant.account.clone()]);
+        token.set_readers(readers.values().sum())?;
+        let mut buckets = BTreeMap::new();
+        for (bucket, readers) in readers {
+            let mut consumer = Consumer::of(access.clone(), [Account::Bucket(bucket.to_owned())]);
+            consumer.admit()?;
+            consumer.set_readers(readers)?;
+            buckets.insert(bucket.to_owned(), consumer);
+        }
+        Ok(Self {
+            token,
+            buckets,
+            is_prefix: matches!(selection, Selection::Prefix { .. }),
+        })
+    }
+
+    /// Updates the number of followed streams, which changes only for a prefix.
+    ///
+    /// # Errors
+    /// If a limit on live readers is reached.
+    pub(super) fn set_streams(&mut self, streams: usize) -> Result<(), LimitReached> {
+        if !self.is_prefix {
+            return Ok(());
+        }
+        let mut consumers = self.buckets.values_mut().chain([&mut self.token]);
+        consumers.try_for_each(|consumer| consumer.set_readers(1 + streams))
+    }
+
+    /// Charges a bucket for response bytes. Returns the time until it has bytes again, if it has none left.
+    pub(super) fn take_bytes(&self, bucket: &str, bytes: usize) -> Option<Duration> {
+        self.buckets.get(bucket)?.take_bytes(bytes as u64)
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use net::rt::{self, Instant, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -220,7 +221,7 @@ impl Reader {
                 incarnation: incarnation.1,
             };
             let renew = Command::new(stream.clone(), Op::RenewTtl(renew), Bytes::new());
-            let renewed = match self.writer.repeat(renew, deadline).await.0 {
+            let renewed = match self.propose(renew, deadline).await {
                 Ok(Outcome::Alive { last_used_ms, .. }) => Ok(Some(last_used_ms)),
                 Ok(Outcome::Refused(Refusal::NotFound | Refusal::Gone)) => Ok(None),
                 Ok(other) => Err(RenewError::UnexpectedOutcome(Box::new(other))),
@@ -234,10 +235,16 @@ impl Reader {
         }
     }
 
+    /// Writes an idempotent command. The future's type is erased, or every read would nest that of a write beyond the compiler's
+    /// recursion limit.
+    fn propose(&self, command: Command, deadline: Instant) -> BoxFuture<'_, Result<Outcome, WriteError>> {
+        Box::pin(async move { self.writer.repeat(command, deadline).await.0 })
+    }
+
     /// Expires a stream through the log, if its time has come; `true` if it hasn't expired after all.
     pub(super) async fn expire(&self, stream: &StreamName, deadline: Instant) -> Result<bool, ReadError> {
         let expire = Command::new(stream.clone(), Op::Expire, Bytes::new());
-        match self.writer.repeat(expire, deadline).await.0 {
+        match self.propose(expire, deadline).await {
             Ok(outcome) => Ok(matches!(outcome, Outcome::Alive { .. })),
             Err(error) => Err(ReadError::Unavailable {
                 because: error.to_string(),

@@ -124,7 +124,8 @@ impl Buckets {
     }
 }
 
-fn gather(views: &[(GroupView, u64)], bucket: &str, listing: &Listing) -> io::Result<Page> {
+/// A page of the streams in these groups, each with the time by which its streams expire. Blocks.
+pub(super) fn gather(views: &[(GroupView, u64)], bucket: &str, listing: &Listing) -> io::Result<Page> {
     let mut page = Page::default();
     for (view, now_ms) in views {
         let mut after = listing.after.clone();

@@ -8,9 +8,12 @@
 //! | `log_format` | waits until all members can read a command |
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
+//! | `window` | `tail`, `before` and `since`: which records a read covers |
+//! | `follow` | one reader of many streams |
 //! | `keep_alive` | reads that prolong a stream's lifetime |
 //! | `buckets`, `listing` | requests on whole buckets |
 //! | `forks`, `snapshots` | forks and snapshots of streams |
+//! | `retention` | changes the retention policy of a stream |
 //! | `leftovers` | what crashed requests left behind, and since when |
 //! | `quotas` | room for new streams and bytes where those are limited |
 //! | `reservations` | what requests hold |
@@ -26,6 +29,7 @@ pub(crate) mod buckets;
 mod catch_up;
 pub(crate) mod early_appends;
 pub(crate) mod error;
+pub(crate) mod follow;
 mod fork_chain;
 pub(crate) mod forks;
 mod free_space;
@@ -39,18 +43,20 @@ pub(crate) mod reachability;
 pub mod read;
 pub(crate) mod reader;
 mod reservations;
+pub(crate) mod retention;
 pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub(crate) mod subscriptions;
 mod upload_ahead;
+mod window;
 pub(crate) mod write;
 
 use std::sync::Arc;
 
 use net::{encryption::Encryption, rt::Instant, serve::Shutdown};
 
-pub use error::{Broken, ReadError, WriteError};
-pub use reader::Query;
+pub use error::{Bound, Broken, ReadError, WriteError};
+pub use reader::{Query, Window};
 
 use crate::{
     access::Access,

@@ -9,12 +9,12 @@ use super::{
     error::{Broken, ReadError},
     fork_chain::ForkChain,
     leftovers::Leftovers,
-    read::Reading,
-    reader::Reader,
+    read::{Identity, Reading},
+    reader::{Query, Reader},
 };
 use crate::{
     replication::Leader,
-    stream::{BlobRow, Command, Op, ReadPlan, ReadPosition, SnapshotOp, StreamName, StreamRow, plan as plan_read},
+    stream::{BlobRow, Command, Op, ReadPlan, ReadPosition, SnapshotOp, StreamRow, plan as plan_read},
 };
 
 /// How often a leader checks uploads within the time that they may stand still.
@@ -28,16 +28,21 @@ impl Reader {
     /// See [`ReadError`].
     pub(crate) async fn bootstrap(
         self: &Arc<Self>,
-        stream: &StreamName,
-        local: bool,
-        deadline: Instant,
+        query: &Query,
     ) -> Result<(Arc<StreamRow>, Option<Reading>, Reading), ReadError> {
-        let (view, _) = self.used(stream, local, deadline).await?;
+        let (stream, deadline) = (&query.stream, query.deadline);
+        let (view, ..) = self.lookup(query).await?;
         // All holds are of one moment, after the barrier.
         let held = view.hold(stream).map_err(Broken::of)?;
         let (row, holds) = held.ok_or(ReadError::NotFound)?;
         if row.is_tombstone {
             return Err(ReadError::Gone);
+        }
+        // The stream may have been recreated since the lookup.
+        let identity = Identity::of(&view, stream, &row);
+        let current = identity.token;
+        if query.incarnation.is_some_and(|expected| expected != current) {
+            return Err(ReadError::IncarnationMismatch { current });
         }
         let mut holds = holds.into_iter();
         let piece = self.leaders.config.cache.read_piece;
@@ -51,16 +56,17 @@ impl Reader {
             closed: row.closed.is_some(),
         };
         let chain = self.fork_chain(&view, stream, &row, start, deadline).await?;
-        let rest = Reading::of(chain, row.clone(), plan, piece)
+        let rest = Reading::of(chain, row.clone(), plan, piece, identity)
             .holding(holds.next())
             .keeping(self.keep_alive(stream, row.lifetime));
         let Some(newest) = row.snapshot.as_deref() else {
             return Ok((row, None, rest));
         };
         let blob = StreamRow::from_snapshot(newest);
-        let whole = plan_read(&blob, ReadPosition::Start, u64::MAX).map_err(ReadError::Refused)?;
+        let whole = plan_read(&blob, ReadPosition::Start, u64::MAX);
+        let whole = whole.map_err(|refusal| ReadError::of_offset(refusal, current))?;
         let chain = ForkChain::alone(view, newest.blob);
-        let snapshot = Reading::of(chain, Arc::new(blob), whole, piece).holding(holds.next());
+        let snapshot = Reading::of(chain, Arc::new(blob), whole, piece, identity).holding(holds.next());
         Ok((row, Some(snapshot), rest))
     }
 

@@ -7,8 +7,10 @@
 //! | file | holds |
 //! |---|---|
 //! | `topic` | one stream: its last change, and its waiting readers |
+//! | `prefixes` | readers that wait for streams to be created |
 //! | `shared` | events that were encoded once for all readers at the same offset |
 
+mod prefixes;
 mod shared;
 mod topic;
 
@@ -18,10 +20,12 @@ use std::{
         Arc, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
+    task::{Poll, Waker},
 };
 
 use net::rt::{Mutex, MutexGuard};
 
+pub(crate) use prefixes::Created;
 pub(crate) use shared::{Event, EventPlace};
 pub(crate) use topic::StreamChange;
 
@@ -30,6 +34,7 @@ use crate::{
     replication::Observer,
     stream::{StreamName, StreamRow, group_of},
 };
+use prefixes::{PrefixWatch, Prefixes};
 use topic::Topic;
 
 /// Shards of the topics, so that two groups that apply at once seldom contend for a lock.
@@ -38,6 +43,7 @@ const SHARDS: u32 = 64;
 /// All waiting readers of a node. Bounded by `http.max_waiters`.
 pub(crate) struct Subscriptions {
     shards: Vec<Mutex<BTreeMap<StreamName, Watched>>>,
+    prefixes: Prefixes,
     waiters: AtomicUsize,
     waiters_max: usize,
     /// Bytes of shared events, over all streams.
@@ -65,6 +71,12 @@ pub(crate) struct Waiter {
     listening: bool,
 }
 
+/// A reader that waits for streams with a prefix to be created, until it is dropped.
+pub(crate) struct PrefixWaiter {
+    tails: Arc<Subscriptions>,
+    watch: Arc<PrefixWatch>,
+}
+
 /// `http.max_waiters` readers wait already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TooMany;
@@ -73,6 +85,7 @@ impl Subscriptions {
     pub(crate) fn new(waiters_max: usize) -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            prefixes: Prefixes::default(),
             waiters: AtomicUsize::new(0),
             waiters_max,
             shared_bytes: Arc::default(),
@@ -85,11 +98,11 @@ impl Subscriptions {
         self.waiters.load(Ordering::Relaxed)
     }
 
-    /// How many streams have waiting readers.
+    /// How many streams and prefixes have waiting readers.
     pub(crate) fn topics(&self) -> usize {
         let topics =
             |shard: &Mutex<BTreeMap<StreamName, Watched>>| shard.lock().unwrap_or_else(PoisonError::into_inner).len();
-        self.shards.iter().map(topics).sum()
+        self.shards.iter().map(topics).sum::<usize>() + self.prefixes.len()
     }
 
     /// Bytes of events that several readers share.
@@ -100,10 +113,7 @@ impl Subscriptions {
     /// Adds a reader of a stream. It reads the stream after this, or it could wait for a change that has happened
     /// already.
     pub(crate) fn wait(self: &Arc<Self>, group: GroupId, stream: &StreamName) -> Result<Waiter, TooMany> {
-        if self.waiters.fetch_add(1, Ordering::Relaxed) >= self.waiters_max {
-            self.waiters.fetch_sub(1, Ordering::Relaxed);
-            return Err(TooMany);
-        }
+        self.admit()?;
         let mut shard = self.shard(stream);
         let watched = shard.entry(stream.clone()).or_insert_with(|| Watched {
             topic: Arc::new(Topic::new(stream.clone(), group, self.shared_bytes.clone())),
@@ -122,10 +132,38 @@ impl Subscriptions {
         })
     }
 
+    /// Adds a reader of a prefix, which buffers up to `capacity` names. It must list the streams afterwards, or it could miss one.
+    pub(crate) fn wait_for_prefix(
+        self: &Arc<Self>,
+        bucket: &str,
+        prefix: &str,
+        capacity: usize,
+    ) -> Result<PrefixWaiter, TooMany> {
+        self.admit()?;
+        Ok(PrefixWaiter {
+            tails: self.clone(),
+            watch: self.prefixes.add(bucket, prefix, capacity),
+        })
+    }
+
+    fn admit(&self) -> Result<(), TooMany> {
+        if self.waiters.fetch_add(1, Ordering::Relaxed) >= self.waiters_max {
+            self.waiters.fetch_sub(1, Ordering::Relaxed);
+            return Err(TooMany);
+        }
+        Ok(())
+    }
+
+    /// Whether the node is shutting down.
+    pub(crate) fn is_over(&self) -> bool {
+        self.over.load(Ordering::SeqCst)
+    }
+
     /// Ends all waits, now and later.
     pub(crate) fn end(&self) {
         self.over.store(true, Ordering::SeqCst);
         self.each(|topic| topic.notify(None));
+        self.prefixes.invalidate();
     }
 
     /// Whether a topic is not the one that its stream has here. For assertions: ignores locked state.
@@ -172,7 +210,12 @@ impl Observer for Subscriptions {
         }
     }
 
+    fn created(&self, stream: &StreamName) {
+        self.prefixes.created(stream);
+    }
+
     fn replaced(&self, group: GroupId) {
+        self.prefixes.invalidate();
         self.each(|topic| {
             if topic.group == group {
                 topic.notify(None);
@@ -227,6 +270,25 @@ impl Waiter {
     /// The event for a place, encoded if it isn't shared yet; kept if others wait for the same stream.
     pub(crate) fn shared(&self, place: EventPlace, make: impl FnOnce() -> Option<Event>) -> Option<Event> {
         self.topic.shared(place, make)
+    }
+}
+
+impl PrefixWaiter {
+    /// Ready if [`PrefixWaiter::take`] has something to return.
+    pub(crate) fn poll_created(&self, waker: &Waker) -> Poll<()> {
+        self.watch.poll(waker)
+    }
+
+    /// The streams that were created since the last call.
+    pub(crate) fn take(&self) -> Created {
+        self.watch.take()
+    }
+}
+
+impl Drop for PrefixWaiter {
+    fn drop(&mut self) {
+        self.tails.prefixes.remove(&self.watch);
+        self.tails.waiters.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     access::{WRITER, ask, jwt, with_rules},
-    server::Server,
+    server::{Server, TEXT},
 };
 
 #[test]
@@ -77,5 +77,39 @@ fn the_quota_of_an_exact_name_counts_only_that_stream() {
         assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/inbox/anna", b"").await.0, 201);
         let ann = jwt("ann", "create:=inbox/ann");
         assert_eq!(ask(server, &ann, "PUT", "/v1/stream/inbox/ann", b"").await.0, 201);
+    });
+}
+
+#[test]
+fn aliases_retention_changes_and_implicit_creation_need_their_rights() {
+    with_rules("", async |server: &Server| {
+        assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/chat/a/b", b"one").await.0, 201);
+        let (retention, create) = (("stream-retention-bytes", "1000000"), ("stream-create", "true"));
+        let other = ("accept", "*/*");
+        let table: [(_, _, _, &[&str]); 9] = [
+            ("PUT", "/v1/snapshot/chat/a/b?offset=3", other, &["append"]),
+            ("GET", "/v1/snapshot/chat/a/b?offset=3", other, &["read"]),
+            ("GET", "/v1/bootstrap/chat/a/b", other, &["read"]),
+            ("GET", "/v1/stream/chat/a/b?offset=snapshot", other, &["read"]),
+            ("PUT", "/v1/retention/chat/a/b?offset=3", other, &["delete"]),
+            ("PATCH", "/v1/stream/chat/a/b", retention, &["delete"]),
+            ("PATCH", "/chat", retention, &["delete"]),
+            ("POST", "/v1/stream/chat/a/b", create, &["append", "create"]),
+            ("POST", "/v1/stream/chat/new", create, &["append", "create"]),
+        ];
+        for (method, target, header, required) in table {
+            let status = async |rights: &[&str]| {
+                let authorization = format!("Bearer {}", jwt("ann", &rights.join(" ")));
+                let headers = [TEXT[0], header, ("authorization", &authorization)];
+                let body: &[u8] = if method == "POST" { b"two" } else { b"" };
+                server.call_at(method, target, &headers, body).await.status()
+            };
+            for missing in required {
+                let mut others = vec!["read", "append", "create", "delete"];
+                others.retain(|right| right != missing);
+                assert_eq!(status(&others).await, 403, "{method} {target} without {missing}");
+            }
+            assert!(status(required).await.is_success(), "{method} {target}");
+        }
     });
 }

@@ -601,3 +601,168 @@ fn a_snapshot_at_the_tail_is_up_to_date_and_ends_a_closed_stream() {
         assert_eq!(flags(&at("snapshot", 11)).await, [true, true]);
     });
 }
+
+/// Status, error code or body, and the headers that do not depend on the time.
+fn summary(answer: &Response<Bytes>) -> (u16, Bytes, Vec<String>) {
+    let headers = answer.headers().iter().filter(|(name, _)| name.as_str() != "date");
+    let headers = headers.map(|(name, value)| format!("{name}: {value:?}"));
+    (answer.status().as_u16(), answer.body().clone(), headers.collect())
+}
+
+#[test]
+fn both_route_forms_respond_alike() {
+    with_server(async |server: &Server| {
+        create_ten_bytes(server).await;
+        let table = [
+            ("GET", "snapshot", None, 404),
+            ("PUT", "snapshot", None, 405),
+            ("PUT", "snapshot", Some("11"), 409),
+            ("PUT", "snapshot", Some("now"), 400),
+            ("PUT", "retention", Some("4"), 409),
+            ("PUT", "snapshot", Some("4"), 204),
+            ("GET", "snapshot", Some("4"), 200),
+            ("HEAD", "snapshot", Some("4"), 200),
+            ("GET", "snapshot", Some("3"), 404),
+            ("DELETE", "snapshot", Some("4"), 409),
+            ("GET", "retention", Some("4"), 405),
+            ("PUT", "retention", Some("4"), 204),
+            ("PUT", "snapshot", Some("3"), 410),
+            ("POST", "bootstrap", None, 405),
+        ];
+        for (method, resource, offset, status) in table {
+            let suffix = |separator| offset.map_or(String::new(), |offset| format!("{separator}{offset}"));
+            let alias = format!("/v1/{resource}/demo/log{}", suffix("?offset="));
+            let first = server.call_at(method, &alias, &JSON, b"").await;
+            let second = server
+                .call_at(method, &format!("/demo/log/{resource}{}", suffix("/")), &JSON, b"")
+                .await;
+            assert_eq!(first.status(), status, "{method} {alias}: {:?}", first.body());
+            assert_eq!(summary(&first), summary(&second), "{method} {alias}");
+            let has_token = first.headers().contains_key("stream-incarnation");
+            assert_eq!(has_token, !matches!(status, 400 | 405), "{method} {alias}");
+        }
+        let alias = server.call_at("GET", "/v1/bootstrap/demo/log", &[], b"").await;
+        assert_eq!(parts(&alias), bootstrap(server).await.1);
+        for (method, target, expected) in [
+            ("PUT", "/v1/retention/demo/log", "missing_offset"),
+            ("GET", "/v1/snapshot/demo/log?offset=", "bad_offset"),
+            ("GET", "/v1/snapshot/demo//log", "bad_path"),
+            ("GET", "/v1/bootstrap/demo/other", "stream_not_found"),
+        ] {
+            assert_eq!(
+                code(&server.call_at(method, target, &[], b"").await),
+                expected,
+                "{target}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_stream_of_any_name_has_snapshots() {
+    with_server(async |server: &Server| {
+        for name in ["a", "a/b/snapshot", "a/b%20c/%E2%82%AC"] {
+            server.create(name).await;
+            let path = format!("/v1/snapshot/{name}");
+            let stored = server
+                .call_at("PUT", &format!("{path}?offset=0"), &TEXT, name.as_bytes())
+                .await;
+            assert_eq!(stored.status(), 204);
+            let newest = server
+                .call_at("GET", &format!("{path}?consistency=local"), &[], b"")
+                .await;
+            let location = header(newest.headers(), "location");
+            assert_eq!(location, "?offset=00000000000000000000&consistency=local");
+            assert_eq!(
+                server
+                    .call_at("GET", &format!("{path}{location}"), &[], b"")
+                    .await
+                    .body(),
+                name
+            );
+        }
+    });
+}
+
+#[test]
+fn a_read_at_offset_snapshot_continues_after_the_snapshot() {
+    with_server(async |server: &Server| {
+        create_ten_bytes(server).await;
+        // The offset of a new snapshot, then the body, its type, and the next offset.
+        let table = [
+            (None, "0123456789", "text/plain", 10),
+            (Some(4), "[4]", "application/json", 4),
+            (Some(10), "[10]", "application/json", 10),
+        ];
+        for (snapshot, body, content_type, next) in table {
+            if let Some(offset) = snapshot {
+                published(server, offset, body.as_bytes()).await;
+            }
+            let answer = server.call("GET", "demo/log?offset=snapshot", &[], b"").await;
+            let headers = answer.headers();
+            assert_eq!((answer.status().as_u16(), &answer.body()[..]), (200, body.as_bytes()));
+            assert_eq!(header(headers, "content-type"), content_type);
+            assert_eq!(header(headers, "cache-control"), "no-store");
+            assert_eq!(header(headers, "stream-next-offset"), format!("{next:020}"));
+            assert_eq!(headers.contains_key("stream-up-to-date"), snapshot.is_none());
+        }
+        let live = server.call("GET", "demo/log?offset=snapshot&live=sse", &[], b"").await;
+        assert_eq!(code(&live), "bad_live");
+    });
+}
+
+#[test]
+fn snapshot_requests_are_bound_to_an_incarnation() {
+    with_server(async |server: &Server| {
+        let token = async || {
+            let head = server.call("HEAD", "demo/log", &[], b"").await;
+            header(head.headers(), "stream-incarnation").to_owned()
+        };
+        create_ten_bytes(server).await;
+        let old = token().await;
+        assert_eq!(server.call("DELETE", "demo/log", &[], b"").await.status(), 204);
+        create_ten_bytes(server).await;
+        let new = token().await;
+        let plain = server
+            .call_at("GET", "/demo/log/bootstrap?offsets=qualified", &[], b"")
+            .await;
+        assert_eq!(header(plain.headers(), "stream-snapshot-offset"), "none");
+
+        let table = [
+            ("PUT", "/v1/snapshot/demo/log?offset=4", 204),
+            ("PUT", "/demo/log/snapshot/4", 204),
+            ("GET", "/v1/snapshot/demo/log?offset=4", 200),
+            ("DELETE", "/demo/log/snapshot/4", 409),
+            ("PUT", "/v1/retention/demo/log?offset=4", 204),
+            ("GET", "/v1/snapshot/demo/log", 307),
+            ("GET", "/v1/bootstrap/demo/log", 200),
+            ("GET", "/v1/stream/demo/log?offset=snapshot", 200),
+        ];
+        for (method, target, status) in table {
+            let (old, new) = (Some(old.as_str()), Some(new.as_str()));
+            let mut cases = vec![(old, None, 412), (new, None, status)];
+            if target.ends_with('4') {
+                cases.extend([(None, old, 412), (new, old, 412), (old, new, 412), (None, new, status)]);
+            }
+            for (in_header, in_offset, expected) in cases {
+                let headers: Vec<_> = in_header
+                    .map(|token| ("stream-incarnation", token))
+                    .into_iter()
+                    .collect();
+                let target = in_offset.map_or(target.to_owned(), |token| format!("{target}~{token}"));
+                let answer = server.call_at(method, &target, &headers, b"").await;
+                assert_eq!(answer.status(), expected, "{method} {target} {headers:?}");
+                assert_eq!(Some(header(answer.headers(), "stream-incarnation")), new, "{target}");
+            }
+        }
+        let newest = server
+            .call_at("GET", "/v1/snapshot/demo/log?offsets=qualified", &[], b"")
+            .await;
+        let offset = format!("{:020}~{new}", 4);
+        assert_eq!(header(newest.headers(), "stream-snapshot-offset"), offset);
+        assert_eq!(
+            header(newest.headers(), "location"),
+            format!("?offset={offset}&offsets=qualified")
+        );
+    });
+}

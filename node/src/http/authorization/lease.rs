@@ -11,10 +11,10 @@ use std::{
 use futures_util::future::BoxFuture;
 use net::{clock::Clock, rt};
 
-use super::{super::errors::ApiError, denial};
+use super::{super::errors::ApiError, denial, permissions::read_permissions};
 use crate::{
-    access::{Access, Grant, Right, Target},
-    stream::StreamName,
+    access::{Access, Grant},
+    service::follow::Selection,
 };
 
 /// The longest time between two readings of the wall clock. Timers do not notice when it is set.
@@ -29,12 +29,11 @@ impl Lease {
         access: Arc<Access>,
         clock: Arc<dyn Clock>,
         token: Option<&str>,
-        stream: &StreamName,
+        selection: Selection,
         mut version: u64,
         grant: &Grant,
     ) -> Self {
         let token = token.map(str::to_owned);
-        let stream = stream.clone();
         let mut expires_ms = grant.expires_ms;
         Self(Box::pin(async move {
             loop {
@@ -44,7 +43,7 @@ impl Lease {
                     Ok(grant) => grant,
                     Err(denied) => return denial::unauthenticated(denied),
                 };
-                if let Err(missing) = grant.check(Right::Read, Target::stream(&stream)) {
+                if let Err(missing) = read_permissions(&selection).try_for_each(|(right, on)| grant.check(right, on)) {
                     return denial::missing_permission(&missing, token.is_some());
                 }
                 expires_ms = grant.expires_ms;

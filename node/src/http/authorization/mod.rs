@@ -26,7 +26,7 @@ pub(super) use lease::Lease;
 use super::{
     errors::ApiError,
     request::ApiRequest,
-    usage::{Consumer, rate_limited},
+    usage::{Consumer, FollowUsage, rate_limited},
 };
 use crate::{
     access::{Access, Grant, Quota, Right},
@@ -44,6 +44,10 @@ pub(super) struct RequestContext {
     pub(super) quotas: Vec<Quota>,
     /// For a live read.
     pub(super) lease: Option<Lease>,
+    /// For a follower. Boxed to keep the future of other requests small.
+    pub(super) follow_usage: Option<Box<FollowUsage>>,
+    /// For a request that asks for its own permissions.
+    pub(super) grant: Option<Arc<Grant>>,
 }
 
 /// Authenticates a request, checks its permissions, and charges it to the rate limits of its token and its bucket. A listing of
@@ -59,6 +63,17 @@ pub(super) async fn authorize(
     request: &mut ApiRequest,
 ) -> Result<RequestContext, ApiError> {
     let access = &node.access;
+    if matches!(request, ApiRequest::Permissions) {
+        let credentials = credentials?;
+        let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Metrics));
+        let grant = access.authenticate(token, clock.now_ms()).await;
+        let grant = grant.map_err(denial::unauthenticated)?;
+        return Ok(RequestContext {
+            consumer: Some(Consumer::new(access.clone(), &grant, request).map_err(rate_limited)?),
+            grant: Some(grant),
+            ..RequestContext::default()
+        });
+    }
     // Read first, so that a lease misses no later change.
     let version = access.version();
     let snapshots_trim = node.config.http.on_snapshot == OnSnapshot::Trim;
@@ -77,13 +92,22 @@ pub(super) async fn authorize(
         listing.only = readable.map(|buckets| buckets.into_iter().map(str::to_owned).collect());
     }
     let consumer = Consumer::new(access.clone(), &grant, request).map_err(rate_limited)?;
+    let follow_usage = match request {
+        ApiRequest::Follow(follow) => {
+            let usage = FollowUsage::new(access, &grant, &follow.query.selection);
+            Some(Box::new(usage.map_err(rate_limited)?))
+        }
+        _ => None,
+    };
     let lease = request
-        .live_stream()
-        .map(|stream| Lease::new(access.clone(), clock.clone(), token, stream, version, &grant));
+        .live_selection()
+        .map(|selection| Lease::new(access.clone(), clock.clone(), token, selection, version, &grant));
     Ok(RequestContext {
         consumer: Some(consumer),
         quotas: quotas(access, &grant, request),
         lease,
+        follow_usage,
+        grant: None,
     })
 }
 
@@ -91,6 +115,14 @@ fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {
     let (right, stream) = match request {
         ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, stream),
         ApiRequest::Append(stream, _) => (Right::Append, stream),
+        ApiRequest::AppendOrCreate(stream, _) => {
+            // The token may have one of the rights, and anonymous access the other.
+            let both = [Right::Create, Right::Append].map(|right| access.write_quotas(grant, right, stream));
+            let mut quotas = both.concat();
+            quotas.sort();
+            quotas.dedup();
+            return quotas;
+        }
         _ => return Vec::new(),
     };
     access.write_quotas(grant, right, stream)

@@ -6,7 +6,10 @@ use super::super::{
     request::{ApiRequest, BucketRequest, SnapshotRequest},
     routes::AdminEndpoint,
 };
-use crate::access::{Grant, MissingPermission, Policy, Right, Target};
+use crate::{
+    access::{Grant, MissingPermission, Policy, Right, Target},
+    service::follow::Selection,
+};
 
 type Permission<'a> = (Right, Target<'a>);
 
@@ -14,7 +17,7 @@ type Permission<'a> = (Right, Target<'a>);
 pub(super) struct Requirements<'a> {
     /// That of the operation itself.
     primary: Permission<'a>,
-    /// Those of its side effects.
+    /// Those of its side effects, and of further streams.
     secondary: Vec<Permission<'a>>,
 }
 
@@ -28,9 +31,12 @@ impl<'a> Requirements<'a> {
                 let rights = [Right::Read].into_iter().chain(policy.fork_right(&fork.source, stream));
                 rights.map(|right| (right, Target::stream(&fork.source))).collect()
             }
-            ApiRequest::Snapshots(stream, SnapshotRequest::Publish { .. }) if snapshots_trim => {
+            ApiRequest::Snapshots(stream, SnapshotRequest::Publish { .. }, _) if snapshots_trim => {
                 vec![(policy.snapshot_trim, Target::stream(stream))]
             }
+            // Also if the stream exists: a request is authorized before any lookup.
+            ApiRequest::AppendOrCreate(stream, _) => vec![(Right::Create, Target::stream(stream))],
+            ApiRequest::Follow(follow) => read_permissions(&follow.query.selection).skip(1).collect(),
             _ => Vec::new(),
         };
         Some(Self { primary, secondary })
@@ -49,9 +55,19 @@ impl<'a> Requirements<'a> {
     }
 }
 
+/// The permissions that reading these streams requires. A prefix requires the same as its listing.
+pub(super) fn read_permissions(selection: &Selection) -> impl Iterator<Item = Permission<'_>> {
+    let (streams, prefix) = match selection {
+        Selection::Streams(streams) => (&streams[..], None),
+        Selection::Prefix { bucket, prefix } => (&[][..], Some(Target::Streams { bucket, prefix })),
+    };
+    let targets = streams.iter().map(Target::stream).chain(prefix);
+    targets.map(|target| (Right::Read, target))
+}
+
 fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a>> {
     Some(match request {
-        ApiRequest::Preflight | ApiRequest::Console(_) => return None,
+        ApiRequest::Preflight | ApiRequest::Console(_) | ApiRequest::Permissions => return None,
         ApiRequest::Admin(endpoint) => match endpoint {
             AdminEndpoint::Status | AdminEndpoint::TierSizes | AdminEndpoint::Metrics => (Right::Metrics, Target::Any),
             AdminEndpoint::Health
@@ -68,7 +84,7 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             let right = match request {
                 BucketRequest::Create { .. } => Right::Create,
                 BucketRequest::Get { .. } => Right::Read,
-                BucketRequest::Delete => Right::Delete,
+                BucketRequest::Delete | BucketRequest::SetRetention { .. } => Right::Delete,
             };
             (right, Target::Streams { bucket, prefix: "" })
         }
@@ -77,10 +93,17 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             (Right::Read, Target::Streams { bucket, prefix })
         }
         ApiRequest::Create(stream, _) | ApiRequest::Fork(stream, _) => (Right::Create, Target::stream(stream)),
-        ApiRequest::Append(stream, _) => (Right::Append, Target::stream(stream)),
-        ApiRequest::Delete(stream, _) => (Right::Delete, Target::stream(stream)),
+        ApiRequest::Append(stream, _) | ApiRequest::AppendOrCreate(stream, _) => {
+            (Right::Append, Target::stream(stream))
+        }
+        // A lower retention limit deletes data.
+        ApiRequest::Delete(stream, _) | ApiRequest::SetRetention(stream, _) => (Right::Delete, Target::stream(stream)),
         ApiRequest::Read(stream, _) | ApiRequest::Head(stream, _) => (Right::Read, Target::stream(stream)),
-        ApiRequest::Snapshots(stream, request) => {
+        ApiRequest::Follow(follow) => {
+            let first = read_permissions(&follow.query.selection).next();
+            first.unwrap_or((Right::Read, Target::Any))
+        }
+        ApiRequest::Snapshots(stream, request, _) => {
             let right = match request {
                 SnapshotRequest::Publish { .. } => Right::Append,
                 SnapshotRequest::Remove { .. } | SnapshotRequest::Trim { .. } => Right::Delete,

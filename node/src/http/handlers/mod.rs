@@ -5,21 +5,28 @@
 //! | file | contents |
 //! |---|---|
 //! | `context` | the state that all handlers share |
-//! | `admin`, `cluster`, `console` | health and metrics of this node; the admin API; the console |
+//! | `admin`, `cluster`, `console`, `permissions` | health and metrics of this node; the admin API; the console; the permissions of a token |
 //! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
-//! | `read`, `write` | GET and HEAD; PUT, POST and DELETE of a stream |
-//! | `live`, `forks`, `snapshots` | long-poll and server-sent events; PUT of a fork; snapshots and trimming |
+//! | `conditions` | preconditions of writes |
+//! | `read`, `write` | GET and HEAD; PUT and DELETE of a stream |
+//! | `append`, `retention` | POST; PATCH |
+//! | `live`, `follow`, `forks`, `snapshots` | long-poll and server-sent events; many streams in one response; PUT of a fork; snapshots and trimming |
 
 mod admin;
+mod append;
 mod buckets;
 mod cluster;
+mod conditions;
 mod console;
 mod context;
+mod follow;
 mod forks;
 mod listing;
 mod live;
+mod permissions;
 mod quotas;
 mod read;
+mod retention;
 mod snapshots;
 mod write;
 
@@ -29,6 +36,7 @@ use http_body::Body;
 
 pub(super) use buckets::or_no_bucket;
 pub(super) use context::Context;
+pub(super) use read::wants_qualified;
 
 use super::{
     authorization::RequestContext,
@@ -50,18 +58,29 @@ pub(super) async fn handle(
         ApiRequest::Admin(endpoint) => Ok(admin::report(cx, endpoint).await),
         ApiRequest::Console(file) => Ok(console::response(file, &head.headers)),
         ApiRequest::ListBuckets(listing) => listing::list_buckets(cx, listing).await,
+        ApiRequest::Permissions => Ok(permissions::describe(context.grant.as_deref())),
         ApiRequest::Cluster(path) => Box::pin(cluster::cluster(cx, head, path, body)).await,
         ApiRequest::Bucket(bucket, request) => Box::pin(buckets::bucket(cx, &bucket, request, head, body)).await,
         ApiRequest::List(bucket, listing) => listing::list(cx, &bucket, listing).await,
         ApiRequest::Create(stream, create) => write::create(cx, head, quotas, stream, create, body).await,
         ApiRequest::Fork(stream, options) => Box::pin(forks::fork(cx, head, quotas, stream, options, body)).await,
-        ApiRequest::Append(stream, append) => write::append(cx, head, quotas, stream, append, body).await,
+        ApiRequest::Append(stream, append) => append::append(cx, head, quotas, stream, append, body).await,
+        ApiRequest::AppendOrCreate(stream, append) => {
+            Box::pin(append::append_or_create(cx, head, quotas, stream, append, body)).await
+        }
+        ApiRequest::SetRetention(stream, request) => {
+            Box::pin(retention::set_retention(cx, head, stream, request)).await
+        }
         ApiRequest::Delete(stream, delete) => write::delete(cx, head, quotas, stream, delete).await,
         ApiRequest::Read(stream, read) => match read.live {
+            None if read.from_snapshot => Box::pin(snapshots::read(cx, &stream, &read)).await,
             None => read::catch_up(cx, &stream, &read).await,
             Some(options) => live::live_read(cx, head, stream, read, options, context.lease.take()).await,
         },
         ApiRequest::Head(stream, request) => read::head(cx, stream, request).await,
-        ApiRequest::Snapshots(stream, request) => Box::pin(snapshots::snapshots(cx, head, stream, request, body)).await,
+        ApiRequest::Snapshots(stream, request, expected) => {
+            Box::pin(snapshots::snapshots(cx, head, stream, request, expected, body)).await
+        }
+        ApiRequest::Follow(request) => Box::pin(follow::follow(cx, head, *request, context)).await,
     }
 }

@@ -1,14 +1,16 @@
-//! Parser of requests to resources of a stream: `/{bucket}/{stream}/snapshot[/{offset}]`, `…/retention/{offset}`, `…/bootstrap`.
+//! Parser of requests to resources of a stream: `/{bucket}/{stream}/snapshot[/{offset}]`, `…/retention/{offset}`, `…/bootstrap`, and
+//! their aliases `/v1/{snapshot,retention,bootstrap}/{path}[?offset=…]`.
 
 use http::{Method, header::IF_MATCH, request::Parts};
 
+use super::read::Expected;
 use crate::http::{
     errors::{ApiError, ErrorCode, not_allowed},
-    headers::{DEFAULT_CONTENT_TYPE, condition, content_type},
+    headers::{DEFAULT_CONTENT_TYPE, condition, content_type, incarnation},
     query::Query,
-    routes::SubResource,
+    routes::{Resource, SubResource},
 };
-use crate::stream::{Condition, Offset, ReadPosition};
+use crate::stream::{Condition, IncarnationToken, Offset, ReadPosition};
 
 /// A request about the snapshots of a stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,32 +33,54 @@ pub(in crate::http) enum SnapshotRequest {
     Bootstrap { local: bool },
 }
 
-/// Parses a request about the snapshots of a stream.
-pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<SnapshotRequest, ApiError> {
+/// Parses a request whose offset is a query parameter.
+pub(super) fn request_with_query(head: &Parts, resource: Resource) -> Result<(SnapshotRequest, Expected), ApiError> {
+    let offset = Query::parse(&head.uri)?.offset;
+    let resource = match (resource, offset.as_deref()) {
+        (Resource::Bootstrap, _) => SubResource::Bootstrap,
+        (Resource::Snapshot, None) => SubResource::Newest,
+        (Resource::Snapshot, Some("")) => return Err(bad_offset()),
+        (Resource::Snapshot, Some(offset)) => SubResource::At(offset),
+        (Resource::Retention, None) if head.method == Method::PUT => {
+            return Err(ErrorCode::MissingOffset.with_message("trimming requires the offset parameter"));
+        }
+        (Resource::Retention, offset) => SubResource::Retention(offset.unwrap_or_default()),
+    };
+    request(head, resource)
+}
+
+/// Parses a request about the snapshots of a stream, and the incarnation that it expects.
+pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<(SnapshotRequest, Expected), ApiError> {
     let Parts {
         method, uri, headers, ..
     } = head;
     let query = Query::parse(uri)?;
     let local = query.local;
     let gets = method == Method::GET || method == Method::HEAD;
-    Ok(match resource {
+    let mut qualifier = None;
+    let mut parse_offset = |text| {
+        let (offset, token) = exact_offset(text)?;
+        qualifier = token;
+        Ok::<_, ApiError>(offset)
+    };
+    let request = match resource {
         SubResource::Newest | SubResource::At("") if gets => SnapshotRequest::Newest { local },
         SubResource::Newest => return Err(not_allowed("GET, HEAD, OPTIONS")),
         SubResource::At(offset) if gets => SnapshotRequest::Fetch {
-            offset: offset_in_path(offset)?,
+            offset: parse_offset(offset)?,
             local,
         },
         SubResource::At(offset) if method == Method::PUT => SnapshotRequest::Publish {
-            offset: offset_in_path(offset)?,
+            offset: parse_offset(offset)?,
             content_type: content_type(headers)?.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
             if_match: condition(headers, &IF_MATCH)?,
         },
         SubResource::At(offset) if method == Method::DELETE => SnapshotRequest::Remove {
-            offset: offset_in_path(offset)?,
+            offset: parse_offset(offset)?,
         },
         SubResource::At(_) => return Err(not_allowed("GET, HEAD, PUT, DELETE, OPTIONS")),
         SubResource::Retention(offset) if method == Method::PUT => SnapshotRequest::Trim {
-            offset: offset_in_path(offset)?,
+            offset: parse_offset(offset)?,
         },
         SubResource::Retention(_) => return Err(not_allowed("PUT, OPTIONS")),
         SubResource::Bootstrap if gets && query.live.is_some() => {
@@ -66,16 +90,21 @@ pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<Snapsho
         }
         SubResource::Bootstrap if gets => SnapshotRequest::Bootstrap { local },
         SubResource::Bootstrap => return Err(not_allowed("GET, HEAD, OPTIONS")),
-    })
+    };
+    Ok((request, Expected::of([incarnation(headers)?, qualifier, None, None])))
 }
 
-/// The offset in a path: digits, not `-1` or `now`.
-fn offset_in_path(text: &str) -> Result<Offset, ApiError> {
-    match Offset::parse(text) {
-        Ok(ReadPosition::At(offset)) => Ok(offset),
-        _ => Err(ErrorCode::BadOffset
-            .with_message("the offset in the path must be a Stream-Next-Offset returned by this server")),
+/// A plain or qualified offset, not `-1` or `now`.
+fn exact_offset(text: &str) -> Result<(Offset, Option<IncarnationToken>), ApiError> {
+    // Some clients percent-encode the tilde of a qualified offset in a path.
+    match Offset::parse_qualified(&text.replace("%7E", "~").replace("%7e", "~")) {
+        Ok((ReadPosition::At(offset), token)) => Ok((offset, token)),
+        _ => Err(bad_offset()),
     }
+}
+
+fn bad_offset() -> ApiError {
+    ErrorCode::BadOffset.with_message("offset must be a Stream-Next-Offset returned by this server")
 }
 
 #[cfg(test)]
@@ -94,7 +123,8 @@ mod tests {
             .0;
         let segments: Vec<&str> = head.uri.path().split('/').skip(3).collect();
         let resource = SubResource::of(&segments).ok_or(404_u16)?;
-        request(&head, resource).map_err(|error| error.status.as_u16())
+        let parsed = request(&head, resource).map_err(|error| error.status.as_u16());
+        parsed.map(|(request, _)| request)
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::*;
 use crate::ids::GroupId;
-use crate::stream::{Lifetime, Offset, Retention};
+use crate::stream::Offset;
 
 fn tails() -> Arc<Subscriptions> {
     Arc::new(Subscriptions::new(1000))
@@ -16,24 +16,8 @@ fn name(path: &str) -> StreamName {
 
 fn row(incarnation: u64, tail: u64) -> StreamRow {
     StreamRow {
-        incarnation,
-        content_type: "text/plain".into(),
-        created_ms: 0,
         tail: Offset(tail),
-        earliest: Offset(0),
-        closed: None,
-        last_seq: None,
-        producers: 0,
-        lifetime: Lifetime::Forever,
-        last_used_ms: 0,
-        deadline_key_ms: None,
-        retention: Retention::default(),
-        marks: Vec::new(),
-        written_ms: 0,
-        snapshot: None,
-        base: None,
-        refs: 0,
-        is_tombstone: false,
+        ..StreamRow::new(incarnation, "text/plain".into(), 0)
     }
 }
 

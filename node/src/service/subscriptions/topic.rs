@@ -170,6 +170,7 @@ mod tests {
 
     fn at(tail: u64) -> Option<Option<StreamPosition>> {
         Some(Some(StreamPosition {
+            token: None,
             incarnation: 1,
             earliest: Offset(0),
             tail: Offset(tail),

@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `target` | the lookup of the stream, and the check of its incarnation |
 //! | `upload` | publishing of a blob, part by part |
 //! | `multipart` | the body of a bootstrap: a snapshot and the appends after it |
 //!
@@ -9,6 +10,7 @@
 //! must not lose bytes because another client made one. `PUT …/retention/{offset}` deletes the bytes before a snapshot.
 
 mod multipart;
+mod target;
 mod upload;
 
 use std::sync::PoisonError;
@@ -17,21 +19,30 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 
-use super::{context::Context, read::check_boundary, write::write};
+use super::{
+    context::Context,
+    read::{catch_up, check_boundary, put_cursor},
+    write::write,
+};
 use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
-            NO_STORE, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET,
-            STREAM_UP_TO_DATE, TRUE, in_ascii, value,
+            NO_STORE, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
+            STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, in_ascii, value,
         },
-        refusal,
-        request::SnapshotRequest,
+        lifetime,
+        offsets::PrintedOffset,
+        query, refusal,
+        request::{Expected, ReadRequest, SnapshotRequest},
         response::{self, HttpResult},
         response_body::ResponseBody,
+        routes::{Route, route},
     },
-    stream::{Offset, Op, SnapshotOp, StreamName, StreamRow},
+    service::read::Reading,
+    stream::{Command, Condition, Offset, Op, Refusal, SnapshotOp, StreamName, StreamPosition},
 };
+use target::{Target, refused};
 
 /// `Stream-Snapshot-Offset` of a bootstrap without a snapshot.
 const NONE: HeaderValue = HeaderValue::from_static("none");
@@ -42,8 +53,10 @@ pub(super) async fn snapshots(
     head: &Parts,
     stream: StreamName,
     request: SnapshotRequest,
+    expected: Expected,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
+    let target = Target { stream, expected };
     match request {
         SnapshotRequest::Publish {
             offset,
@@ -51,53 +64,84 @@ pub(super) async fn snapshots(
             if_match,
         } => {
             let begin = SnapshotOp::Begin { offset, if_match };
-            upload::publish(cx, head, stream, offset, begin, content_type, body).await
+            upload::publish(cx, head, target, offset, begin, content_type, body).await
         }
-        SnapshotRequest::Newest { local } => newest(cx, head, &stream, local).await,
-        SnapshotRequest::Fetch { offset, local } => fetch(cx, &stream, offset, local).await,
-        SnapshotRequest::Remove { offset } => remove(cx, &stream, offset).await,
-        SnapshotRequest::Trim { offset } => trim(cx, head, stream, offset).await,
-        SnapshotRequest::Bootstrap { local } => bootstrap(cx, stream, local).await,
+        SnapshotRequest::Newest { local } => newest(cx, head, &target, local).await,
+        SnapshotRequest::Fetch { offset, local } => fetch(cx, &target, offset, local).await,
+        SnapshotRequest::Remove { offset } => remove(cx, &target, offset).await,
+        SnapshotRequest::Trim { offset } => trim(cx, head, target, offset).await,
+        SnapshotRequest::Bootstrap { local } => bootstrap(cx, &target, local).await,
+    }
+}
+
+/// A catch-up read with `offset=snapshot`: the newest snapshot, or else the stream from its beginning.
+pub(super) async fn read(cx: &Context, stream: &StreamName, read: &ReadRequest) -> HttpResult {
+    let target = Target {
+        stream: stream.clone(),
+        expected: read.incarnation,
+    };
+    loop {
+        let (row, blob, _) = target.bootstrap(cx, read.local).await?;
+        let Some((blob, newest)) = blob.zip(row.snapshot.as_deref()) else {
+            let response = catch_up(cx, stream, read).await?;
+            // A snapshot that was published meanwhile may have allowed a trim, which the response would silently skip.
+            let now = cx.node.reader.look(stream, true, cx.deadline()).await;
+            if now.map_err(refusal::read_failed)?.snapshot.is_none() {
+                return Ok(response);
+            }
+            continue;
+        };
+        let token = blob.token();
+        // The response has no entity tag.
+        if matches!(read.if_match, Some(Condition::Tags(_))) {
+            return Err(refusal::refused(&Refusal::IfMatch { position: None }).with_token(Some(token)));
+        }
+        let identity = cx.cursor_identity(stream, token, blob.has_history());
+        // Without `Stream-Up-To-Date`, so that clients go on to read the stream.
+        let mut response = blob_response(blob, newest.offset);
+        let headers = response.headers_mut();
+        headers.insert(STREAM_OFFSET, value(newest.offset));
+        headers.insert(STREAM_EARLIEST_OFFSET, value(row.earliest));
+        lifetime::put_lifetime(headers, row.lifetime);
+        put_cursor(headers, read, identity, newest.offset);
+        return Ok(response);
     }
 }
 
 /// 307 to the newest snapshot.
-async fn newest(cx: &Context, head: &Parts, stream: &StreamName, local: bool) -> HttpResult {
-    let row = cx.row(stream, local).await?;
-    let newest = row.snapshot.as_deref().ok_or_else(no_snapshot)?;
-    let query = head.uri.query().map_or(String::new(), |query| format!("?{query}"));
+async fn newest(cx: &Context, head: &Parts, target: &Target, local: bool) -> HttpResult {
+    let (row, token) = target.look_up(cx, local).await?;
+    let newest = row.snapshot.as_deref();
+    let newest = newest.ok_or_else(|| no_snapshot().with_token(Some(token)))?;
+    let offset = PrintedOffset(newest.offset, query::is_qualified(&head.uri)?.then_some(token));
+    let (path, query) = (head.uri.path(), head.uri.query());
+    let query = |separator| query.map_or(String::new(), |query| format!("{separator}{query}"));
     // Relative to the requested path: a proxy may have removed a prefix, and clients may not reach this node's own host.
-    let folder = if head.uri.path().ends_with('/') {
-        ""
-    } else {
-        "snapshot/"
+    let location = match route(path) {
+        Ok(Route::Resource(..)) => format!("?offset={offset}{}", query('&')),
+        _ if path.ends_with('/') => format!("{offset}{}", query('?')),
+        _ => format!("snapshot/{offset}{}", query('?')),
     };
-    let location = format!("{folder}{}{query}", newest.offset);
     let mut response = response::empty(StatusCode::TEMPORARY_REDIRECT);
     let headers = response.headers_mut();
     headers.insert(header::LOCATION, value(in_ascii(&location)));
     headers.insert(header::CACHE_CONTROL, NO_STORE);
     headers.insert(STREAM_SNAPSHOT_OFFSET, value(newest.offset));
+    headers.insert(STREAM_INCARNATION, value(token));
     Ok(response)
 }
 
 /// The blob of the snapshot at this offset.
-async fn fetch(cx: &Context, stream: &StreamName, offset: Offset, local: bool) -> HttpResult {
-    let begun = cx.node.reader.bootstrap(stream, local, cx.deadline()).await;
-    let (row, reading, _) = begun.map_err(refusal::read_failed)?;
-    let at = |row: &StreamRow| row.snapshot.as_ref().map(|newest| newest.offset);
-    let Some(reading) = reading.filter(|_| at(&row) == Some(offset)) else {
-        return Err(no_snapshot().with_newest_snapshot(at(&row)));
+async fn fetch(cx: &Context, target: &Target, offset: Offset, local: bool) -> HttpResult {
+    let (row, blob, rest) = target.bootstrap(cx, local).await?;
+    let newest = row.snapshot.as_ref().map(|newest| newest.offset);
+    let Some(blob) = blob.filter(|_| newest == Some(offset)) else {
+        return Err(no_snapshot()
+            .with_newest_snapshot(newest)
+            .with_token(Some(rest.token())));
     };
-    let content_type = value(reading.content_type());
-    let mut response = Response::new(ResponseBody::read(reading, false));
+    let mut response = blob_response(blob, offset);
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, content_type);
-    // After the stream is deleted and created again, the same path may name another snapshot.
-    headers.insert(header::CACHE_CONTROL, NO_STORE);
-    headers.insert(STREAM_SNAPSHOT_OFFSET, value(offset));
-    // A reader that has the snapshot goes on here.
-    headers.insert(STREAM_NEXT_OFFSET, value(offset));
     headers.insert(header::ETAG, value(row.position().etag()));
     if offset == row.tail {
         headers.insert(STREAM_UP_TO_DATE, TRUE);
@@ -105,15 +149,30 @@ async fn fetch(cx: &Context, stream: &StreamName, offset: Offset, local: bool) -
             headers.insert(STREAM_CLOSED, TRUE);
         }
     }
-    if cx.is_stale(stream, local) {
+    if cx.is_stale(&target.stream, local) {
         response::withhold_up_to_date(headers);
     }
     Ok(response)
 }
 
+/// A response with the blob of the snapshot at this offset.
+fn blob_response(blob: Reading, offset: Offset) -> Response<ResponseBody> {
+    let (content_type, token) = (value(blob.content_type()), value(blob.token()));
+    let mut response = Response::new(ResponseBody::read(blob, false));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, content_type);
+    // After the stream is deleted and created again, the same path may name another snapshot.
+    headers.insert(header::CACHE_CONTROL, NO_STORE);
+    headers.insert(STREAM_SNAPSHOT_OFFSET, value(offset));
+    // A reader that has the snapshot goes on here.
+    headers.insert(STREAM_NEXT_OFFSET, value(offset));
+    headers.insert(STREAM_INCARNATION, token);
+    response
+}
+
 /// Always an error: the newest snapshot stays, because readers begin with it, and older ones are gone already.
-async fn remove(cx: &Context, stream: &StreamName, offset: Offset) -> HttpResult {
-    let row = cx.row(stream, false).await?;
+async fn remove(cx: &Context, target: &Target, offset: Offset) -> HttpResult {
+    let (row, token) = target.look_up(cx, false).await?;
     let newest = row.snapshot.as_ref().map(|newest| newest.offset);
     let error = if newest == Some(offset) {
         ErrorCode::SnapshotIsNewest.with_message(
@@ -122,16 +181,17 @@ async fn remove(cx: &Context, stream: &StreamName, offset: Offset) -> HttpResult
     } else {
         no_snapshot()
     };
-    Err(error.with_newest_snapshot(newest))
+    Err(error.with_newest_snapshot(newest).with_token(Some(token)))
 }
 
-async fn trim(cx: &Context, head: &Parts, stream: StreamName, offset: Offset) -> HttpResult {
-    let row = cx.row(&stream, false).await?;
-    check_boundary(cx, &stream, &row, offset).await?;
-    let op = Op::Snapshot(SnapshotOp::Trim { offset });
-    let outcome = write(cx, head, &[], stream, op, Bytes::new()).await?;
+async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> HttpResult {
+    let (row, before) = target.look_up_for_write(cx).await?;
+    check_boundary(cx, &target.stream, &row, offset).await?;
+    let mut command = Command::new(target.stream, Op::Snapshot(SnapshotOp::Trim { offset }), Bytes::new());
+    command.options.incarnation = target.expected.token();
+    let outcome = write(cx, head, &[], command).await?;
     let position = outcome.position().copied();
-    let position = position.ok_or_else(|| response::unexpected_outcome("PUT", &outcome))?;
+    let position = position.ok_or_else(|| refused(&outcome, before.token))?;
     let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
     let earliest = value(position.earliest);
     response.headers_mut().insert(STREAM_EARLIEST_OFFSET, earliest);
@@ -139,12 +199,15 @@ async fn trim(cx: &Context, head: &Parts, stream: StreamName, offset: Offset) ->
 }
 
 /// The newest snapshot and everything after it, as of one moment.
-async fn bootstrap(cx: &Context, stream: StreamName, local: bool) -> HttpResult {
-    let begun = cx.node.reader.bootstrap(&stream, local, cx.deadline()).await;
-    let (row, snapshot, rest) = begun.map_err(refusal::read_failed)?;
+async fn bootstrap(cx: &Context, target: &Target, local: bool) -> HttpResult {
+    let (row, snapshot, rest) = target.bootstrap(cx, local).await?;
     let boundary = boundary(cx);
     let newest = row.snapshot.as_deref();
-    let mut response = response::at_position(StatusCode::OK, &row.position());
+    let position = StreamPosition {
+        token: Some(rest.token()),
+        ..row.position()
+    };
+    let mut response = response::at_position(StatusCode::OK, &position);
     *response.body_mut() = multipart::body(snapshot, rest, &boundary);
     let headers = response.headers_mut();
     let content_type = value(format!("multipart/mixed; boundary={boundary}"));
@@ -153,7 +216,7 @@ async fn bootstrap(cx: &Context, stream: StreamName, local: bool) -> HttpResult 
     let newest = newest.map_or(NONE, |newest| value(newest.offset));
     headers.insert(STREAM_SNAPSHOT_OFFSET, newest);
     headers.insert(STREAM_UP_TO_DATE, TRUE);
-    if cx.is_stale(&stream, local) {
+    if cx.is_stale(&target.stream, local) {
         response::withhold_up_to_date(headers);
     }
     Ok(response)

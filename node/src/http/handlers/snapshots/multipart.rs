@@ -13,7 +13,7 @@ use futures_util::stream;
 use crate::{
     http::{json, response_body::ResponseBody},
     service::{Broken, read::Reading},
-    stream::{Offset, is_json},
+    stream::Offset,
 };
 
 /// Bytes of a stream that become parts at once: the parts' heads fit in memory, however many appends there are.
@@ -114,7 +114,7 @@ impl Parts {
         }
         let piece = self.piece.split_to(self.piece.len().min(STEP_BYTES));
         let kind = self.rest.content_type().to_owned();
-        if is_json(&kind) {
+        if self.rest.is_json() {
             self.messages(&mut out, &kind, piece);
         } else {
             self.appends(&mut out, &kind, piece).await?;

@@ -12,7 +12,10 @@ use net::rt;
 use sha2::{Digest, Sha256};
 use std::{pin::pin, time::Duration};
 
-use super::super::{context::Context, read::check_boundary};
+use super::{
+    super::{context::Context, read::check_boundary},
+    target::{Target, refused},
+};
 use crate::{
     config::OnSnapshot,
     http::{
@@ -23,7 +26,10 @@ use crate::{
         response::{self, HttpResult},
     },
     service::WriteError,
-    stream::{Command, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome, StreamName, check_snapshot_offset},
+    stream::{
+        Command, IncarnationToken, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome, StreamName,
+        check_snapshot_offset,
+    },
 };
 
 /// The pause before a command with an unknown outcome is sent again.
@@ -37,6 +43,8 @@ struct Upload<'a> {
     cx: &'a Context,
     head: &'a Parts,
     stream: StreamName,
+    /// The stream's token when the upload began.
+    token: Option<IncarnationToken>,
     blob: u64,
     /// Stored bytes.
     len: u64,
@@ -55,7 +63,7 @@ enum Failed {
 pub(super) async fn publish(
     cx: &Context,
     head: &Parts,
-    stream: StreamName,
+    target: Target,
     offset: Offset,
     begin: SnapshotOp,
     content_type: String,
@@ -66,7 +74,7 @@ pub(super) async fn publish(
         ..cx.bodies.limits(&head.headers)
     };
     limits.check(&body)?;
-    let mut upload = begin_upload(cx, head, stream, offset, begin).await?;
+    let mut upload = begin_upload(cx, head, target, offset, begin).await?;
     let mut body = pin!(body);
     let mut reader = BodyReader::new(body.as_mut(), limits);
     let published = match upload.take(&mut reader).await {
@@ -83,27 +91,30 @@ pub(super) async fn publish(
 async fn begin_upload<'a>(
     cx: &'a Context,
     head: &'a Parts,
-    stream: StreamName,
+    target: Target,
     offset: Offset,
     begin: SnapshotOp,
 ) -> Result<Upload<'a>, ApiError> {
     let if_none_match = condition(&head.headers, &IF_NONE_MATCH)?;
-    let row = cx.row(&stream, false).await?;
+    let (row, position) = target.look_up_for_write(cx).await?;
+    let Target { stream, expected } = target;
     let is_there = row.snapshot.as_ref().is_some_and(|newest| newest.offset == offset);
-    if is_there && if_none_match.is_some_and(|condition| condition.has(&row.position().etag())) {
-        return Err(refusal::none_match(&row.position()));
+    if is_there && if_none_match.is_some_and(|condition| condition.has(&position.etag())) {
+        return Err(refusal::none_match(&position));
     }
-    check_snapshot_offset(&row, offset).map_err(|refusal| refusal::snapshot(&refusal))?;
+    check_snapshot_offset(&row, offset).map_err(|refusal| refusal::snapshot(&refusal).with_token(position.token))?;
     check_boundary(cx, &stream, &row, offset).await?;
     let mut upload = Upload {
         cx,
         head,
         stream,
+        token: position.token,
         blob: 0,
         len: 0,
         digest: Sha256::new(),
     };
-    let begin = upload.command(begin, Bytes::new());
+    let mut begin = upload.command(begin, Bytes::new());
+    begin.options.incarnation = expected.token();
     match upload.execute(begin).await.map_err(nothing_published)? {
         SnapshotOutcome::Begun { blob } => upload.blob = blob,
         other => return Err(unexpected_outcome(other)),
@@ -196,7 +207,7 @@ impl Upload<'_> {
                 Ok(Outcome::Refused(_)) | Err(_) if unknown.is_some() => {
                     return Err(Failed::Unknown(unknown.unwrap_or_default()));
                 }
-                Ok(other) => return Err(Failed::NotExecuted(response::unexpected_outcome("PUT", &other))),
+                Ok(other) => return Err(Failed::NotExecuted(refused(&other, self.token))),
                 Err(error) => return Err(Failed::NotExecuted(refusal::write_failed(error, self.head))),
             };
             if rt::Instant::now() + PAUSE >= deadline {

@@ -1,0 +1,228 @@
+//! Events: one round over the queued streams, and the checkpoint after it.
+//!
+//! An event is built in memory, about `cache.read_piece` bytes of it. Only its last item may be longer, because of a large JSON message
+//! or of envelopes; that item is encoded while it is sent. If it fails, the event stays incomplete and clients ignore it with its id.
+
+use std::{fmt::Display, time::Duration};
+
+use bytes::Bytes;
+use net::rt::Instant;
+
+use super::item::{self, Format, Messages};
+use crate::{
+    config::Config,
+    http::usage::FollowUsage,
+    service::{
+        Broken, ReadError,
+        follow::{FollowError, Follower, Key, Update},
+    },
+    stream::StreamName,
+};
+
+/// The least that is read of a stream: the longest UTF-8 character, so that a text makes progress.
+const READ_BYTES_MIN: usize = 4;
+
+const EVENT_END: &[u8] = b"]\n\n";
+
+/// Produces the events of a follower.
+pub(super) struct Events {
+    pub(super) follower: Follower,
+    format: Format,
+    usage: Option<Box<FollowUsage>>,
+    event_bytes: usize,
+    limit: u64,
+    /// The rest of the last item of the current event.
+    unfinished: Option<(Key, Messages)>,
+    /// Whether the first event was built.
+    pub(super) has_started: bool,
+    /// Whether the last event was full.
+    pub(super) has_backlog: bool,
+    /// Whether the response ends after the current event.
+    pub(super) is_over: bool,
+    /// The time until all buckets that were charged have bytes again.
+    pub(super) throttle: Option<Duration>,
+}
+
+/// An event that is being built.
+struct Round {
+    /// Complete items, each followed by a comma.
+    items: Vec<u8>,
+    /// The beginning of the unfinished item.
+    last: Vec<u8>,
+    /// Bytes that the event may still take.
+    budget: usize,
+}
+
+impl Events {
+    pub(super) fn new(follower: Follower, format: Format, usage: Option<Box<FollowUsage>>, config: &Config) -> Self {
+        Self {
+            follower,
+            format,
+            usage,
+            event_bytes: config.cache.read_piece as usize,
+            limit: config.http.follow_streams,
+            unfinished: None,
+            has_started: false,
+            has_backlog: false,
+            is_over: false,
+            throttle: None,
+        }
+    }
+
+    /// Whether an event is incomplete.
+    pub(super) fn is_inside_event(&self) -> bool {
+        self.unfinished.is_some()
+    }
+
+    /// The next part of an incomplete event; `None` if it cannot be read.
+    pub(super) async fn continue_event(&mut self) -> Option<Bytes> {
+        let (key, mut messages) = self.unfinished.take()?;
+        let mut out = Vec::new();
+        let written = messages.write_next(&mut out).await;
+        if written.inspect_err(|broken| self.fail(broken)).ok()? {
+            out.push(b'}');
+            out.extend_from_slice(EVENT_END);
+        } else {
+            self.unfinished = Some((key, messages));
+        }
+        self.charge(key, out.len());
+        Some(out.into())
+    }
+
+    /// The next event, or its beginning; `None` if there is nothing to report.
+    ///
+    /// The first event is always sent. It visits every stream, even without capacity for data, so that its id has all start offsets.
+    pub(super) async fn next_event(&mut self) -> Option<Bytes> {
+        let is_first = !std::mem::replace(&mut self.has_started, true);
+        if !is_first && let Err(farewell) = self.discover().await {
+            self.is_over = true;
+            return farewell;
+        }
+        let mut round = Round {
+            items: Vec::new(),
+            last: Vec::new(),
+            budget: self.event_bytes,
+        };
+        for token in self.follower.take_deleted() {
+            item::write_deleted(&mut round.items, token);
+            round.items.push(b',');
+        }
+        let deadline = self.follower.deadline();
+        for _ in 0..self.follower.ready_count() {
+            // Slow reads must not delay the check of the authorization for long.
+            if Instant::now() >= deadline {
+                round.budget = 0;
+            }
+            if round.budget == 0 && !is_first {
+                break;
+            }
+            let Some(key) = self.follower.pop_ready() else { break };
+            let want_bytes = match round.budget {
+                0 => 0,
+                budget => budget.max(READ_BYTES_MIN),
+            };
+            let Err(error) = self.visit(&mut round, key, want_bytes).await else {
+                continue;
+            };
+            // The other streams of the round are still served, so that an unreadable one does not block them on every reconnection.
+            if !self.follower.is_outdated(key) {
+                self.fail(&error);
+            }
+            if is_first && self.visit(&mut round, key, 0).await.is_err() {
+                (self.is_over, self.unfinished) = (true, None);
+                return None;
+            }
+        }
+        // Deleted streams may have been removed.
+        self.is_over |= !self.count_readers();
+        self.has_backlog = round.budget == 0;
+        (is_first || !round.items.is_empty() || !round.last.is_empty()).then(|| self.frame(&round))
+    }
+
+    /// Adds new streams of a prefix. The error is the last event of the response, if it has one.
+    async fn discover(&mut self) -> Result<(), Option<Bytes>> {
+        match self.follower.discover().await {
+            Ok(()) => {}
+            Err(FollowError::TooManyStreams) => {
+                let overflow = format!("event: overflow\ndata:{{\"limit\":{}}}\n\n", self.limit);
+                return Err(Some(overflow.into()));
+            }
+            Err(error) => {
+                self.fail(&error);
+                return Err(None);
+            }
+        }
+        if self.count_readers() { Ok(()) } else { Err(None) }
+    }
+
+    /// Updates the reader counts of the accounts. Returns whether they are within their limits.
+    fn count_readers(&mut self) -> bool {
+        let (streams, usage) = (self.follower.stream_count(), self.usage.as_mut());
+        usage.is_none_or(|usage| usage.set_streams(streams).is_ok())
+    }
+
+    /// Adds the item of a stream to the event, if there is anything to report. On an error the stream keeps its position.
+    async fn visit(&mut self, round: &mut Round, key: Key, want_bytes: usize) -> Result<(), ReadError> {
+        let update = self.follower.update(key, want_bytes as u64).await?;
+        let before = round.items.len() + round.last.len();
+        match update {
+            None => return Ok(()),
+            Some(Update::Deleted(token)) => {
+                item::write_deleted(&mut round.items, token);
+                round.items.push(b',');
+            }
+            Some(Update::Trimmed { token, from, earliest }) => {
+                let stream = (key, self.name(key)?);
+                self.format
+                    .write_trimmed(&mut round.items, stream, token, (from, earliest));
+                round.items.push(b',');
+            }
+            Some(Update::Data(reading)) => {
+                let data = self.format.encode(reading, self.event_bytes).await?;
+                let Some(progress) = self.follower.advance(key, &data.plan, data.next) else {
+                    return Ok(());
+                };
+                let stream = (key, self.name(key)?);
+                let used = data.encoded.len().max(data.plan.len() as usize);
+                round.budget = round.budget.saturating_sub(used);
+                if data.rest.is_some() {
+                    self.format.write_data(&mut round.last, stream, &data, progress);
+                    self.unfinished = data.rest.map(|rest| (key, rest));
+                } else {
+                    self.format.write_data(&mut round.items, stream, &data, progress);
+                    round.items.push(b',');
+                }
+            }
+        }
+        self.charge(key, round.items.len() + round.last.len() - before);
+        Ok(())
+    }
+
+    fn name(&self, key: Key) -> Result<&StreamName, Broken> {
+        let name = self.follower.name(key);
+        name.ok_or_else(|| Broken::of("a stream with an update is not followed"))
+    }
+
+    fn frame(&self, round: &Round) -> Bytes {
+        let id = self.follower.checkpoint();
+        let (items, end) = if self.is_inside_event() {
+            (&round.items[..], &round.last[..])
+        } else {
+            (round.items.strip_suffix(b",").unwrap_or_default(), EVENT_END)
+        };
+        let parts: [&[u8]; 5] = [b"id: ", id.as_bytes(), b"\nevent: data\ndata:[", items, end];
+        parts.concat().into()
+    }
+
+    /// Charges the bucket of a stream for bytes of the response.
+    fn charge(&mut self, key: Key, bytes: usize) {
+        if let (Some(usage), Some(stream)) = (&self.usage, self.follower.name(key)) {
+            self.throttle = self.throttle.max(usage.take_bytes(stream.bucket(), bytes));
+        }
+    }
+
+    fn fail(&mut self, error: &impl Display) {
+        tracing::debug!(%error, "follow response ended by an error");
+        self.is_over = true;
+    }
+}

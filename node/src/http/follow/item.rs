@@ -1,0 +1,176 @@
+//! Items: what an event says about one stream, as a JSON object.
+
+use std::{fmt, io::Write as _};
+
+use crate::{
+    http::{
+        envelope::Encoder,
+        json,
+        live::event::{EventEncoding, base64},
+        offsets::PrintedOffset,
+    },
+    service::{
+        Broken,
+        follow::{Key, Progress},
+        read::Reading,
+    },
+    stream::{IncarnationToken, Offset, ReadPlan, StreamName},
+};
+
+/// How a client wants its items.
+pub(in crate::http) struct Format {
+    /// The listed streams as the client spelled them; empty for a prefix.
+    pub(in crate::http) paths: Vec<String>,
+    /// Whether messages of JSON streams are wrapped in envelopes.
+    pub(in crate::http) envelope: bool,
+    /// Whether offsets have their token.
+    pub(in crate::http) qualified: bool,
+}
+
+/// The data of an item.
+pub(super) struct Data {
+    pub(super) token: IncarnationToken,
+    pub(super) plan: ReadPlan,
+    /// The offset after the data. It is below the end of the plan if a text ends inside a character.
+    pub(super) next: Offset,
+    /// The JSON value, or its beginning.
+    pub(super) encoded: Vec<u8>,
+    is_base64: bool,
+    /// The messages that did not fit into `encoded`.
+    pub(super) rest: Option<Messages>,
+}
+
+/// An array of JSON messages that is encoded in steps.
+pub(super) struct Messages {
+    reading: Box<Reading>,
+    envelopes: Option<Encoder>,
+}
+
+impl Messages {
+    /// Appends the next part of the array, and returns whether it was the last.
+    pub(super) async fn write_next(&mut self, out: &mut Vec<u8>) -> Result<bool, Broken> {
+        let reading = &mut *self.reading;
+        if let Some(envelopes) = &mut self.envelopes {
+            return envelopes.next(reading, out).await;
+        }
+        let is_first = reading.at() == reading.plan().start;
+        let piece = match reading.left() {
+            0 => bytes::Bytes::new(),
+            _ => reading.next().await?,
+        };
+        let is_last = reading.left() == 0;
+        out.extend_from_slice(&json::render(&piece, is_first, is_last));
+        Ok(is_last)
+    }
+}
+
+impl Format {
+    /// Fetches and encodes the data of a plan. JSON is extended to the end of a message, and encoded only up to about `buffer_bytes`.
+    pub(super) async fn encode(&self, mut reading: Box<Reading>, buffer_bytes: usize) -> Result<Data, Broken> {
+        let (token, encoding) = (reading.token(), EventEncoding::of(&reading));
+        if encoding == EventEncoding::Json {
+            reading.align_end(json::END).await?;
+        }
+        let plan = *reading.plan();
+        let mut data = Data {
+            token,
+            plan,
+            next: plan.end,
+            encoded: Vec::new(),
+            is_base64: encoding == EventEncoding::Base64,
+            rest: None,
+        };
+        if encoding == EventEncoding::Json {
+            let envelopes = self.envelope.then(|| Encoder::new(self.qualifier(token)));
+            let mut messages = Messages { reading, envelopes };
+            while !messages.write_next(&mut data.encoded).await? {
+                if data.encoded.len() > buffer_bytes {
+                    data.rest = Some(messages);
+                    break;
+                }
+            }
+            return Ok(data);
+        }
+        let mut pieces = Vec::new();
+        while reading.left() > 0 {
+            pieces.push(reading.next().await?);
+        }
+        if data.is_base64 {
+            data.encoded.push(b'"');
+            base64(&mut data.encoded, &pieces);
+            data.encoded.push(b'"');
+        } else {
+            if !plan.closed {
+                data.next = Offset(plan.end.0 - encoding.leave_unfinished(&mut pieces));
+            }
+            write_string(&mut data.encoded, &String::from_utf8_lossy(&pieces.concat()));
+        }
+        Ok(data)
+    }
+
+    /// Writes an item with data. If the data has a rest, the item is left open.
+    pub(super) fn write_data(&self, out: &mut Vec<u8>, stream: (Key, &StreamName), data: &Data, progress: Progress) {
+        self.open(out, stream, data.token, data.plan.start, data.next);
+        out.extend_from_slice(match progress {
+            Progress::Behind => b"",
+            Progress::UpToDate => br#","upToDate":true"#,
+            Progress::Closed => br#","upToDate":true,"streamClosed":true"#,
+        });
+        if data.is_base64 {
+            out.extend_from_slice(br#","encoding":"base64""#);
+        }
+        out.extend_from_slice(br#","data":"#);
+        out.extend_from_slice(&data.encoded);
+        if data.rest.is_none() {
+            out.push(b'}');
+        }
+    }
+
+    /// Writes the item for data that was trimmed.
+    pub(super) fn write_trimmed(
+        &self,
+        out: &mut Vec<u8>,
+        stream: (Key, &StreamName),
+        token: IncarnationToken,
+        (from, earliest): (Offset, Offset),
+    ) {
+        self.open(out, stream, token, from, earliest);
+        out.extend_from_slice(br#","error":"offset_trimmed"}"#);
+    }
+
+    fn open(&self, out: &mut Vec<u8>, stream: (Key, &StreamName), token: IncarnationToken, from: Offset, to: Offset) {
+        out.extend_from_slice(br#"{"stream":"#);
+        match self.paths.get(stream.0) {
+            Some(path) => write_string(out, path),
+            None => write_string(out, &stream.1.to_string()),
+        }
+        let [from, to] = [from, to].map(|offset| PrintedOffset(offset, self.qualifier(token)));
+        write(
+            out,
+            format_args!(r#","incarnation":"{token}","offset":"{from}","streamNextOffset":"{to}""#),
+        );
+    }
+
+    fn qualifier(&self, token: IncarnationToken) -> Option<IncarnationToken> {
+        self.qualified.then_some(token)
+    }
+}
+
+/// Writes the item for a deleted incarnation. It has no name, because an event id holds only tokens.
+pub(super) fn write_deleted(out: &mut Vec<u8>, token: IncarnationToken) {
+    write(
+        out,
+        format_args!(r#"{{"incarnation":"{token}","error":"stream_deleted"}}"#),
+    );
+}
+
+fn write(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
+    let written = out.write_fmt(text);
+    debug_assert!(written.is_ok(), "a write to memory failed");
+}
+
+/// Writes a JSON string. Line ends are escaped, so it cannot end the line of the event.
+fn write_string(out: &mut Vec<u8>, text: &str) {
+    let written = serde_json::to_writer(out, text);
+    debug_assert!(written.is_ok(), "a write to memory failed");
+}

@@ -1,0 +1,151 @@
+//! The response body of `/v1/follow`: server-sent events with the changes of many streams.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `events` | builds events from the streams that have changed |
+//! | `item` | the JSON of one stream in an event |
+//!
+//! This file decides when an event or a heartbeat is sent, and when the response ends. The next event is built only when the connection
+//! has taken the previous one.
+
+mod events;
+mod item;
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::stream;
+use net::{
+    rt::{self, Instant},
+    serve::InputEnd,
+};
+
+pub(super) use item::Format;
+
+use super::{
+    authorization::Lease,
+    live::sse::{FIRST_PAUSE, HEARTBEAT},
+    response_body::ResponseBody,
+    usage::FollowUsage,
+};
+use crate::{config::Config, service::follow::Follower};
+use events::Events;
+
+/// The least time between two events without a backlog. Every event carries the positions in all streams, so changes are batched.
+const EVENT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The client of a response.
+pub(super) struct Client {
+    pub(super) usage: Option<Box<FollowUsage>>,
+    pub(super) lease: Option<Lease>,
+    pub(super) input_end: Option<InputEnd>,
+    /// The time after which the response ends.
+    pub(super) lifetime: Duration,
+}
+
+struct Session {
+    events: Events,
+    lease: Option<Lease>,
+    /// The end of the client's sending side, until it is reached. From then on only heartbeats show whether the client is gone.
+    input_end: Option<InputEnd>,
+    heartbeat: Duration,
+    /// The pause after the next heartbeat.
+    pause: Duration,
+    ends: Instant,
+    /// Wakes at the next heartbeat or at the end.
+    timer: rt::Sleep,
+    /// The earliest time of the next event.
+    not_before: Instant,
+}
+
+/// What is due.
+enum Due {
+    End,
+    Heartbeat,
+    Event,
+}
+
+/// The events of a follower.
+pub(super) fn body(follower: Follower, format: Format, client: Client, config: &Config) -> ResponseBody {
+    let (now, heartbeat) = (Instant::now(), config.http.sse_heartbeat);
+    let ends = now + client.lifetime;
+    let session = Session {
+        events: Events::new(follower, format, client.usage, config),
+        lease: client.lease,
+        input_end: client.input_end,
+        heartbeat,
+        pause: heartbeat,
+        ends,
+        timer: rt::sleep_until(ends.min(now + heartbeat)),
+        not_before: now,
+    };
+    let pieces = stream::unfold(Box::new(session), |mut session| async move {
+        let piece = session.next().await?;
+        Some((Ok(piece), session))
+    });
+    ResponseBody::pieces(pieces, None)
+}
+
+impl Session {
+    /// The next bytes to send; `None` at the end.
+    async fn next(&mut self) -> Option<Bytes> {
+        if let Some(throttle) = self.events.throttle.take() {
+            rt::sleep(throttle).await;
+        }
+        if self.events.is_inside_event() {
+            return self.events.continue_event().await;
+        }
+        while !self.events.is_over {
+            match poll_fn(|cx| self.poll_due(cx)).await {
+                Due::End => break,
+                Due::Heartbeat => {
+                    self.events.follower.recheck_stale();
+                    return Some(HEARTBEAT);
+                }
+                Due::Event if Instant::now() < self.not_before => rt::sleep_until(self.not_before).await,
+                Due::Event => {
+                    // Boxed to keep an idle follower small.
+                    let event = Box::pin(self.events.next_event()).await;
+                    if event.is_some() && !self.events.has_backlog {
+                        self.not_before = Instant::now() + EVENT_INTERVAL;
+                    } else {
+                        rt::yield_now().await;
+                    }
+                    if event.is_some() {
+                        return event;
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<Due> {
+        let has_ended = |lease: &mut Lease| Pin::new(lease).poll(cx).is_ready();
+        if self.lease.as_mut().is_some_and(has_ended) || self.events.follower.is_shutting_down() {
+            return Poll::Ready(Due::End);
+        }
+        if !self.events.has_started {
+            return Poll::Ready(Due::Event);
+        }
+        if self.input_end.take_if(|end| end.poll_reached(cx).is_ready()).is_some() {
+            self.pause = FIRST_PAUSE;
+            self.timer.reset(Instant::now());
+        }
+        if Pin::new(&mut self.timer).poll(cx).is_ready() {
+            let now = Instant::now();
+            if now >= self.ends {
+                return Poll::Ready(Due::End);
+            }
+            self.timer.reset(self.ends.min(now + self.pause));
+            self.pause = self.heartbeat.min(self.pause * 2);
+            return Poll::Ready(Due::Heartbeat);
+        }
+        self.events.follower.poll_ready(cx).map(|()| Due::Event)
+    }
+}
