@@ -1,13 +1,13 @@
-//! Headers for the expiry and retention of a stream: sent with PUT, returned by PUT, GET and HEAD.
+//! Headers for the expiry and retention of a stream: sent with PUT and PATCH, returned by those, GET and HEAD.
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::{
     errors::{ApiError, ErrorCode},
     headers::{plain_integer, single, value},
 };
 use crate::{
-    stream::{Lifetime, Retention},
+    stream::{Lifetime, Retention, RetentionChange},
     timestamp,
 };
 
@@ -41,18 +41,37 @@ pub(super) fn lifetime(headers: &HeaderMap) -> Result<Lifetime, ApiError> {
 
 /// `Stream-Retention-Age` (seconds) and `Stream-Retention-Bytes`, as PUT may send them.
 pub(super) fn retention(headers: &HeaderMap) -> Result<Retention, ApiError> {
-    let positive = |name: &HeaderName| match single(headers, name)? {
-        None => Ok(None),
-        Some(sent) => match plain_integer(sent) {
-            Some(number) if number > 0 => Ok(Some(number)),
-            _ => Err(ErrorCode::BadRetention.with_message(format!(
-                "{name} must be an integer from 1 to 2^53-1, without sign or leading zeros"
-            ))),
-        },
-    };
+    let limit = |name: &HeaderName| single(headers, name)?.map(|sent| positive(name, sent, "")).transpose();
     Ok(Retention {
-        age_ms: positive(&STREAM_RETENTION_AGE)?.map(|seconds| seconds * 1000),
-        bytes: positive(&STREAM_RETENTION_BYTES)?,
+        age_ms: limit(&STREAM_RETENTION_AGE)?.map(|seconds| seconds * 1000),
+        bytes: limit(&STREAM_RETENTION_BYTES)?,
+    })
+}
+
+/// The same headers as PATCH sends them: at least one, and `none` removes a limit.
+pub(super) fn retention_change(headers: &HeaderMap) -> Result<RetentionChange, ApiError> {
+    let limit = |name: &HeaderName, unit: u64| match single(headers, name)? {
+        None => Ok(None),
+        Some(sent) if sent.as_bytes().eq_ignore_ascii_case(b"none") => Ok(Some(None)),
+        Some(sent) => positive(name, sent, "none or ").map(|number| Some(Some(number * unit))),
+    };
+    let change = RetentionChange {
+        age_ms: limit(&STREAM_RETENTION_AGE, 1000)?,
+        bytes: limit(&STREAM_RETENTION_BYTES, 1)?,
+    };
+    if change == RetentionChange::default() {
+        return Err(ErrorCode::BadRetention
+            .with_message("PATCH requires Stream-Retention-Age or Stream-Retention-Bytes; none removes a limit"));
+    }
+    Ok(change)
+}
+
+/// A retention limit. The error names the `alternative` to a number.
+fn positive(name: &HeaderName, sent: &HeaderValue, alternative: &str) -> Result<u64, ApiError> {
+    plain_integer(sent).filter(|number| *number > 0).ok_or_else(|| {
+        ErrorCode::BadRetention.with_message(format!(
+            "{name} must be {alternative}an integer from 1 to 2^53-1, without sign or leading zeros"
+        ))
     })
 }
 
@@ -77,8 +96,6 @@ pub(super) fn put_retention(headers: &mut HeaderMap, retention: Retention) {
 
 #[cfg(test)]
 mod tests {
-    use http::HeaderValue;
-
     use super::*;
 
     fn headers(pairs: &[(&HeaderName, &str)]) -> HeaderMap {

@@ -7,14 +7,14 @@ use super::{
     errors::{ApiError, ErrorCode},
     headers::{
         PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET,
-        STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, TRUE, value,
+        STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, TRUE, value,
     },
 };
 use crate::{
-    service::{ReadError, WriteError, log_format::UpgradeUnfinished},
+    service::{ReadError, WriteError, error::Bound, log_format::UpgradeUnfinished},
     stream::{
-        BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, Offset, ReadRefusal, Refusal, SnapshotRefusal,
-        StreamPosition,
+        BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, IncarnationToken, Offset, ReadRefusal, Refusal,
+        SnapshotRefusal, StreamPosition,
     },
 };
 
@@ -24,8 +24,8 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::NotFound => not_found(),
         Refusal::Conflict { position, content_type } => ErrorCode::StreamExists
             .with_message(
-                "stream already exists with a different content type, closed state, lifetime or retention; use it as \
-                 it is, or delete it first",
+                "stream already exists with a different content type, mode, closed state, lifetime or retention; use \
+                 it as it is, or delete it first",
             )
             .with_field("content_type", content_type.as_str())
             .with_field("closed", position.closed)
@@ -86,7 +86,26 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::Snapshot(refusal) => snapshot(refusal),
         Refusal::Gone => gone(),
         Refusal::Fork(refusal) => fork(*refusal),
+        Refusal::IncarnationMismatch { current } => incarnation_mismatch(*current),
+        Refusal::StaleRetention => ErrorCode::Backpressure
+            .with_message("concurrent requests keep changing this stream; its retention was not changed, retry later"),
     }
+}
+
+/// 412 for a request that names another incarnation than the `current` one. `None`: a PUT found no stream.
+pub(super) fn incarnation_mismatch(current: impl Into<Option<IncarnationToken>>) -> ApiError {
+    let Some(current) = current.into() else {
+        return ErrorCode::IncarnationMismatch.with_message(
+            "stream does not exist, and a PUT with Stream-Incarnation never creates one; omit the header to create it",
+        );
+    };
+    ErrorCode::IncarnationMismatch
+        .with_message(
+            "incarnation mismatch: the stream was recreated or restored, so earlier offsets are invalid; start over \
+             with the current Stream-Incarnation",
+        )
+        .with_field("incarnation", current.to_string())
+        .with_header(STREAM_INCARNATION, u64::from(current).into())
 }
 
 /// 412 for a write whose `If-None-Match` names the present state of the stream.
@@ -98,8 +117,16 @@ pub(super) fn none_match(position: &StreamPosition) -> ApiError {
         .with_position(position)
 }
 
-/// 503 for a write that some members of the cluster cannot read yet.
-pub(super) fn upgrade_unfinished(_: UpgradeUnfinished) -> ApiError {
+/// 503 for a request that needs a log format which some members of the cluster cannot read yet.
+pub(super) fn upgrade_unfinished() -> ApiError {
+    ErrorCode::UpgradeUnfinished.with_message(
+        "this request is not supported until all nodes are upgraded and raft.log_format permits format 6; nothing was \
+         changed, retry after the upgrade",
+    )
+}
+
+/// The same for a PUT with sequence headers, which has a workaround.
+pub(super) fn sequence_unsupported(_: UpgradeUnfinished) -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(
         "PUT with a body does not support producer headers or Stream-Seq until all nodes are upgraded; nothing was \
          stored. Create the stream without a body, then append with POST",
@@ -135,8 +162,8 @@ pub(super) fn fork(refusal: ForkRefusal) -> ApiError {
         ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone => ErrorCode::ForkSourceChanged.with_message(
             "source stream was recreated during the request, or the request timed out; no fork was created, retry",
         ),
-        ForkRefusal::BeyondTail { tail } => read_failed(ReadError::Refused(ReadRefusal::BeyondTail { tail })),
-        ForkRefusal::Trimmed { earliest } => read_failed(ReadError::Refused(ReadRefusal::Trimmed { earliest })),
+        ForkRefusal::BeyondTail { tail } => beyond_tail(Bound::Offset, tail),
+        ForkRefusal::Trimmed { earliest } => trimmed(earliest),
         ForkRefusal::TooMany => ErrorCode::TooManyForks.with_message(format!(
             "fork limit reached ({FORKS_MAX} forks per stream, {FORK_DEPTH_MAX} levels of nesting); fork another \
              stream, or copy this one"
@@ -150,7 +177,7 @@ pub(super) fn snapshot(refusal: &SnapshotRefusal) -> ApiError {
         SnapshotRefusal::BeyondTail { position } => ErrorCode::SnapshotBeyondTail
             .with_message("snapshot offset is beyond the tail of the stream; use an offset up to Stream-Next-Offset")
             .with_position(position),
-        SnapshotRefusal::Trimmed { position } => trimmed(position.earliest),
+        SnapshotRefusal::Trimmed { position } => trimmed(position.earliest).with_token(position.token),
         SnapshotRefusal::Older { newest } => ErrorCode::SnapshotOlder
             .with_message("a newer snapshot already exists; see Stream-Snapshot-Offset")
             .with_newest_snapshot(*newest),
@@ -186,6 +213,14 @@ impl ApiError {
         }
     }
 
+    /// Adds `Stream-Incarnation`, if it is known.
+    pub(super) fn with_token(self, token: Option<IncarnationToken>) -> Self {
+        match token {
+            Some(token) => self.with_header(STREAM_INCARNATION, u64::from(token).into()),
+            None => self,
+        }
+    }
+
     /// Adds the end of the stream, if there is one, so that a client can go on without another request.
     fn with_position<'a>(self, position: impl Into<Option<&'a StreamPosition>>) -> Self {
         let Some(position) = position.into() else {
@@ -193,12 +228,23 @@ impl ApiError {
         };
         let error = self
             .with_header(STREAM_NEXT_OFFSET, value(position.tail))
-            .with_header(header::ETAG, value(position.etag()));
+            .with_header(header::ETAG, value(position.etag()))
+            .with_token(position.token);
         match position.closed {
             true => error.with_header(STREAM_CLOSED, TRUE),
             false => error,
         }
     }
+}
+
+/// 400 for an offset that the stream has not reached.
+fn beyond_tail(bound: Bound, tail: Offset) -> ApiError {
+    ErrorCode::OffsetBeyondTail
+        .with_message(format!(
+            "{bound} is beyond the tail of the stream; read from an offset up to Stream-Next-Offset"
+        ))
+        .with_field("tail", tail.to_string())
+        .with_header(STREAM_NEXT_OFFSET, value(tail))
 }
 
 /// 410 for bytes that are no longer kept.
@@ -291,11 +337,17 @@ pub(super) fn read_failed(error: ReadError) -> ApiError {
     match error {
         ReadError::NotFound => not_found(),
         ReadError::Gone => gone(),
-        ReadError::Refused(ReadRefusal::BeyondTail { tail }) => ErrorCode::OffsetBeyondTail
-            .with_message("offset is beyond the tail of the stream; read from an offset up to Stream-Next-Offset")
-            .with_field("tail", tail.to_string())
-            .with_header(STREAM_NEXT_OFFSET, value(tail)),
-        ReadError::Refused(ReadRefusal::Trimmed { earliest }) => trimmed(earliest),
+        ReadError::Refused { refusal, bound, token } => match refusal {
+            ReadRefusal::BeyondTail { tail } => beyond_tail(bound, tail),
+            ReadRefusal::Trimmed { earliest } => trimmed(earliest),
+        }
+        .with_token(Some(token)),
+        ReadError::InsideMessage { bound, token } => inside_message(bound).with_token(Some(token)),
+        ReadError::BeforeBelowOffset { token } => ErrorCode::BadQuery
+            .with_message("before must not be below offset")
+            .with_token(Some(token)),
+        ReadError::IncarnationMismatch { current } => incarnation_mismatch(current),
+        ReadError::UpgradeUnfinished => upgrade_unfinished(),
         ReadError::Unavailable { because } => ErrorCode::NoLeader.with_message(format!(
             "linearizable read failed ({because}); retry later, or use consistency=local to read possibly stale data"
         )),
@@ -318,7 +370,13 @@ pub(super) fn too_many_wait() -> ApiError {
 
 /// 400 for an offset inside a message of a JSON stream.
 pub(super) fn not_a_boundary() -> ApiError {
-    ErrorCode::BadOffset.with_message("offset is inside a JSON message; use an offset returned by this server")
+    inside_message(Bound::Offset)
+}
+
+fn inside_message(bound: Bound) -> ApiError {
+    ErrorCode::BadOffset.with_message(format!(
+        "{bound} is inside a JSON message; use an offset returned by this server"
+    ))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use crate::{
     replication::Leader,
     stream::{
         BucketOp, BucketOutcome, BucketRefusal, BucketRow, Command, Op, Outcome, REGISTRY_GROUP, Refusal, Retention,
-        StreamName,
+        RetentionChange, StreamName,
     },
 };
 
@@ -168,6 +168,30 @@ impl Buckets {
         deadline: Instant,
     ) -> Result<BucketOutcome, WriteError> {
         self.unless_busy(bucket, BucketOp::Create { retention }, deadline).await
+    }
+
+    /// Changes the default retention of a bucket, and fences all groups: a node whose replica of the registry lags cannot create a
+    /// stream with the former default afterwards.
+    ///
+    /// # Errors
+    /// When there is no outcome; see [`WriteError`].
+    pub(crate) async fn set_retention(
+        &self,
+        bucket: &str,
+        change: RetentionChange,
+        deadline: Instant,
+    ) -> Result<BucketOutcome, WriteError> {
+        let outcome = self.unless_busy(bucket, BucketOp::SetRetention { change }, deadline);
+        let outcome = outcome.await?;
+        if let BucketOutcome::Exists { registry_index: at, .. } = outcome {
+            let fence = |group| self.in_group(group, bucket, Op::Bucket(BucketOp::Fence { at }), deadline);
+            for fenced in join_all(self.leaders.groups.ids().map(fence)).await {
+                fenced.map_err(|error| WriteError::Unknown {
+                    because: format!("the default was changed, but not all groups enforce it yet: {error}"),
+                })?;
+            }
+        }
+        Ok(outcome)
     }
 
     /// How many streams a bucket holds, and their default retention; `None` if there is no such bucket. Each group is counted at a

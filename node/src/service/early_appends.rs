@@ -253,6 +253,7 @@ fn lacks_predecessor(groups: &Groups, group: GroupId, command: &Command) -> bool
     let loaded = StateRead {
         row: Some(&row),
         producer_state: producer_state.as_ref(),
+        restores: view.restores(),
         ..StateRead::default()
     };
     let log_position = LogPosition {

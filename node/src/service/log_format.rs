@@ -20,7 +20,7 @@ pub(crate) struct UpgradeUnfinished;
 ///
 /// # Errors
 /// If it does not within [`TIMEOUT`].
-pub(super) async fn wait_for(membership: &ClusterMembership, log_format: u8) -> Result<(), UpgradeUnfinished> {
+pub(crate) async fn wait_for(membership: &ClusterMembership, log_format: u8) -> Result<(), UpgradeUnfinished> {
     let deadline = Instant::now() + TIMEOUT;
     while membership.log_format() < log_format {
         if Instant::now() >= deadline {

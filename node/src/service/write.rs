@@ -217,7 +217,7 @@ impl Writer {
         let command = ahead.as_ref().map_or(command, |ahead| ahead.command.clone());
         let first_index = cfg!(debug_assertions).then(|| groups.view(group).applied_lower_bound());
         let submitted = match self.leaders.check_space(group, &command, deadline).await {
-            Ok(()) => groups.submit(group, command).await,
+            Ok(()) => groups.submit(group, command, deadline).await,
             Err(error) => Err(error),
         };
         let answer = match submitted {
@@ -262,11 +262,13 @@ impl Writer {
         let deadline = began + leaders.config.http.request_deadline.saturating_sub(RESPONSE_MARGIN);
         let reachable = leaders.confirm_reachable(group, began, deadline).await;
         reachable.map_err(|error| NotExecuted(error.to_string()))?;
+        // The sender of a command may learn of a negotiated format before this node does.
+        let log_format = self.membership.log_format().max(command.log_format());
         let attempt = Box::pin(self.propose(group, command, deadline)).await;
         if let Err(AttemptError::Failed(WriteError::Unknown { because })) = &attempt {
             tracing::debug!(group = group.0, because, "outcome of forwarded write is unknown");
         }
-        forward::encode_response(attempt)
+        forward::encode_response(log_format, attempt)
     }
 
     /// Writes a command that may be applied twice without harm, again and again until its outcome is known. Says besides whether the

@@ -1,9 +1,9 @@
 //! The transition function: the rows that a command concerns, the command and its log position give the new rows and
 //! the outcome.
 //!
-//! An append is refused for the first of these reasons: there is no such stream, it is closed, the content type
-//! differs, `Stream-Seq` is not greater than the last one, the producer's numbers do not follow, `If-Match` does not
-//! hold.
+//! An append is refused for the first of these reasons: there is no such stream, `Stream-Incarnation` does not hold, the
+//! stream is closed, the content type differs, `Stream-Seq` is not greater than the last one, the producer's numbers do
+//! not follow, `If-Match` does not hold.
 //! - A producer's duplicate is answered before `Stream-Seq` and `If-Match` are compared, since its first attempt has
 //!   changed both.
 //! - `If-Match` comes last: by RFC 9110, 13.2.1, a condition counts only where the request would succeed without it.
@@ -17,10 +17,12 @@
 use super::bucket::check_registry_index;
 use super::command::{
     Append, Command, Create, CreateKind, EvictProducer, Op, ProducerTuple, RenewTtl, SequenceHeaders, Trim,
+    WriteOptions,
 };
 use super::content_type::same_content_type;
 use super::etag::Condition;
 use super::fork::{ForkChange, ForkIntent, Reference};
+use super::incarnation::IncarnationToken;
 use super::limits::{PRODUCERS_MAX, check_lengths};
 use super::name::StreamName;
 use super::offset::Offset;
@@ -51,6 +53,8 @@ pub struct StateRead<'a> {
     pub intent: Option<&'a ForkIntent>,
     /// The reference of the command's incarnation and token, if there is one.
     pub reference: Option<&'a Reference>,
+    /// That of the group's [`History`](super::History), or 0 if there is none. Part of every [`IncarnationToken`].
+    pub restores: u64,
 }
 
 /// The position of a command in the log of its group.
@@ -131,12 +135,18 @@ pub fn apply(state: StateRead<'_>, command: &Command, log_position: LogPosition)
     let evaluation = Evaluation {
         state,
         stream: &command.stream,
+        options: command.options,
         body_len: command.body_len(),
         index: log_position.index,
         now_ms,
     };
     let result = check_lengths(command).and_then(|()| evaluation.run(&command.op));
     let mut transition = result.unwrap_or_else(|refusal| evaluation.unchanged(Outcome::Refused(refusal)));
+    let row = match &transition.row {
+        RowChange::Put(row) => Some(row),
+        RowChange::Keep | RowChange::Delete => state.row,
+    };
+    transition.outcome.set_token(row.map(|row| evaluation.token(row)));
     if let Some(expired) = expired {
         let change = match tombstone {
             Some(tombstone) => RowChange::Put(tombstone),
@@ -162,6 +172,7 @@ pub fn apply(state: StateRead<'_>, command: &Command, log_position: LogPosition)
 pub(super) struct Evaluation<'a> {
     pub(super) state: StateRead<'a>,
     pub(super) stream: &'a StreamName,
+    pub(super) options: WriteOptions,
     pub(super) body_len: u64,
     pub(super) index: u64,
     pub(super) now_ms: u64,
@@ -169,6 +180,7 @@ pub(super) struct Evaluation<'a> {
 
 impl<'a> Evaluation<'a> {
     fn run(self, op: &Op) -> Result<Transition, Refusal> {
+        self.check_incarnation(op)?;
         match op {
             Op::Fork(op) => self.fork(op),
             // An abandoned upload is dropped, whatever has become of its stream.
@@ -185,10 +197,31 @@ impl<'a> Evaluation<'a> {
             Op::Trim(trim) => self.trim(*trim),
             Op::RenewTtl(renew) => self.renew_ttl(*renew),
             Op::Expire => self.expire(),
-            // `apply_bucket` applies the first; neither has a stream.
-            Op::Bucket(_) | Op::Tiered(_) => Err(Refusal::NotFound),
+            Op::SetRetention(set) => self.set_retention(set),
+            // `apply_bucket` applies the first; none has a stream.
+            Op::Bucket(_) | Op::Tiered(_) | Op::StartHistory { .. } => Err(Refusal::NotFound),
             Op::Snapshot(op) => self.snapshot(op),
         }
+    }
+
+    /// Checks `Stream-Incarnation`. A command that needs a live stream and finds none is refused for that instead.
+    fn check_incarnation(self, op: &Op) -> Result<(), Refusal> {
+        let Some(expected) = self.options.incarnation else {
+            return Ok(());
+        };
+        let current = match self.state.row {
+            Some(row) if !row.is_tombstone => Some(self.token(row)),
+            None if matches!(op, Op::Create(_) | Op::SequencedCreate(_)) => None,
+            _ => return Ok(()),
+        };
+        match current == Some(expected) {
+            true => Ok(()),
+            false => Err(Refusal::IncarnationMismatch { current }),
+        }
+    }
+
+    fn token(self, row: &StreamRow) -> IncarnationToken {
+        IncarnationToken::of(self.stream, row, self.state.restores)
     }
 
     /// `PUT`. Where the stream exists, nothing is stored, and `sequence` only tells whether this is a retry.
@@ -199,6 +232,7 @@ impl<'a> Evaluation<'a> {
             let producer = sequence.producer.as_ref();
             let producer = producer.and_then(|tuple| find_duplicate(self.state.producer_state, tuple));
             let same = row.base.is_none()
+                && row.json_mode == self.options.json_mode
                 && same_content_type(&content_type, &create.content_type)
                 // It may have been closed since the first attempt.
                 && (position.closed == create.closed || (position.closed && producer.is_some()))
@@ -230,6 +264,7 @@ impl<'a> Evaluation<'a> {
 
     /// A new stream with this row, whose first own byte is at `start`.
     pub(super) fn created(self, mut row: StreamRow, start: Offset, sequence: &SequenceHeaders) -> Transition {
+        row.json_mode = self.options.json_mode;
         self.note_append(&mut row);
         let producer_state = sequence.begin(&mut row, self.now_ms);
         let position = row.position();
@@ -258,7 +293,8 @@ impl<'a> Evaluation<'a> {
             };
         }
 
-        let same_type = |sent: &String| same_content_type(sent, &row.content_type);
+        let same_mode = self.options.json_mode == row.json_mode;
+        let same_type = |sent: &String| same_mode && same_content_type(sent, &row.content_type);
         if self.body_len > 0 && !append.content_type.as_ref().is_some_and(same_type) {
             let expected = row.content_type.clone();
             return Err(Refusal::ContentType { expected });

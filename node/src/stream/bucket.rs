@@ -17,9 +17,10 @@
 //!
 //! All steps are idempotent: any node can finish a deletion that another one began.
 //!
-//! The retention of a bucket is set at its creation, and each stream copies it when it is created
+//! Each stream copies the retention of its bucket when it is created
 //! ([`Create::retention_default`](super::Create::retention_default)), so that its group never asks the registry. A
-//! create that read the policy of an earlier bucket of the same name is refused by the seal.
+//! create that read the policy of an earlier bucket of the same name is refused by the seal. So is one that read the
+//! policy before a change: the change is acknowledged only after [`BucketOp::Fence`] has raised the seal of every group.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,7 @@ use super::apply::LogPosition;
 use super::command::Command;
 use super::limits::{BUCKETS_MAX, NAME_BYTES_MAX};
 use super::outcome::{Field, Outcome, Refusal};
-use super::retention::Retention;
+use super::retention::{Retention, RetentionChange};
 use super::versioned::stored;
 
 /// A bucket. A row of group 0.
@@ -37,7 +38,7 @@ pub struct BucketRow {
     pub created_ms: u64,
     /// The deletion in progress, by the log index of its first entry. `None`: streams may be created.
     pub deleting: Option<u64>,
-    /// The default retention of its streams. Never changes.
+    /// The default retention of its streams.
     pub retention: Retention,
 }
 
@@ -67,6 +68,16 @@ pub enum BucketOp {
     AbortDelete {
         /// The deletion.
         begun: u64,
+    },
+    /// Group 0: change the default retention of its streams.
+    SetRetention {
+        /// The limits to set or remove.
+        change: RetentionChange,
+    },
+    /// Any group: refuse creates that saw the registry before `at`.
+    Fence {
+        /// Log index of a [`BucketOp::SetRetention`].
+        at: u64,
     },
 }
 
@@ -215,14 +226,24 @@ pub fn apply_bucket(
             )
         }
 
-        (BucketOp::BeginDelete, None) => (O::NotFound, Keep),
+        (BucketOp::BeginDelete | BucketOp::SetRetention { .. }, None) => (O::NotFound, Keep),
         (BucketOp::BeginDelete, Some(row)) => (O::Begun { begun: index }, with(row, Some(index))),
+
+        (BucketOp::SetRetention { .. }, Some(_)) if deleting.is_some() => (O::Busy, Keep),
+        (BucketOp::SetRetention { change }, Some(row)) => {
+            let retention = row.retention.changed(change);
+            let outcome = O::Exists {
+                registry_index: index,
+                retention,
+            };
+            (outcome, Put(BucketRow { retention, ..*row }))
+        }
 
         (BucketOp::Seal { .. }, _) if state.streams > 0 => {
             let streams = state.streams;
             (O::NotEmpty { streams }, Keep)
         }
-        (BucketOp::Seal { begun }, _) => {
+        (BucketOp::Seal { begun } | BucketOp::Fence { at: begun }, _) => {
             sealed = sealed.max(begun);
             (O::Sealed, Keep)
         }

@@ -1,7 +1,5 @@
 //! Commands: what can be asked of a stream. `http` and the node's own workers make them, the leader stamps the time,
 //! the log carries them, and [`apply`](super::apply()) applies them.
-//!
-//! An encoded command is a pair (meta, body). The bytes to store travel beside the rest, so that they are never copied.
 
 use std::sync::Arc;
 
@@ -11,42 +9,14 @@ use serde::{Deserialize, Serialize};
 use super::bucket::BucketOp;
 use super::etag::Condition;
 use super::fork::{CommitFork, ForkOp, Token};
+use super::incarnation::IncarnationToken;
 use super::lifetime::Lifetime;
 use super::name::{StreamName, group_of};
 use super::offset::Offset;
-use super::retention::Retention;
+use super::retention::{Mark, Retention};
 use super::snapshot::{Publish, SnapshotOp};
 use super::tiered::{ObjectId, Tiered};
-use super::versioned::{self, BadFormat};
 use crate::ids::GroupId;
-
-/// Version byte of a meta: the command.
-const VERSION: u8 = 1;
-
-/// Version byte of a meta: the external body, then the command.
-const VERSION_EXTERNAL: u8 = 2;
-
-/// Added to either for the retry of an append ([`Condition::CreatedBefore`]), which older programs cannot read.
-const RETRY: u8 = 2;
-
-const VERSION_RETRY: u8 = VERSION + RETRY;
-const VERSION_EXTERNAL_RETRY: u8 = VERSION_EXTERNAL + RETRY;
-
-/// Version byte of a meta with [`Op::SequencedCreate`] or [`Op::EvictProducer`]: the external body, if there is one,
-/// then the command.
-const VERSION_SEQUENCED: u8 = 5;
-
-/// The first format in which a command may have an [`ExternalBody`].
-pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
-
-/// The first format in which every append may be retried.
-pub const LOG_FORMAT_RETRY: u8 = VERSION_EXTERNAL_RETRY;
-
-/// The first format in which a `PUT` may have [`SequenceHeaders`], and a stream may evict a producer.
-pub const LOG_FORMAT_SEQUENCED: u8 = VERSION_SEQUENCED;
-
-/// The newest format of commands that this program reads: the version byte of the meta. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = VERSION_SEQUENCED;
 
 /// The group that holds the registry of buckets.
 pub const REGISTRY_GROUP: GroupId = GroupId(0);
@@ -61,12 +31,25 @@ pub struct Command {
     pub stream: StreamName,
     /// What to do with it.
     pub op: Op,
+    /// Encoded only if it differs from the default.
+    #[serde(skip)]
+    pub options: WriteOptions,
     /// Where the bytes to store are, if they do not travel with the command. The body is empty then.
     #[serde(skip)]
     pub external_body: Option<Arc<ExternalBody>>,
     /// The bytes to store; empty where there are none. Not part of the meta.
     #[serde(skip)]
     pub body: Bytes,
+}
+
+/// Options of a client's write. Any but the default requires [`LOG_FORMAT_HISTORY`](super::LOG_FORMAT_HISTORY).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteOptions {
+    /// `Stream-Incarnation`: the command applies only to the stream with this token, and never creates one.
+    pub incarnation: Option<IncarnationToken>,
+    /// The [JSON mode](super::StreamRow::json_mode) of the stream that the command creates, or for which the body of an
+    /// append is framed.
+    pub json_mode: bool,
 }
 
 /// A body that was uploaded to the object store before its command was proposed.
@@ -143,6 +126,29 @@ pub enum Op {
     SequencedCreate(Box<SequencedCreate>),
     /// Evict the producer that has been idle longest, if the stream has as many as it may.
     EvictProducer(EvictProducer),
+    /// Store or update the group's [`History`](super::History). It concerns no stream.
+    StartHistory {
+        /// The new [`History::restores`](super::History::restores).
+        restores: u64,
+    },
+    /// `PATCH`: replace its retention.
+    SetRetention(Box<SetRetention>),
+}
+
+/// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
+/// has another incarnation or policy by now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetRetention {
+    /// The incarnation that the sender read.
+    pub incarnation: u64,
+    /// The policy that the sender read.
+    pub previous: Retention,
+    /// The new policy.
+    pub retention: Retention,
+    /// The marks of the bytes that the sender saw: see [`sample_marks`](super::sample_marks).
+    pub marks: Vec<Mark>,
+    /// `If-Match`.
+    pub if_match: Option<Condition>,
 }
 
 /// A `PUT` with sequence headers.
@@ -268,73 +274,9 @@ impl Command {
             now_ms: 0,
             stream,
             op,
+            options: WriteOptions::default(),
             external_body: None,
             body,
-        }
-    }
-
-    /// Meta and body. The body is shared, not copied.
-    #[must_use]
-    pub fn encode(&self) -> (Bytes, Bytes) {
-        let if_match = match &self.op {
-            Op::Append(append) => append.if_match.as_ref(),
-            _ => None,
-        };
-        let retry = match if_match {
-            Some(Condition::CreatedBefore(_)) => RETRY,
-            _ => 0,
-        };
-        let meta = match self.external_body.as_deref() {
-            external if matches!(self.op, Op::SequencedCreate(_) | Op::EvictProducer(_)) => {
-                versioned::encode(VERSION_SEQUENCED, &(external, self))
-            }
-            None => versioned::encode(VERSION + retry, self),
-            Some(external) => versioned::encode(VERSION_EXTERNAL + retry, &(external, self)),
-        };
-        (meta.into(), self.body.clone())
-    }
-
-    /// The command of a meta and a body.
-    ///
-    /// # Errors
-    /// When the meta is damaged or of an unknown version.
-    pub fn decode(meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
-        let what = "command";
-        let found = meta.first().copied().unwrap_or_default();
-        let (external, command): (Option<ExternalBody>, Self) = match found {
-            VERSION | VERSION_RETRY => (None, versioned::decode(what, found, meta)?),
-            VERSION_EXTERNAL | VERSION_EXTERNAL_RETRY => {
-                let (external, command) = versioned::decode(what, found, meta)?;
-                (Some(external), command)
-            }
-            _ => versioned::decode(what, VERSION_SEQUENCED, meta)?,
-        };
-        let Some(external) = external else {
-            return Ok(Self { body, ..command });
-        };
-        let pieces = external.len.div_ceil(PIECE_BYTES as u64);
-        if pieces != external.crc32c.len() as u64 || !body.is_empty() {
-            let (sums, bytes) = (external.crc32c.len(), external.len);
-            let because = format!(
-                "{sums} checksums for an external body of {bytes} bytes, {} bytes inline",
-                body.len()
-            );
-            return Err(BadFormat::Damaged { what, because });
-        }
-        Ok(Self {
-            external_body: Some(external.into()),
-            ..command
-        })
-    }
-
-    /// As [`Command::decode`], for a node that is configured to read no newer format than `log_format`.
-    ///
-    /// # Errors
-    /// Also when the meta is of a newer format.
-    pub fn decode_up_to(log_format: u8, meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
-        match meta.first() {
-            Some(&found) if found > log_format && found <= LOG_FORMAT => Err(BadFormat::HeldBack { found, log_format }),
-            _ => Self::decode(meta, body),
         }
     }
 
@@ -359,8 +301,11 @@ impl Command {
             | Op::Snapshot(_)
             | Op::Fork(_)
             | Op::SequencedCreate(_)
-            | Op::EvictProducer(_) => group == group_of(&self.stream, groups),
-            Op::Bucket(BucketOp::Seal { .. }) | Op::Tiered(_) => group.0 < groups,
+            | Op::EvictProducer(_)
+            | Op::SetRetention(_) => group == group_of(&self.stream, groups),
+            Op::Bucket(BucketOp::Seal { .. } | BucketOp::Fence { .. }) | Op::Tiered(_) | Op::StartHistory { .. } => {
+                group.0 < groups
+            }
             Op::Bucket(_) => group == REGISTRY_GROUP,
         }
     }
@@ -380,7 +325,9 @@ impl Command {
             | Op::Bucket(_)
             | Op::Fork(_)
             | Op::Tiered(_)
-            | Op::EvictProducer(_) => false,
+            | Op::EvictProducer(_)
+            | Op::StartHistory { .. }
+            | Op::SetRetention(_) => false,
         }
     }
 

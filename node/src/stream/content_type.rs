@@ -12,8 +12,17 @@ fn essence(content_type: &str) -> &str {
     content_type.split(';').next().unwrap_or_default().trim()
 }
 
-/// Whether a stream of this type holds JSON messages rather than bytes.
+/// Whether every stream of this type holds JSON messages rather than bytes. For a given stream, use
+/// [`StreamRow::is_json`](super::StreamRow::is_json).
 #[must_use]
 pub fn is_json(content_type: &str) -> bool {
     essence(content_type).eq_ignore_ascii_case("application/json")
+}
+
+/// Whether the subtype ends in `+json` (RFC 6839). A stream of such a type holds JSON messages only in
+/// [JSON mode](super::StreamRow::json_mode).
+#[must_use]
+pub fn has_json_suffix(content_type: &str) -> bool {
+    let suffix = essence(content_type).rsplit_once('+');
+    suffix.is_some_and(|(_, suffix)| suffix.eq_ignore_ascii_case("json"))
 }

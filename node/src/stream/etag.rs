@@ -6,10 +6,12 @@
 //!
 //! The tag of an answer that ends before the tail has `:m` (more). Without it, an answer from when the same bytes were
 //! the newest would have the same tag, and a cache would go on saying that nothing is newer.
+//!
+//! The tag of a response with `envelope=true` ends in `:e`. It matches no condition of a write.
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::limits::CONDITION_TAGS_MAX;
 use super::outcome::StreamPosition;
@@ -28,6 +30,9 @@ pub struct ETag {
     /// Whether more bytes followed. Not stored: the condition of a write must name the tail, which nothing follows.
     #[serde(skip)]
     pub more: bool,
+    /// Whether the messages are wrapped in envelopes. Such tags are omitted from a stored [`Condition`].
+    #[serde(skip)]
+    pub envelope: bool,
 }
 
 /// As in the header, with its quotes.
@@ -38,7 +43,12 @@ impl fmt::Display for ETag {
             (false, true) => ":m",
             (false, false) => "",
         };
-        write!(f, "\"{}:{}:{}{state}\"", self.incarnation, self.start, self.end)
+        let envelope = if self.envelope { ":e" } else { "" };
+        write!(
+            f,
+            "\"{}:{}:{}{state}{envelope}\"",
+            self.incarnation, self.start, self.end
+        )
     }
 }
 
@@ -46,12 +56,17 @@ impl ETag {
     /// Whether it identifies a stream at this position, or bytes of it up to the tail.
     fn is_of(&self, now: &StreamPosition) -> bool {
         let is_tail = self.end == now.tail.0 && !self.more;
-        self.incarnation == now.incarnation && is_tail && self.closed == now.closed
+        self.is_of_incarnation(now.incarnation) && is_tail && self.closed == now.closed
+    }
+
+    fn is_of_incarnation(&self, incarnation: u64) -> bool {
+        self.incarnation == incarnation && !self.envelope
     }
 
     /// Parses what is between the quotes. `None` for a tag of another server, which matches nothing.
     fn parse_opaque(opaque: &str) -> Option<Self> {
-        let mut parts = opaque.split(':');
+        let plain = opaque.strip_suffix(":e");
+        let mut parts = plain.unwrap_or(opaque).split(':');
         let mut number = || parts.next().and_then(canonical_number);
         let (incarnation, start, end) = (number()?, number()?, number()?);
         let (closed, more) = match parts.next() {
@@ -66,6 +81,7 @@ impl ETag {
             end,
             closed,
             more,
+            envelope: plain.is_some(),
         })
     }
 }
@@ -82,10 +98,16 @@ pub enum Condition {
     /// `*`: the stream exists.
     Any,
     /// One of these matches. Tags of other servers are left out: they match nothing.
-    Tags(Vec<Tag>),
+    Tags(#[serde(serialize_with = "without_envelopes")] Vec<Tag>),
     /// The stream was created before this log entry. Clients cannot send it: a node adds it when it retries an append,
     /// which must not reach a stream that was deleted and created again since the first attempt.
     CreatedBefore(u64),
+}
+
+/// Serializes the tags that can match in the condition of a write.
+fn without_envelopes<S: Serializer>(tags: &[Tag], serializer: S) -> Result<S::Ok, S::Error> {
+    let plain: Vec<&Tag> = tags.iter().filter(|tag| !tag.etag.envelope).collect();
+    plain.serialize(serializer)
 }
 
 /// One tag of a condition.
@@ -181,7 +203,7 @@ impl Condition {
     pub fn matches_incarnation(&self, incarnation: u64) -> bool {
         match self {
             Self::Any => true,
-            Self::Tags(tags) => tags.iter().any(|tag| tag.etag.incarnation == incarnation),
+            Self::Tags(tags) => tags.iter().any(|tag| tag.etag.is_of_incarnation(incarnation)),
             Self::CreatedBefore(entry) => incarnation < *entry,
         }
     }

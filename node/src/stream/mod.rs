@@ -11,9 +11,11 @@
 //! | file | contents |
 //! |---|---|
 //! | `command`, `outcome` | commands and their outcomes, as they travel between nodes and through the log |
+//! | `log_format` | the encoding of commands, and its versions |
 //! | `row` | what is stored for a stream and for each of its producers |
 //! | `apply`, `producer` | creating, appending to, closing and deleting streams; idempotent producers |
-//! | `lifetime`, `retention` | expiry of streams, and of their oldest bytes |
+//! | `lifetime`, `retention`, `retention_change` | expiry of streams, and of their oldest bytes |
+//! | `history` | since when a group stores commit times, and how often it was restored |
 //! | `bucket` | creating and deleting buckets, whose streams are in many groups |
 //! | `snapshot` | uploading and publishing snapshots, and trimming below them |
 //! | `fork`, `fork_apply` | forks: streams that begin with bytes of another stream, in any group |
@@ -21,7 +23,7 @@
 //! | `tiered` | moving cold data to the object store |
 //! | `plan` | which bytes answer a read |
 //! | `image` | all rows of a group, for Raft snapshots |
-//! | `name`, `offset`, `etag`, `content_type` | parsing and printing of what clients send |
+//! | `name`, `offset`, `incarnation`, `etag`, `content_type` | parsing and printing of what clients send |
 //! | `limits`, `versioned` | bounds; the version byte of everything stored |
 
 mod apply;
@@ -31,9 +33,12 @@ mod content_type;
 mod etag;
 mod fork;
 mod fork_apply;
+mod history;
 mod image;
+mod incarnation;
 mod lifetime;
 mod limits;
+mod log_format;
 mod name;
 mod offset;
 mod outcome;
@@ -41,6 +46,7 @@ mod plan;
 mod producer;
 mod reconcile;
 mod retention;
+mod retention_change;
 mod row;
 mod snapshot;
 #[cfg(test)]
@@ -53,22 +59,26 @@ pub use bucket::{
     BucketChange, BucketOp, BucketOutcome, BucketRefusal, BucketRow, BucketStateRead, BucketTransition, apply_bucket,
 };
 pub use command::{
-    Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, LOG_FORMAT, LOG_FORMAT_EXTERNAL_BODY,
-    LOG_FORMAT_RETRY, LOG_FORMAT_SEQUENCED, NEW_INCARNATION, Op, PIECE_BYTES, ProducerTuple, REGISTRY_GROUP, RenewTtl,
-    SequenceHeaders, SequencedCreate, Trim,
+    Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, NEW_INCARNATION, Op, PIECE_BYTES,
+    ProducerTuple, REGISTRY_GROUP, RenewTtl, SequenceHeaders, SequencedCreate, SetRetention, Trim, WriteOptions,
 };
-pub use content_type::{is_json, same_content_type};
+pub use content_type::{has_json_suffix, is_json, same_content_type};
 pub use etag::{BadCondition, Condition, ETag, Tag};
 pub use fork::{
     AddReference, CommitFork, ForkBase, ForkChange, ForkIntent, ForkOp, ForkOutcome, ForkRefusal, ForkRequest,
     PendingRelease, PrepareFork, Reference, Token,
 };
+pub use history::History;
 pub use image::{ImageRow, decode_rows, encode_rows};
+pub use incarnation::{BadToken, IncarnationToken};
 pub use lifetime::Lifetime;
 pub use limits::{
     BLOB_BYTES_MAX, BUCKETS_MAX, CONDITION_TAGS_MAX, CONTENT_TYPE_BYTES_MAX, FORK_DEPTH_MAX, FORKS_MAX, NAME_BYTES_MAX,
     NAME_IN_BUCKET_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, PRODUCERS_MAX, STREAM_SEQ_BYTES_MAX,
     UPLOADS_MAX,
+};
+pub use log_format::{
+    LOG_FORMAT, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_HISTORY, LOG_FORMAT_RETRY, LOG_FORMAT_SEQUENCED,
 };
 pub use name::{BadName, StreamName, group_of};
 pub use offset::{BadOffset, Offset, ReadPosition};
@@ -76,7 +86,8 @@ pub use outcome::{Field, LastAccepted, Outcome, Refusal, StreamPosition};
 pub use plan::{ReadPlan, ReadRefusal, plan};
 pub use producer::find_duplicate;
 pub use reconcile::{CrossGroupState, LostRange, Reconciliation, reconcile};
-pub use retention::{Mark, Retention};
+pub use retention::{Mark, Retention, RetentionChange};
+pub use retention_change::sample_marks;
 pub use row::{Closing, EVICTED_PRODUCERS, ProducerState, StreamRow};
 pub use snapshot::{
     BlobChange, BlobRow, Publish, SnapshotOp, SnapshotOutcome, SnapshotRef, SnapshotRefusal, check_snapshot_offset,

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::incarnation::IncarnationToken;
+
 /// Digits of a printed offset.
 const PRINTED_LEN: usize = 20;
 
@@ -62,5 +64,19 @@ impl Offset {
             return Err(BadOffset);
         }
         Ok(ReadPosition::At(Offset(text.parse().unwrap_or(u64::MAX))))
+    }
+
+    /// As [`Offset::parse`], and also accepts a qualified offset: `OFFSET~TOKEN`.
+    ///
+    /// # Errors
+    /// For any other text. `-1` and `now` cannot be qualified.
+    pub fn parse_qualified(text: &str) -> Result<(ReadPosition, Option<IncarnationToken>), BadOffset> {
+        let Some((offset, token)) = text.split_once('~') else {
+            return Ok((Self::parse(text)?, None));
+        };
+        match (Self::parse(offset)?, token.parse()) {
+            (position @ ReadPosition::At(_), Ok(token)) => Ok((position, Some(token))),
+            _ => Err(BadOffset),
+        }
     }
 }

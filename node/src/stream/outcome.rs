@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::bucket::{BucketOutcome, BucketRefusal};
 use super::etag::ETag;
 use super::fork::{ForkOutcome, ForkRefusal};
+use super::incarnation::IncarnationToken;
 use super::offset::Offset;
 use super::snapshot::{SnapshotOutcome, SnapshotRefusal};
 use super::versioned::stored;
@@ -21,6 +22,10 @@ pub struct StreamPosition {
     pub tail: Offset,
     /// Whether the stream is closed: `Stream-Closed`.
     pub closed: bool,
+    /// `Stream-Incarnation`, in the outcome of a command. It is not part of the encoded outcome, which enters the digest
+    /// and must be the same on nodes of all versions; the forwarding protocol sends it separately.
+    #[serde(skip)]
+    pub token: Option<IncarnationToken>,
 }
 
 impl StreamPosition {
@@ -41,6 +46,7 @@ impl StreamPosition {
             end: self.tail.0,
             closed: self.closed,
             more: false,
+            envelope: false,
         }
     }
 }
@@ -122,7 +128,7 @@ pub enum Outcome {
 pub enum Refusal {
     /// There is no such stream (404).
     NotFound,
-    /// `PUT`: the stream exists with another media type, closed state, lifetime or retention (409).
+    /// `PUT`: the stream exists with another media type, mode, closed state, lifetime or retention (409).
     Conflict {
         /// The stream's position.
         position: StreamPosition,
@@ -134,7 +140,7 @@ pub enum Refusal {
         /// The stream's position.
         position: StreamPosition,
     },
-    /// The body has another media type than the stream (409).
+    /// The body has another media type than the stream, or is framed for another mode (409).
     ContentType {
         /// The stream's.
         expected: String,
@@ -194,6 +200,13 @@ pub enum Refusal {
         /// `Producer-Seq`.
         received: u64,
     },
+    /// `Stream-Incarnation` does not hold (412).
+    IncarnationMismatch {
+        /// The stream's token; `None` when a `PUT` finds no stream.
+        current: Option<IncarnationToken>,
+    },
+    /// A [`SetRetention`](super::SetRetention) was computed for another incarnation or policy. The sender starts over.
+    StaleRetention,
 }
 
 /// A field with a bound.
@@ -213,6 +226,32 @@ pub enum Field {
 
 stored!(Outcome, 1, "outcome");
 
+/// The position in an outcome, by the same kind of reference as the outcome.
+macro_rules! position_in {
+    ($outcome:expr) => {
+        match $outcome {
+            Outcome::Created { position }
+            | Outcome::Exists { position, .. }
+            | Outcome::Appended { position, .. }
+            | Outcome::Duplicate { position, .. }
+            | Outcome::AlreadyClosed { position }
+            | Outcome::Trimmed { position }
+            | Outcome::Alive { position, .. }
+            | Outcome::Snapshot(SnapshotOutcome::Published { position } | SnapshotOutcome::Trimmed { position })
+            | Outcome::Refused(
+                Refusal::Closed { position }
+                | Refusal::Conflict { position, .. }
+                | Refusal::StreamSeq { position, .. }
+                | Refusal::IfMatch {
+                    position: Some(position),
+                }
+                | Refusal::Snapshot(SnapshotRefusal::BeyondTail { position } | SnapshotRefusal::Trimmed { position }),
+            ) => Some(position),
+            _ => None,
+        }
+    };
+}
+
 impl Outcome {
     /// What goes into the digest by which replicas compare their states: the same bytes in all versions of the program.
     /// Earlier ones refused the first append of an unknown producer by another variant.
@@ -229,20 +268,13 @@ impl Outcome {
     /// The stream's position, if the outcome tells it.
     #[must_use]
     pub fn position(&self) -> Option<&StreamPosition> {
-        match self {
-            Self::Created { position }
-            | Self::Exists { position, .. }
-            | Self::Appended { position, .. }
-            | Self::Duplicate { position, .. }
-            | Self::AlreadyClosed { position }
-            | Self::Trimmed { position }
-            | Self::Alive { position, .. }
-            | Self::Snapshot(SnapshotOutcome::Published { position } | SnapshotOutcome::Trimmed { position })
-            | Self::Refused(
-                Refusal::Closed { position } | Refusal::Conflict { position, .. } | Refusal::StreamSeq { position, .. },
-            ) => Some(position),
-            Self::Refused(Refusal::IfMatch { position }) => position.as_ref(),
-            _ => None,
+        position_in!(self)
+    }
+
+    /// Sets the token of its position, if it has one.
+    pub fn set_token(&mut self, token: Option<IncarnationToken>) {
+        if let Some(position) = position_in!(self) {
+            position.token = token;
         }
     }
 }

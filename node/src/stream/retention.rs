@@ -10,10 +10,10 @@ use super::offset::Offset;
 use super::row::StreamRow;
 
 /// One mark stands for such a part of the age or size.
-const MARK_PART: u64 = 8;
+pub(super) const MARK_PART: u64 = 8;
 
 /// Most marks of a row. There are about [`MARK_PART`] for the age and as many for the size.
-const MARKS_MAX: usize = 32;
+pub(super) const MARKS_MAX: usize = 32;
 
 /// Which bytes of a stream are deleted: those for which either condition holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,15 @@ pub struct Retention {
     pub age_ms: Option<u64>,
     /// All but so many of the newest bytes.
     pub bytes: Option<u64>,
+}
+
+/// The limits that a `PATCH` names. `None` keeps a limit, and `Some(None)` removes it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetentionChange {
+    /// The new [`Retention::age_ms`].
+    pub age_ms: Option<Option<u64>>,
+    /// The new [`Retention::bytes`].
+    pub bytes: Option<Option<u64>>,
 }
 
 /// A run of appends, which are deleted together.
@@ -48,6 +57,15 @@ impl Retention {
         Self {
             age_ms: self.age_ms.or(other.age_ms),
             bytes: self.bytes.or(other.bytes),
+        }
+    }
+
+    /// This policy after a change.
+    #[must_use]
+    pub fn changed(self, change: RetentionChange) -> Self {
+        Self {
+            age_ms: change.age_ms.unwrap_or(self.age_ms),
+            bytes: change.bytes.unwrap_or(self.bytes),
         }
     }
 

@@ -3,13 +3,22 @@
 use serde::{Deserialize, Serialize};
 
 use super::command::ProducerTuple;
+use super::content_type::is_json;
 use super::fork::ForkBase;
+use super::incarnation::IncarnationToken;
 use super::lifetime::Lifetime;
+use super::name::StreamName;
 use super::offset::Offset;
 use super::outcome::StreamPosition;
 use super::retention::{Mark, Retention};
 use super::snapshot::SnapshotRef;
-use super::versioned::stored;
+use super::versioned::{self, BadFormat, stored};
+
+/// Version byte of a stream row: the row.
+const VERSION: u8 = 1;
+
+/// Version byte of the row of a stream in JSON mode: the row, then the mode.
+const VERSION_MODE: u8 = 2;
 
 /// A stream. All times are Unix milliseconds of the group's time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +59,10 @@ pub struct StreamRow {
     pub refs: u32,
     /// Whether it is deleted or expired, and kept for its forks only.
     pub is_tombstone: bool,
+    /// `Stream-Mode: json`: it has a `+json` type and holds JSON messages. Never set for `application/json`, which
+    /// always does. Version 1 lacks the field, so a format that embeds the row must store it separately.
+    #[serde(skip)]
+    pub json_mode: bool,
 }
 
 /// How a stream was closed.
@@ -101,10 +114,17 @@ impl StreamRow {
             base: None,
             refs: 0,
             is_tombstone: false,
+            json_mode: false,
         }
     }
 
-    /// Its position, as outcomes tell it.
+    /// Whether it holds JSON messages rather than bytes.
+    #[must_use]
+    pub fn is_json(&self) -> bool {
+        self.json_mode || is_json(&self.content_type)
+    }
+
+    /// Its position, without a token.
     #[must_use]
     pub fn position(&self) -> StreamPosition {
         StreamPosition {
@@ -112,9 +132,42 @@ impl StreamRow {
             earliest: self.earliest,
             tail: self.tail,
             closed: self.closed.is_some(),
+            token: None,
         }
+    }
+
+    /// The stored form.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        match self.json_mode {
+            false => versioned::encode(VERSION, self),
+            true => versioned::encode(VERSION_MODE, &(self, self.json_mode)),
+        }
+    }
+
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// When the bytes are damaged or of an unknown version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
+        let what = "stream row";
+        if bytes.first() == Some(&VERSION) {
+            return versioned::decode(what, VERSION, bytes);
+        }
+        let (row, json_mode) = versioned::decode(what, VERSION_MODE, bytes)?;
+        Ok(Self { json_mode, ..row })
     }
 }
 
-stored!(StreamRow, 1, "stream row");
+impl IncarnationToken {
+    /// The token of a stream. `restores` is that of its group's [`History`](super::History), or 0 if there is none.
+    ///
+    /// The log index alone would repeat after a data directory is reset, and a restore assigns the offsets of the lost
+    /// writes again.
+    #[must_use]
+    pub fn of(stream: &StreamName, row: &StreamRow, restores: u64) -> Self {
+        Self::hash(stream, [row.incarnation, row.created_ms, restores])
+    }
+}
+
 stored!(ProducerState, 1, "producer row");

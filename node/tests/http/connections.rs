@@ -178,7 +178,7 @@ fn an_unread_body_does_not_affect_the_next_request() {
             ("GET /nowhere/there/is/nothing HTTP/1.1\r\n", "404"),
             ("POST /v1/stream/s HTTP/1.1\r\nContent-Type: nonsense\r\n", "400"),
             ("POST /v1/stream/s HTTP/1.1\r\nContent-Encoding: br\r\n", "415"),
-            ("PATCH /v1/stream/s HTTP/1.1\r\n", "405"),
+            ("TRACE /v1/stream/s HTTP/1.1\r\n", "405"),
         ] {
             let mut stream = server.connect().await;
             let request = format!("{head}Host: x\r\nContent-Length: 4\r\n\r\n");

@@ -17,7 +17,7 @@ use crate::server::{Server, TEXT, code, environment, header, within};
 const BEGIN_MS: u64 = 1_782_864_000_000;
 
 #[derive(Clone)]
-struct Held(Arc<AtomicU64>);
+pub(crate) struct Held(Arc<AtomicU64>);
 
 impl Clock for Held {
     fn now_ms(&self) -> u64 {
@@ -26,12 +26,12 @@ impl Clock for Held {
 }
 
 impl Held {
-    fn advance(&self, ms: u64) {
+    pub(crate) fn advance(&self, ms: u64) {
         self.0.fetch_add(ms, Ordering::SeqCst);
     }
 }
 
-fn with_clock<T>(test: impl AsyncFnOnce(&Server, &Held) -> T) -> T {
+pub(crate) fn with_clock<T>(test: impl AsyncFnOnce(&Server, &Held) -> T) -> T {
     let clock = Held(Arc::new(AtomicU64::new(BEGIN_MS)));
     within(async {
         let mut config = Config::default();

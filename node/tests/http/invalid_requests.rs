@@ -324,7 +324,7 @@ fn pipelined_requests_are_answered_in_order() {
 fn an_unknown_method_is_405_with_the_allowed_ones() {
     with_server(async |server: &Server| {
         for (path, allowed) in [("/v1/stream/s", "PUT"), ("/healthz", "GET")] {
-            let answer = server.call_at("PATCH", path, &[], b"").await;
+            let answer = server.call_at("TRACE", path, &[], b"").await;
             assert_eq!(
                 (answer.status().as_u16(), code(&answer).as_str()),
                 (405, "method_not_allowed")

@@ -425,7 +425,7 @@ fn every_answer_has_the_headers_for_browsers() {
             ("HEAD", "s"),
             ("GET", "none"),
             ("OPTIONS", "s"),
-            ("PATCH", "s"),
+            ("TRACE", "s"),
             ("GET", "s?offset=x"),
         ];
         for (method, path) in calls {

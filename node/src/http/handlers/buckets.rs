@@ -1,10 +1,10 @@
-//! Buckets over HTTP: PUT, GET, HEAD and DELETE of `/{bucket}`.
+//! Buckets over HTTP: PUT, GET, HEAD, PATCH and DELETE of `/{bucket}`.
 
 use bytes::Bytes;
 use http::{Response, StatusCode, request::Parts};
 use http_body::Body;
 
-use super::context::Context;
+use super::{conditions, context::Context};
 use crate::{
     http::{
         body,
@@ -40,6 +40,16 @@ pub(super) async fn bucket(
                 return Ok(bucket_response(StatusCode::CREATED, bucket, 0, retention));
             }
             made
+        }
+        BucketRequest::SetRetention { change } => {
+            conditions::require_upgrade(cx).await?;
+            let set = cx.node.buckets.set_retention(bucket, change, cx.deadline()).await;
+            if let Ok(BucketOutcome::Exists { retention, .. }) = set {
+                let mut response = response::empty(StatusCode::NO_CONTENT);
+                lifetime::put_retention(response.headers_mut(), retention);
+                return Ok(response);
+            }
+            set
         }
         BucketRequest::Delete => cx.node.buckets.delete(bucket, cx.deadline()).await,
     };

@@ -4,18 +4,24 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
 
-use super::{context::Context, quotas::reserve_fork, write::created};
+use super::{
+    conditions,
+    context::Context,
+    quotas::reserve_fork,
+    write::{Settings, created},
+};
 use crate::{
     access::Quota,
     http::{
         body,
         errors::{ApiError, ErrorCode},
+        headers::incarnation,
         json, refusal, request,
         response::HttpResult,
         routes::bucket_of,
     },
     service::{Broken, ReadError, buckets::Missing, forks::NoOrigin},
-    stream::{ForkRefusal, ForkRequest, Outcome, Refusal, StreamName, find_duplicate, is_json},
+    stream::{ForkRefusal, ForkRequest, Outcome, Refusal, StreamName, StreamRow, find_duplicate},
 };
 
 /// How often a fork is tried if its source is replaced meanwhile.
@@ -31,6 +37,9 @@ pub(super) async fn fork(
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
     let sequence = request::sequence(&head.headers)?;
+    let expected = incarnation(&head.headers)?;
+    let source_token = request::source_incarnation(&head.headers)?;
+    let needs_json = request::asks_for_json(&head.headers)?;
     let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
     let missing = match bucket_of(head) {
         Some(_) => Missing::Refused,
@@ -41,6 +50,7 @@ pub(super) async fn fork(
         // A fork that exists already is returned, even if its source is gone.
         match cx.node.reader.row(&stream, false, deadline).await {
             Ok((view, row, _)) => {
+                let position = conditions::identified(&stream, &row, view.restores(), expected)?;
                 let known = match &sequence.producer {
                     Some(tuple) => view.producer(&stream, &tuple.id),
                     None => Ok(None),
@@ -54,15 +64,26 @@ pub(super) async fn fork(
                 let producer = tuple.and_then(|tuple| find_duplicate(producer_state.as_ref(), tuple));
                 // It may have been closed since it was created.
                 request.closed |= producer.is_some() && row.closed.is_some();
-                let outcome = match (row.match_fork_request(&request), producer) {
-                    (Ok(_), Some(producer)) => Outcome::Duplicate {
-                        position: row.position(),
-                        producer,
-                    },
+                let mut outcome = match (row.match_fork_request(&request), producer) {
+                    _ if needs_json && !row.is_json() => Outcome::Refused(Refusal::Conflict {
+                        position,
+                        content_type: row.content_type.clone(),
+                    }),
+                    (Ok(_), Some(producer)) => Outcome::Duplicate { position, producer },
                     (outcome, _) => outcome.unwrap_or_else(Outcome::Refused),
                 };
-                return created(cx, head, outcome, &row.content_type, row.lifetime, None);
+                outcome.set_token(position.token);
+                // A source cannot be recreated while it has forks, so a live one is this fork's own.
+                if source_token.is_some()
+                    && !matches!(outcome, Outcome::Refused(_))
+                    && let Err(error) = conditions::row(cx, &request.source, source_token).await
+                    && !matches!(error.code, "stream_gone" | "stream_not_found")
+                {
+                    return Err(error);
+                }
+                return created(cx, head, outcome, settings(&row), None);
             }
+            Err(ReadError::NotFound) if expected.is_some() => return Err(refusal::incarnation_mismatch(None)),
             Err(ReadError::NotFound) if request.if_match.is_none() => {}
             Err(ReadError::NotFound) => return Err(refusal::refused(&Refusal::IfMatch { position: None })),
             Err(ReadError::Gone) => return Err(refusal::name_taken()),
@@ -70,11 +91,18 @@ pub(super) async fn fork(
         }
         let _reservation = reserve_fork(cx, quotas, &body).await?;
         let forks = &cx.node.forks;
-        let origin = forks.origin(&request, json::END, deadline).await;
+        let origin = forks.origin(&request, source_token, json::END, deadline).await;
         let origin = origin.map_err(no_origin)?;
-        let content_type = origin.row.content_type.clone();
-        let lifetime = request.lifetime.unwrap_or(origin.row.lifetime);
-        let first = if is_json(&content_type) && !body.is_empty() {
+        if needs_json && !origin.row.is_json() {
+            return Err(ErrorCode::ContentTypeMismatch
+                .with_message("the source stream is not in JSON mode, and a fork inherits its mode; omit Stream-Mode")
+                .with_field("expected", origin.row.content_type.as_str()));
+        }
+        let settings = Settings {
+            lifetime: request.lifetime.unwrap_or(origin.row.lifetime),
+            ..settings(&origin.row)
+        };
+        let first = if origin.row.is_json() && !body.is_empty() {
             json::read(body.clone(), cx.json_limits, &mut held).await?
         } else {
             body.clone()
@@ -83,17 +111,25 @@ pub(super) async fn fork(
             .node
             .create_sequence(sequence.clone(), !first.is_empty() || request.closed)
             .await;
-        let sequence = sequence.map_err(refusal::upgrade_unfinished)?;
+        let sequence = sequence.map_err(refusal::sequence_unsupported)?;
         sequence.may_begin().map_err(|refusal| refusal::refused(&refusal))?;
         let tuple = sequence.producer.clone();
         let first = (first, sequence);
         let forked = forks.fork(&stream, request.clone(), &origin, first, missing, deadline);
         match forked.await.map_err(|error| refusal::write_failed(error, head))? {
             Outcome::Refused(Refusal::Fork(ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone)) => {}
-            outcome => return created(cx, head, outcome, &content_type, lifetime, tuple.as_ref()),
+            outcome => return created(cx, head, outcome, settings, tuple.as_ref()),
         }
     }
     Err(refusal::fork(ForkRefusal::IncarnationChanged))
+}
+
+fn settings(row: &StreamRow) -> Settings<'_> {
+    Settings {
+        content_type: &row.content_type,
+        json_mode: row.json_mode,
+        lifetime: row.lifetime,
+    }
 }
 
 fn no_origin(error: NoOrigin) -> ApiError {

@@ -1,26 +1,26 @@
-//! PUT, POST and DELETE of a stream.
+//! PUT and DELETE of a stream, and the path of every client command to the service.
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header, request::Parts, uri::Authority};
 use http_body::Body;
 use net::rt::Instant;
 
-use super::{context::Context, quotas};
+use super::{conditions, context::Context, quotas};
 use crate::{
     access::Quota,
     http::{
         body,
         connection::ConnectionInfo,
         errors::ApiError,
-        headers::{condition, in_ascii, value},
+        headers::{JSON_MODE, STREAM_MODE, in_ascii, value},
         json, lifetime, refusal, request,
         response::{self, HttpResult},
         routes::bucket_of,
     },
-    service::{ReadError, buckets::Missing, quotas::Admission},
+    service::{buckets::Missing, quotas::Admission},
     stream::{
-        Append, Command, Create, CreateKind, Delete, ForkOutcome, LastAccepted, Lifetime, Op, Outcome, ProducerTuple,
-        Refusal, SequencedCreate, StreamName, StreamPosition, StreamRow, is_json, same_content_type,
+        BucketRefusal, Command, Create, CreateKind, Delete, ForkOutcome, LastAccepted, Lifetime, Op, Outcome,
+        ProducerTuple, Refusal, SequencedCreate, StreamName, WriteOptions, is_json,
     },
     traces::Recorder,
 };
@@ -40,8 +40,13 @@ where
     B: Body<Data = Bytes>,
 {
     let sequence = request::sequence(&head.headers)?;
+    let json_mode = request::json_mode(&head.headers, &create.content_type)?;
+    let incarnation = conditions::incarnation(cx, head).await?;
+    if json_mode {
+        conditions::require_upgrade(cx).await?;
+    }
     let (mut body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
-    if is_json(&create.content_type) && !body.is_empty() {
+    if (json_mode || is_json(&create.content_type)) && !body.is_empty() {
         body = json::read(body, cx.json_limits, &mut held).await?;
     }
     let (content_type, lifetime) = (create.content_type.clone(), create.lifetime);
@@ -49,7 +54,7 @@ where
         .node
         .create_sequence(sequence, !body.is_empty() || create.closed)
         .await;
-    let sequence = sequence.map_err(refusal::upgrade_unfinished)?;
+    let sequence = sequence.map_err(refusal::sequence_unsupported)?;
     let tuple = sequence.producer.clone();
     let op = if sequence.is_empty() {
         Op::Create(create)
@@ -57,8 +62,29 @@ where
         let kind = CreateKind::Stream(create);
         Op::SequencedCreate(Box::new(SequencedCreate { kind, sequence }))
     };
-    let outcome = write(cx, head, quotas, stream, op, body).await?;
-    created(cx, head, outcome, &content_type, lifetime, tuple.as_ref())
+    let command = Command {
+        options: WriteOptions { incarnation, json_mode },
+        ..Command::new(stream, op, body)
+    };
+    let outcome = write(cx, head, quotas, command).await?;
+    // On the flat route, the client has not named a bucket.
+    if outcome == Outcome::Refused(Refusal::Bucket(BucketRefusal::NotFound)) && bucket_of(head).is_none() {
+        return Err(refusal::incarnation_mismatch(None));
+    }
+    let settings = Settings {
+        content_type: &content_type,
+        json_mode,
+        lifetime,
+    };
+    created(cx, head, outcome, settings, tuple.as_ref())
+}
+
+/// What the response to a PUT says about the stream, besides its outcome.
+#[derive(Clone, Copy)]
+pub(super) struct Settings<'a> {
+    pub(super) content_type: &'a str,
+    pub(super) json_mode: bool,
+    pub(super) lifetime: Lifetime,
 }
 
 /// The response to a PUT. It names the producer if the first bytes are stored, by this request or an earlier one.
@@ -66,10 +92,10 @@ pub(super) fn created(
     cx: &Context,
     head: &Parts,
     outcome: Outcome,
-    content_type: &str,
-    lifetime: Lifetime,
+    settings: Settings<'_>,
     tuple: Option<&ProducerTuple>,
 ) -> HttpResult {
+    let content_type = settings.content_type;
     let accepted = tuple.map(|tuple| LastAccepted {
         epoch: tuple.epoch,
         seq: tuple.seq,
@@ -77,7 +103,9 @@ pub(super) fn created(
     let (status, position, content_type, producer) = match &outcome {
         Outcome::Created { position } => (StatusCode::CREATED, position, content_type, accepted),
         Outcome::Duplicate { position, producer } => (StatusCode::OK, position, content_type, Some(*producer)),
-        Outcome::Exists { position, .. } if forbids(head, position)? => return Err(refusal::none_match(position)),
+        Outcome::Exists { position, .. } if conditions::forbids(head, position)? => {
+            return Err(refusal::none_match(position));
+        }
         Outcome::Exists { position, content_type } => (StatusCode::OK, position, &content_type[..], None),
         Outcome::Refused(Refusal::Gone) => return Err(refusal::name_taken()),
         other => return Err(response::unexpected_outcome("PUT", other)),
@@ -89,34 +117,11 @@ pub(super) fn created(
     }
     headers.insert(header::CONTENT_TYPE, value(content_type));
     response::put_producer(headers, producer);
-    lifetime::put_lifetime(headers, lifetime);
-    Ok(response)
-}
-
-pub(super) async fn append<B>(
-    cx: &Context,
-    head: &Parts,
-    quotas: &[Quota],
-    stream: StreamName,
-    append: Append,
-    body: B,
-) -> HttpResult
-where
-    B: Body<Data = Bytes>,
-{
-    let (mut body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
-    let append = request::typed(append, &head.headers, body.len())?;
-    if append.content_type.as_deref().is_some_and(is_json) {
-        body = match json::read(body, cx.json_limits, &mut held).await {
-            Ok(messages) if messages.is_empty() => {
-                return Err(invalid_body(cx, &stream, &append, request::no_messages()).await);
-            }
-            Ok(messages) => messages,
-            Err(error) => return Err(invalid_body(cx, &stream, &append, error).await),
-        };
+    lifetime::put_lifetime(headers, settings.lifetime);
+    if settings.json_mode {
+        headers.insert(STREAM_MODE, JSON_MODE);
     }
-    let stored = !body.is_empty();
-    response::appended(write(cx, head, quotas, stream, Op::Append(append), body).await?, stored)
+    Ok(response)
 }
 
 pub(super) async fn delete(
@@ -126,7 +131,9 @@ pub(super) async fn delete(
     stream: StreamName,
     delete: Delete,
 ) -> HttpResult {
-    match write(cx, head, quotas, stream, Op::Delete(delete), Bytes::new()).await? {
+    let mut command = Command::new(stream, Op::Delete(delete), Bytes::new());
+    command.options.incarnation = conditions::incarnation(cx, head).await?;
+    match write(cx, head, quotas, command).await? {
         // Releasing the source at once also deletes it, if it was retained only for this fork.
         Outcome::Fork(ForkOutcome::Deleted { pending_release }) => {
             Box::pin(cx.node.forks.release_now(*pending_release)).await;
@@ -136,19 +143,21 @@ pub(super) async fn delete(
     }
 }
 
-pub(super) async fn write(
-    cx: &Context,
-    head: &Parts,
-    quotas: &[Quota],
-    stream: StreamName,
-    op: Op,
-    body: Bytes,
-) -> Result<Outcome, ApiError> {
-    if !matches!(op, Op::Create(_) | Op::SequencedCreate(_)) && head.headers.contains_key(header::IF_NONE_MATCH) {
-        check_if_none_match(cx, head, &stream, &op).await?;
+/// Checks `If-None-Match` and the quotas, and carries a client's command to the leader.
+pub(super) async fn write(cx: &Context, head: &Parts, quotas: &[Quota], command: Command) -> Result<Outcome, ApiError> {
+    let incarnation = command.options.incarnation;
+    match &command.op {
+        Op::Create(_) | Op::SequencedCreate(_) => {}
+        Op::Append(append) => {
+            conditions::check_if_none_match(cx, head, &command.stream, incarnation, Some(append)).await?;
+        }
+        _ => conditions::check_if_none_match(cx, head, &command.stream, incarnation, None).await?,
     }
-    let missing = bucket_of(head).map_or(Missing::Made, |_| Missing::Refused);
-    let command = Command::new(stream, op, body);
+    // A PUT with a token creates nothing, not even a bucket.
+    let missing = match (bucket_of(head), incarnation) {
+        (None, None) => Missing::Made,
+        _ => Missing::Refused,
+    };
     let _reservation = match quotas {
         [] => None,
         // Boxed to keep the future small: most writes have no quota.
@@ -178,31 +187,6 @@ fn trace_write(cx: &Context, recorder: &Recorder, began: Instant) {
     }
 }
 
-/// Refuses a POST or DELETE whose `If-None-Match` names the present state of the stream. A stream never returns to an earlier
-/// state, so this need not be one step with the write.
-async fn check_if_none_match(cx: &Context, head: &Parts, stream: &StreamName, op: &Op) -> Result<(), ApiError> {
-    let row = cx.row(stream, false).await?;
-    if !forbids(head, &row.position())? {
-        return Ok(());
-    }
-    // A condition counts only where the request would succeed without it (RFC 9110, 13.2.1).
-    let objection = match op {
-        Op::Append(append) => objection(&row, append),
-        _ => None,
-    };
-    Err(objection.unwrap_or_else(|| refusal::none_match(&row.position())))
-}
-
-/// The error for an invalid JSON body, unless the stream is missing, closed, or of another type: those errors come first.
-async fn invalid_body(cx: &Context, stream: &StreamName, append: &Append, error: ApiError) -> ApiError {
-    match cx.node.reader.look(stream, false, cx.deadline()).await {
-        Ok(row) => objection(&row, append).unwrap_or(error),
-        Err(ReadError::NotFound) => refusal::not_found(),
-        Err(ReadError::Gone) => refusal::gone(),
-        _ => error,
-    }
-}
-
 /// The absolute URL of the request, as the client spelled it; with `https` if the connection is encrypted or a proxy says so.
 fn location(cx: &Context, head: &Parts) -> HeaderValue {
     let sent = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -218,20 +202,4 @@ fn location(cx: &Context, head: &Parts) -> HeaderValue {
     let scheme = if is_https { "https" } else { "http" };
     let location = format!("{scheme}://{host}{}", in_ascii(head.uri.path()));
     HeaderValue::try_from(location).unwrap_or(HeaderValue::from_static("/"))
-}
-
-/// Whether the request's `If-None-Match` names a stream in this state.
-fn forbids(head: &Parts, position: &StreamPosition) -> Result<bool, ApiError> {
-    let condition = condition(&head.headers, &header::IF_NONE_MATCH)?;
-    Ok(condition.is_some_and(|condition| condition.forbids_write(position)))
-}
-
-/// The error for any append with a body, if the stream is closed or of another type.
-fn objection(row: &StreamRow, append: &Append) -> Option<ApiError> {
-    let sent = append.content_type.as_ref()?;
-    if row.closed.is_some() {
-        return Some(refusal::closed(&row.position()));
-    }
-    let is_same = same_content_type(sent, &row.content_type);
-    (!is_same).then(|| refusal::content_type_mismatch(&row.content_type))
 }

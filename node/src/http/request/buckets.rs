@@ -1,26 +1,27 @@
-//! Parser of PUT, GET, HEAD and DELETE of `/{bucket}`.
+//! Parser of PUT, GET, HEAD, PATCH and DELETE of `/{bucket}`.
 
 use http::{HeaderMap, HeaderName, Method};
 
 use crate::{
     http::{
         errors::{ApiError, ErrorCode, not_allowed},
-        headers::{FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_SEQ},
+        headers::{FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_MODE, STREAM_SEQ},
         lifetime::{self, STREAM_EXPIRES_AT, STREAM_TTL},
         query::is_local,
         routes::check_bucket_name,
     },
-    stream::Retention,
+    stream::{Retention, RetentionChange},
 };
 
 /// Request headers that show that a PUT was meant to create a stream.
-const STREAM_HEADERS: [HeaderName; 6] = [
+const STREAM_HEADERS: [HeaderName; 7] = [
     STREAM_CLOSED,
     STREAM_TTL,
     STREAM_EXPIRES_AT,
     STREAM_SEQ,
     PRODUCER_ID,
     FORKED_FROM,
+    STREAM_MODE,
 ];
 
 /// A request to a bucket.
@@ -35,6 +36,11 @@ pub(in crate::http) enum BucketRequest {
     Get {
         /// `?consistency=local`.
         local: bool,
+    },
+    /// PATCH.
+    SetRetention {
+        /// Of the default for new streams.
+        change: RetentionChange,
     },
     /// DELETE.
     Delete,
@@ -52,8 +58,11 @@ impl BucketRequest {
                 Self::Create { retention }
             }
             Method::GET | Method::HEAD => Self::Get { local: is_local(uri)? },
+            Method::PATCH => Self::SetRetention {
+                change: lifetime::retention_change(headers)?,
+            },
             Method::DELETE => Self::Delete,
-            _ => return Err(not_allowed("GET, HEAD, PUT, DELETE, OPTIONS")),
+            _ => return Err(not_allowed("GET, HEAD, PUT, PATCH, DELETE, OPTIONS")),
         })
     }
 }

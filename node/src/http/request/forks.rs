@@ -10,7 +10,7 @@ use crate::{
         lifetime,
         routes::{Route, route, stream_at, stream_in},
     },
-    stream::{ForkRequest, Lifetime, Offset, ReadPosition, Retention, StreamName},
+    stream::{ForkRequest, IncarnationToken, Lifetime, Offset, ReadPosition, Retention, StreamName},
 };
 
 /// The options of a PUT that creates a fork; none for any other.
@@ -43,7 +43,7 @@ pub(super) fn request(headers: &HeaderMap) -> Result<Option<ForkRequest>, ApiErr
             sub => sub.unwrap_or(0),
         },
         source: source_name(source)?,
-        offset: offset.map(fork_offset).transpose()?,
+        offset: offset.map(fork_offset).transpose()?.map(|(offset, _)| offset),
     }))
 }
 
@@ -61,10 +61,16 @@ fn source_name(value: &HeaderValue) -> Result<StreamName, ApiError> {
     }
 }
 
-fn fork_offset(value: &HeaderValue) -> Result<Offset, ApiError> {
-    let parsed = value.to_str().ok().and_then(|text| Offset::parse(text).ok());
+/// The token in a qualified `Stream-Fork-Offset`, which the source must have.
+pub(in crate::http) fn source_incarnation(headers: &HeaderMap) -> Result<Option<IncarnationToken>, ApiError> {
+    let offset = single(headers, &FORK_OFFSET)?.map(fork_offset).transpose()?;
+    Ok(offset.and_then(|(_, token)| token))
+}
+
+fn fork_offset(value: &HeaderValue) -> Result<(Offset, Option<IncarnationToken>), ApiError> {
+    let parsed = value.to_str().ok().and_then(|text| Offset::parse_qualified(text).ok());
     match parsed {
-        Some(ReadPosition::At(offset)) => Ok(offset),
+        Some((ReadPosition::At(offset), token)) => Ok((offset, token)),
         _ => Err(ErrorCode::BadOffset.with_message("Stream-Fork-Offset must be an offset returned by this server")),
     }
 }

@@ -1,4 +1,4 @@
-//! Parser of PUT, POST and DELETE of a stream.
+//! Parser of PUT, POST, PATCH and DELETE of a stream.
 
 use http::{HeaderMap, HeaderValue, header};
 
@@ -6,15 +6,18 @@ use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
-            DEFAULT_CONTENT_TYPE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_SEQ, condition,
-            content_type, integer, single, text,
+            DEFAULT_CONTENT_TYPE, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_CREATE,
+            STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, condition, content_type, integer, single, text,
         },
         lifetime,
     },
     stream::{
         Append, Create, Delete, PRODUCER_ID_BYTES_MAX, ProducerTuple, Retention, STREAM_SEQ_BYTES_MAX, SequenceHeaders,
+        has_json_suffix, is_json,
     },
 };
+
+pub(in crate::http) use crate::service::retention::RetentionRequest;
 
 /// PUT, without its body.
 pub(super) fn create(headers: &HeaderMap) -> Result<Create, ApiError> {
@@ -26,6 +29,61 @@ pub(super) fn create(headers: &HeaderMap) -> Result<Create, ApiError> {
         retention: lifetime::retention(headers)?,
         retention_default: Retention::default(),
         registry_index: 0,
+    })
+}
+
+/// Whether a request has `Stream-Mode: json`.
+pub(in crate::http) fn asks_for_json(headers: &HeaderMap) -> Result<bool, ApiError> {
+    match single(headers, &STREAM_MODE)? {
+        None => Ok(false),
+        Some(mode) if mode.as_bytes().eq_ignore_ascii_case(JSON_MODE.as_bytes()) => Ok(true),
+        Some(_) => Err(ErrorCode::BadHeader.with_message("Stream-Mode must be json")),
+    }
+}
+
+/// The [JSON mode](crate::stream::StreamRow::json_mode) of a new stream of this type.
+pub(in crate::http) fn json_mode(headers: &HeaderMap, content_type: &str) -> Result<bool, ApiError> {
+    if !asks_for_json(headers)? || is_json(content_type) {
+        return Ok(false);
+    }
+    if !has_json_suffix(content_type) {
+        return Err(ErrorCode::BadHeader.with_message(
+            "Stream-Mode: json requires a Content-Type that ends in +json, such as application/ld+json",
+        ));
+    }
+    Ok(true)
+}
+
+/// Whether a POST has `Stream-Create: true`.
+pub(super) fn creates_missing(headers: &HeaderMap) -> Result<bool, ApiError> {
+    match single(headers, &STREAM_CREATE)?.map(HeaderValue::as_bytes) {
+        None => Ok(false),
+        Some(sent) if sent.eq_ignore_ascii_case(b"false") => Ok(false),
+        Some(sent) if !sent.eq_ignore_ascii_case(b"true") => {
+            Err(ErrorCode::BadHeader.with_message("Stream-Create must be true or false"))
+        }
+        Some(_) if headers.contains_key(header::IF_MATCH) || headers.contains_key(STREAM_INCARNATION) => {
+            Err(ErrorCode::BadHeader.with_message(
+                "Stream-Create cannot be combined with If-Match or Stream-Incarnation, which require an existing stream",
+            ))
+        }
+        Some(_) => Ok(true),
+    }
+}
+
+/// The PUT that a POST with `Stream-Create: true` implies. The stream is open, because the append is still to come.
+pub(in crate::http) fn implied_create(headers: &HeaderMap) -> Result<Create, ApiError> {
+    Ok(Create {
+        closed: false,
+        ..create(headers)?
+    })
+}
+
+/// PATCH.
+pub(super) fn retention(headers: &HeaderMap) -> Result<RetentionRequest, ApiError> {
+    Ok(RetentionRequest {
+        change: lifetime::retention_change(headers)?,
+        if_match: condition(headers, &header::IF_MATCH)?,
     })
 }
 

@@ -119,7 +119,7 @@ impl Forks {
             registry_index,
         };
         let outcome = self
-            .commit_fork(fork, commit, (body, sequence), missing, deadline)
+            .commit_fork(fork, commit, origin.row.json_mode, (body, sequence), missing, deadline)
             .await?;
         debug_assert!(
             !matches!(&outcome, Outcome::Created { position } if position.incarnation <= index),
@@ -138,6 +138,7 @@ impl Forks {
         &self,
         fork: &StreamName,
         mut commit: CommitFork,
+        json_mode: bool,
         (body, sequence): (Bytes, SequenceHeaders),
         missing: Missing,
         deadline: Instant,
@@ -151,7 +152,8 @@ impl Forks {
                     sequence: sequence.clone(),
                 }))
             };
-            let create = Command::new(fork.clone(), op, body.clone());
+            let mut create = Command::new(fork.clone(), op, body.clone());
+            create.options.json_mode = json_mode;
             let (outcome, was_unknown) = self.reader.writer.repeat(create, deadline).await;
             let Ok(Outcome::Refused(Refusal::Bucket(BucketRefusal::Sealed { at }))) = outcome else {
                 break (outcome, was_unknown);

@@ -11,7 +11,7 @@ use crate::{
         read::Reading,
         reader::Query,
     },
-    stream::{ForkRefusal, ForkRequest, Offset, ReadPosition, StreamRow, is_json, same_content_type},
+    stream::{ForkRefusal, ForkRequest, IncarnationToken, Offset, ReadPosition, StreamRow, same_content_type},
 };
 
 /// Where a fork begins.
@@ -43,17 +43,27 @@ pub(crate) enum NoOrigin {
 }
 
 impl Forks {
-    /// Finds the origin of a fork, as of now. Messages end with the byte `end`.
+    /// Finds the origin of a fork, as of now. The source must have the `expected` token, if that is given. Messages end with the byte `end`.
     ///
     /// # Errors
     /// When it is not there; see [`NoOrigin`].
-    pub(crate) async fn origin(&self, request: &ForkRequest, end: u8, deadline: Instant) -> Result<Origin, NoOrigin> {
+    pub(crate) async fn origin(
+        &self,
+        request: &ForkRequest,
+        expected: Option<IncarnationToken>,
+        end: u8,
+        deadline: Instant,
+    ) -> Result<Origin, NoOrigin> {
         let (view, row, _) = match self.reader.row(&request.source, false, deadline).await {
             Ok(found) => found,
             Err(ReadError::NotFound) => return Err(ForkRefusal::NoSource.into()),
             Err(ReadError::Gone) => return Err(ForkRefusal::SourceGone.into()),
             Err(error) => return Err(NoOrigin::Read(error)),
         };
+        let current = IncarnationToken::of(&request.source, &row, view.restores());
+        if expected.is_some_and(|expected| expected != current) {
+            return Err(NoOrigin::Read(ReadError::IncarnationMismatch { current }));
+        }
         let differs = |request: &String| !same_content_type(request, &row.content_type);
         if request.content_type.as_ref().is_some_and(differs) {
             let expected = row.content_type.clone();
@@ -61,7 +71,7 @@ impl Forks {
         }
         let fork_offset = request.offset.unwrap_or(row.tail);
         row.check_fork_offset(fork_offset)?;
-        let json = is_json(&row.content_type);
+        let json = row.is_json();
         if request.sub == 0 && (!json || fork_offset == row.tail) {
             let offset = fork_offset;
             return Ok(Origin {
@@ -72,12 +82,7 @@ impl Forks {
         }
 
         // This read doesn't prolong the source's lifetime: no client sees it.
-        let query = Query {
-            stream: request.source.clone(),
-            read_from: ReadPosition::At(fork_offset),
-            local: false,
-            deadline,
-        };
+        let query = Query::new(request.source.clone(), ReadPosition::At(fork_offset), false, deadline);
         let reading = self.reader.plan(&query, view, row.clone()).await;
         let mut reading = reading.map_err(NoOrigin::Read)?;
         if json && !reading.align(end).await? {

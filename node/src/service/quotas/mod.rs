@@ -166,6 +166,7 @@ impl Quotas {
         let state = StateRead {
             row: Some(&row),
             producer_state: producer_state.as_ref(),
+            restores: view.restores(),
             ..StateRead::default()
         };
         Ok(at_limit::decide(state, command, now_ms))

@@ -1,7 +1,7 @@
 //! The forwarding protocol, by which a follower sends a command to the leader. It makes one attempt, and never retries.
 //!
 //! The request is `u32 length of meta | meta | body`, big-endian. The response is one status byte, which for [`DONE`] is followed by
-//! the encoded outcome. A node that does not lead the group rejects the request as not executed.
+//! the encoded outcome, and for [`DONE_WITH_TOKEN`] by an incarnation token and the outcome. A node that does not lead the group rejects the request as not executed.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use net::rt::Instant;
@@ -11,7 +11,7 @@ use crate::ids::{GroupId, MemberId};
 use crate::{
     peer::{Message, NotExecuted, PeerError, Peers, detach_short},
     service::error::WriteError,
-    stream::{Command, Outcome},
+    stream::{Command, IncarnationToken, LOG_FORMAT_HISTORY, Outcome},
 };
 
 /// An outcome follows.
@@ -24,6 +24,8 @@ const OVERLOADED: u8 = 2;
 const COLD_BEHIND: u8 = 3;
 /// Not stored: too few voters have free space.
 const DISK_FULL: u8 = 4;
+/// The token of the outcome's position follows, and the outcome. Sent only in [`LOG_FORMAT_HISTORY`] or later.
+const DONE_WITH_TOKEN: u8 = 5;
 
 /// Sends a command to `leader`, and waits for its outcome.
 pub(super) async fn send(
@@ -63,13 +65,23 @@ pub(super) fn decode_request(log_format: u8, mut payload: Bytes) -> Result<Comma
     Command::decode_up_to(log_format, &meta, detach_short(payload)).map_err(|error| NotExecuted(error.to_string()))
 }
 
-/// Encodes the result of the leader's proposal.
+/// Encodes the result of the leader's proposal, for a follower that reads `log_format`.
 ///
 /// # Errors
 /// If the follower should try another leader.
-pub(super) fn encode_response(attempt: Result<Outcome, AttemptError>) -> Result<Vec<Bytes>, NotExecuted> {
+pub(super) fn encode_response(
+    log_format: u8,
+    attempt: Result<Outcome, AttemptError>,
+) -> Result<Vec<Bytes>, NotExecuted> {
     let status = match attempt {
-        Ok(outcome) => return Ok(vec![Bytes::from_static(&[DONE]), outcome.encode().into()]),
+        Ok(outcome) => {
+            let token = outcome.position().and_then(|position| position.token);
+            let (status, encoded) = match token.filter(|_| log_format >= LOG_FORMAT_HISTORY) {
+                Some(token) => (&[DONE_WITH_TOKEN], prefixed(token, &outcome)),
+                None => (&[DONE], outcome.encode()),
+            };
+            return Ok(vec![Bytes::from_static(status), encoded.into()]);
+        }
         Err(AttemptError::Failed(WriteError::Unknown { .. })) => UNKNOWN,
         Err(AttemptError::Failed(WriteError::Overloaded)) => OVERLOADED,
         Err(AttemptError::Failed(WriteError::ColdBehind)) => COLD_BEHIND,
@@ -79,13 +91,30 @@ pub(super) fn encode_response(attempt: Result<Outcome, AttemptError>) -> Result<
     Ok(vec![Bytes::copy_from_slice(&[status])])
 }
 
+/// The encoded outcome has spare capacity, so this allocates no more than [`Outcome::encode`].
+fn prefixed(token: IncarnationToken, outcome: &Outcome) -> Vec<u8> {
+    let mut encoded = outcome.encode();
+    encoded.splice(..0, token.to_bytes());
+    encoded
+}
+
 fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Result<Outcome, AttemptError> {
     let node = leader.node();
     let unknown = |because: String| AttemptError::Failed(WriteError::Unknown { because });
+    let decode = |outcome: &[u8]| {
+        Outcome::decode(outcome).map_err(|error| unknown(format!("malformed outcome from node {node}: {error}")))
+    };
     match response {
         Ok(response) => match response.split_first() {
-            Some((&DONE, outcome)) => Outcome::decode(outcome)
-                .map_err(|error| unknown(format!("malformed outcome from node {node}: {error}"))),
+            Some((&DONE, outcome)) => decode(outcome),
+            Some((&DONE_WITH_TOKEN, rest)) => {
+                let (token, outcome) = rest
+                    .split_first_chunk()
+                    .ok_or_else(|| unknown(format!("truncated outcome from node {node}")))?;
+                let mut outcome = decode(outcome)?;
+                outcome.set_token(IncarnationToken::from_bytes(*token));
+                Ok(outcome)
+            }
             Some((&OVERLOADED, _)) => Err(AttemptError::Failed(WriteError::Overloaded)),
             Some((&COLD_BEHIND, _)) => Err(AttemptError::Failed(WriteError::ColdBehind)),
             Some((&DISK_FULL, _)) => Err(AttemptError::Failed(WriteError::DiskFull)),
@@ -101,7 +130,7 @@ mod tests {
     use super::*;
     use crate::{
         peer::PeerErrorKind,
-        stream::{Append, LOG_FORMAT_SEQUENCED, Op, StreamName},
+        stream::{Append, LOG_FORMAT_SEQUENCED, Op, StreamName, StreamRow},
     };
 
     const LEADER: MemberId = MemberId(2);
@@ -147,12 +176,34 @@ mod tests {
             (failed(WriteError::DiskFull), 4),
         ];
         for (attempt, status) in table {
-            let response = Bytes::from(encode_response(attempt.clone()).expect("a response").concat());
+            let response = Bytes::from(
+                encode_response(LOG_FORMAT_HISTORY, attempt.clone())
+                    .expect("a response")
+                    .concat(),
+            );
             assert_eq!(response[0], status);
             assert_eq!(decode_response(LEADER, Ok(response)), attempt);
         }
-        assert!(encode_response(failed(WriteError::Stopping)).is_err());
-        assert!(encode_response(Err(AttemptError::NotStored(String::new()))).is_err());
+        assert!(encode_response(LOG_FORMAT_HISTORY, failed(WriteError::Stopping)).is_err());
+        assert!(encode_response(LOG_FORMAT_HISTORY, Err(AttemptError::NotStored(String::new()))).is_err());
+    }
+
+    #[test]
+    fn the_token_is_sent_only_to_followers_that_can_read_it() {
+        let row = StreamRow::new(7, "text/plain".to_owned(), 1000);
+        let plain = Outcome::Created {
+            position: row.position(),
+        };
+        let mut identified = plain.clone();
+        identified.set_token(Some(IncarnationToken::of(&StreamName::from_parts("b", "s"), &row, 0)));
+        let respond = |log_format| {
+            let parts = encode_response(log_format, Ok(identified.clone())).expect("a response");
+            Bytes::from(parts.concat())
+        };
+        assert_eq!(respond(LOG_FORMAT_SEQUENCED), [vec![DONE], plain.encode()].concat());
+        let response = respond(LOG_FORMAT_HISTORY);
+        assert_eq!(response[0], 5);
+        assert_eq!(decode_response(LEADER, Ok(response)), Ok(identified));
     }
 
     #[test]
@@ -168,7 +219,13 @@ mod tests {
             Err(AttemptError::NotStored(_))
         ));
         let bytes = |bytes| Ok(Bytes::from_static(bytes));
-        for response in [timeout(true), bytes(&[]), bytes(&[DONE]), bytes(&[0xff])] {
+        for response in [
+            timeout(true),
+            bytes(&[]),
+            bytes(&[DONE]),
+            bytes(&[DONE_WITH_TOKEN, 1]),
+            bytes(&[0xff]),
+        ] {
             let attempt = decode_response(LEADER, response);
             assert!(
                 matches!(attempt, Err(AttemptError::Failed(WriteError::Unknown { .. }))),

@@ -282,3 +282,47 @@ proptest! {
 fn bucket_admits(sealed: u64, registry_index: u64) -> bool {
     super::super::bucket::check_registry_index(sealed, registry_index).is_ok()
 }
+
+#[test]
+fn the_default_retention_changes_unless_the_bucket_is_missing_or_being_deleted() {
+    let set = |age_ms, bytes| BucketOp::SetRetention {
+        change: RetentionChange { age_ms, bytes },
+    };
+    let has = |registry_index, age_ms, bytes| BucketOutcome::Exists {
+        registry_index,
+        retention: Retention { age_ms, bytes },
+    };
+    let table = [
+        (set(Some(Some(5)), None), BucketOutcome::NotFound),
+        (CREATE, BucketOutcome::Created { registry_index: 2 }),
+        (set(Some(Some(5)), None), has(3, Some(5), None)),
+        (set(None, Some(Some(7))), has(4, Some(5), Some(7))),
+        (set(Some(None), None), has(5, None, Some(7))),
+        (BucketOp::BeginDelete, BucketOutcome::Begun { begun: 6 }),
+        (set(None, Some(None)), BucketOutcome::Busy),
+        (BucketOp::AbortDelete { begun: 6 }, BucketOutcome::Aborted),
+        (CREATE, has(9, None, Some(7))),
+    ];
+    let mut registry = Registry::default();
+    for (op, expected) in table {
+        assert_eq!(registry.apply(op), expected, "{op:?}");
+    }
+}
+
+#[test]
+fn a_fence_raises_the_seal_of_a_group_that_holds_streams() {
+    for (at, expected) in [(9, 9), (3, 5)] {
+        let state = BucketStateRead {
+            streams: 2,
+            sealed: 5,
+            ..BucketStateRead::default()
+        };
+        let position = LogPosition {
+            index: 1,
+            last_now_ms: 0,
+        };
+        let op = BucketOp::Fence { at };
+        let transition = apply_bucket(state, &command(Op::Bucket(op)), op, position);
+        assert_eq!((transition.sealed, transition.row), (expected, BucketChange::Keep));
+    }
+}

@@ -6,7 +6,7 @@ use super::*;
 use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -364,6 +364,7 @@ fn outcomes_are_written_as_they_were_by_the_first_release() {
         earliest: Offset(0),
         tail: Offset(300),
         closed: true,
+        token: None,
     };
     let producer = LastAccepted { epoch: 1, seq: 2 };
     let table = [
@@ -476,11 +477,11 @@ fn truncated_commands_and_other_versions_are_refused() {
         assert!(Command::decode(&meta[..len], Bytes::new()).is_err(), "cut to {len}");
     }
     let mut newer = meta.to_vec();
-    newer[0] = 6;
+    newer[0] = 7;
     let error = Command::decode(&newer, Bytes::new()).expect_err("of a later version");
     assert_eq!(
         error.to_string(),
-        "command: unsupported format version 6 (this binary supports up to 5); upgrade the binary"
+        "command: unsupported format version 7 (this binary supports up to 6); upgrade the binary"
     );
     let mut longer = meta.to_vec();
     longer.push(0);

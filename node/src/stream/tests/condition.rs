@@ -74,6 +74,7 @@ fn a_condition_is_a_star_or_a_list_of_tags() {
         end,
         closed,
         more: false,
+        envelope: false,
     };
     let tag = |etag| Tag { weak: false, etag };
     let table = [
@@ -135,6 +136,7 @@ fn if_none_match_compares_whole_tags() {
         end: 5,
         closed: false,
         more: false,
+        envelope: false,
     };
     let has = |header: &str| Condition::parse(header).expect("legal").has(&now);
     assert!(has("*") && has("\"1:0:5\"") && has("W/\"1:0:5\"") && has("\"x\", \"1:0:5\""));
@@ -159,4 +161,26 @@ fn if_none_match_on_a_write_compares_the_tail() {
     }
     state.apply(&close(""));
     assert!(forbids(&state, "\"1:0:3:c\"") && !forbids(&state, "\"1:0:3\""));
+}
+
+#[test]
+fn the_tag_of_an_envelope_matches_no_write() {
+    let mut state = TestStream::stream("text/plain");
+    let (plain, wrapped) = (state.tag(), state.tag().replace(":0\"", ":0:e\""));
+    let condition = Condition::parse(&wrapped).expect("legal");
+    let position = state.position();
+    assert!(!condition.has(&position.etag()));
+    assert!(!condition.forbids_write(&position) && !condition.matches_incarnation(position.incarnation));
+    let logged = |header: &str| {
+        let (meta, body) = append("x").if_match(header).encode();
+        Command::decode(&meta, body).expect("just encoded")
+    };
+    check_outcomes(
+        &mut state,
+        &[
+            (append("x").if_match(&wrapped), "refused: if-match"),
+            (logged(&wrapped), "refused: if-match"),
+            (logged(&format!("{wrapped}, {plain}")), "appended 1"),
+        ],
+    );
 }

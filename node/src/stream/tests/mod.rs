@@ -8,10 +8,13 @@ mod codec;
 mod condition;
 mod create;
 mod fork;
+mod incarnation;
+mod json_mode;
 mod lifetime;
 mod property;
 mod reconcile;
 mod retention;
+mod retention_change;
 mod snapshot;
 mod spelling;
 
@@ -33,10 +36,12 @@ struct TestStream {
     blobs: BTreeMap<u64, Vec<u8>>,
     log_position: u64,
     last_now_ms: u64,
+    restores: u64,
 }
 
 impl TestStream {
-    /// Applies a command, and stores what the transition says.
+    /// Applies a command, and stores what the transition says. The token of the outcome is verified and removed, so that
+    /// outcomes can be compared with rows.
     fn apply(&mut self, command: &Command) -> Outcome {
         let transition = self.evaluate(command);
         self.log_position += 1;
@@ -97,7 +102,16 @@ impl TestStream {
             assert_eq!(Some(stored.incarnation), self.row.as_ref().map(|row| row.incarnation));
             self.bytes.extend(&command.body);
         }
-        transition.outcome
+        let mut outcome = transition.outcome;
+        if let Some(position) = outcome.position() {
+            let row = self.row.as_ref().expect("a position belongs to a stream");
+            assert_eq!(
+                position.token,
+                Some(IncarnationToken::of(&command.stream, row, self.restores))
+            );
+        }
+        outcome.set_token(None);
+        outcome
     }
 
     fn evaluate(&self, command: &Command) -> Transition {
@@ -125,6 +139,7 @@ impl TestStream {
                     .min_by_key(|(id, since)| (*since, *id)),
                 blob: command.blob().and_then(|blob| self.uploads.get(&blob)),
                 uploads: self.uploads.len(),
+                restores: self.restores,
                 ..StateRead::default()
             },
             command,
@@ -147,6 +162,10 @@ impl TestStream {
         self.row.as_ref().expect("there").position()
     }
 
+    fn token(&self) -> IncarnationToken {
+        IncarnationToken::of(&delete().stream, self.row.as_ref().expect("there"), self.restores)
+    }
+
     /// The present entity tag.
     fn tag(&self) -> String {
         self.position().etag().to_string()
@@ -156,10 +175,7 @@ impl TestStream {
 fn command(op: Op) -> Command {
     Command {
         now_ms: 1_000,
-        stream: StreamName::flat("log").expect("legal"),
-        op,
-        external_body: None,
-        body: Bytes::new(),
+        ..Command::new(StreamName::flat("log").expect("legal"), op, Bytes::new())
     }
 }
 
@@ -289,8 +305,19 @@ impl Command {
             Op::Create(create) => create.if_match = condition,
             Op::Append(append) => append.if_match = condition,
             Op::Delete(delete) => delete.if_match = condition,
+            Op::SetRetention(set) => set.if_match = condition,
             other => panic!("it has no condition: {other:?}"),
         }
+        self
+    }
+
+    fn only_on(mut self, token: IncarnationToken) -> Self {
+        self.options.incarnation = Some(token);
+        self
+    }
+
+    fn in_json_mode(mut self) -> Self {
+        self.options.json_mode = true;
         self
     }
 
@@ -357,6 +384,8 @@ fn reason(refusal: &Refusal) -> String {
         Refusal::Gone => "gone".to_owned(),
         Refusal::Fork(refusal) => format!("{refusal:?}"),
         Refusal::ProducerEvicted { received } => format!("evicted, {received} received"),
+        Refusal::IncarnationMismatch { .. } => "other incarnation".to_owned(),
+        Refusal::StaleRetention => "stale".to_owned(),
     }
 }
 

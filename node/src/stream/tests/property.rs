@@ -17,6 +17,7 @@ fn condition() -> impl Strategy<Value = Option<Condition>> {
             end,
             closed,
             more: false,
+            envelope: false,
         },
     });
     let tags = prop::collection::vec(tag, 0..3).prop_map(Condition::Tags);
@@ -214,7 +215,7 @@ proptest! {
 
     #[test]
     fn no_bytes_make_decoding_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        for version in [None, Some(1), Some(5)] {
+        for version in [None, Some(1), Some(2), Some(5), Some(6)] {
             let bytes: Vec<u8> = version.into_iter().chain(bytes.iter().copied()).collect();
             let _ = Command::decode(&bytes, Bytes::new());
             let _ = (Outcome::decode(&bytes), StreamRow::decode(&bytes), ProducerState::decode(&bytes), decode_rows(&bytes));
@@ -237,8 +238,8 @@ proptest! {
     }
 
     #[test]
-    fn tags_read_back(incarnation: u64, start: u64, end: u64, closed: bool, before_tail: bool) {
-        let etag = ETag { incarnation, start, end, closed, more: before_tail && !closed };
+    fn tags_read_back(incarnation: u64, start: u64, end: u64, closed: bool, before_tail: bool, envelope: bool) {
+        let etag = ETag { incarnation, start, end, closed, more: before_tail && !closed, envelope };
         let condition = Condition::parse(&etag.to_string()).expect("just printed");
         prop_assert!(condition.has(&etag));
     }

@@ -4,19 +4,19 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn trim(incarnation: u64, below: u64) -> Command {
+pub(super) fn trim(incarnation: u64, below: u64) -> Command {
     let below = Offset(below);
     command(Op::Trim(Trim { incarnation, below }))
 }
 
-fn by_age(age_ms: u64) -> Retention {
+pub(super) fn by_age(age_ms: u64) -> Retention {
     Retention {
         age_ms: Some(age_ms),
         bytes: None,
     }
 }
 
-fn by_size(bytes: u64) -> Retention {
+pub(super) fn by_size(bytes: u64) -> Retention {
     Retention {
         age_ms: None,
         bytes: Some(bytes),

@@ -36,6 +36,7 @@ fn position(incarnation: u64) -> StreamPosition {
         tail: Offset(1),
         earliest: Offset(0),
         closed: false,
+        token: None,
     }
 }
 

@@ -1,0 +1,87 @@
+//! Changes the retention of a stream: samples new marks from its chunk rows, and carries them to the leader.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use net::rt::Instant;
+
+use super::{
+    error::{Broken, ReadError, WriteError},
+    reader::Reader,
+};
+use crate::{
+    replication::{self, GroupView},
+    stream::{
+        Command, Condition, IncarnationToken, Mark, Offset, Op, Outcome, Refusal, Retention, RetentionChange,
+        SetRetention, StreamName, StreamRow, sample_marks,
+    },
+};
+
+/// A `PATCH` of a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RetentionRequest {
+    pub(crate) change: RetentionChange,
+    pub(crate) if_match: Option<Condition>,
+}
+
+/// Why a change of retention has no outcome.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RetentionError {
+    /// Nothing was changed.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+/// Changes the retention of a stream. Returns the outcome, and the policy that the stream has unless that is a refusal.
+///
+/// # Errors
+/// When there is no outcome; see [`RetentionError`].
+pub(crate) async fn set_retention(
+    reader: &Arc<Reader>,
+    stream: &StreamName,
+    request: &RetentionRequest,
+    incarnation: Option<IncarnationToken>,
+    deadline: Instant,
+) -> Result<(Outcome, Retention), RetentionError> {
+    loop {
+        let (view, row, now_ms) = reader.row(stream, false, deadline).await?;
+        let retention = row.retention.changed(request.change);
+        let marks = marks(&view, &row, retention, now_ms).map_err(|error| ReadError::from(Broken::from(error)))?;
+        let set = SetRetention {
+            incarnation: row.incarnation,
+            previous: row.retention,
+            retention,
+            marks,
+            if_match: request.if_match.clone(),
+        };
+        let mut command = Command::new(stream.clone(), Op::SetRetention(Box::new(set)), Bytes::new());
+        command.options.incarnation = incarnation;
+        match reader.writer.write(command, deadline).await? {
+            Outcome::Refused(Refusal::StaleRetention) if Instant::now() < deadline => {}
+            outcome => return Ok((outcome, retention)),
+        }
+    }
+}
+
+/// Reads only the index, with a number of seeks that is logarithmic in the size of the stream.
+fn marks(
+    view: &GroupView,
+    row: &StreamRow,
+    retention: Retention,
+    now_ms: u64,
+) -> Result<Vec<Mark>, replication::ReadError> {
+    let append_at = |offset: Offset| {
+        let Some(end) = view.append_end(row.incarnation, offset)? else {
+            return Ok(None);
+        };
+        match view.time_at(row.incarnation, offset) {
+            Ok(time_ms) => Ok(Some((end, time_ms))),
+            Err(replication::ReadError::Gone) => Ok(None),
+            Err(error) => Err(error),
+        }
+    };
+    let times_since_ms = view.history().map(|history| history.times_since_ms);
+    sample_marks(row, retention, now_ms, times_since_ms, append_at)
+}

@@ -1,0 +1,129 @@
+//! The encoding of commands, and its versions: the log formats.
+//!
+//! An encoded command is a pair (meta, body). The bytes to store travel beside the rest, so that they are never copied.
+//! A command is encoded in the oldest version that can express it.
+
+use bytes::Bytes;
+
+use super::bucket::BucketOp;
+use super::command::{Append, Command, ExternalBody, Op, PIECE_BYTES, WriteOptions};
+use super::etag::Condition;
+use super::versioned::{self, BadFormat};
+
+/// Version byte of a meta: the command.
+const VERSION: u8 = 1;
+
+/// Version byte of a meta: the external body, then the command.
+const VERSION_EXTERNAL: u8 = 2;
+
+/// Added to either for the retry of an append ([`Condition::CreatedBefore`]), which older programs cannot read.
+const RETRY: u8 = 2;
+
+const VERSION_RETRY: u8 = VERSION + RETRY;
+const VERSION_EXTERNAL_RETRY: u8 = VERSION_EXTERNAL + RETRY;
+
+/// Version byte of a meta with [`Op::SequencedCreate`] or [`Op::EvictProducer`]: the external body, if there is one,
+/// then the command.
+const VERSION_SEQUENCED: u8 = 5;
+
+/// Version byte of a meta with [`WriteOptions`], [`Op::StartHistory`] or a change of retention: the external body, if
+/// there is one, then the options, then the command.
+const VERSION_HISTORY: u8 = 6;
+
+/// The first format in which a command may have an [`ExternalBody`].
+pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
+
+/// The first format in which every append may be retried.
+pub const LOG_FORMAT_RETRY: u8 = VERSION_EXTERNAL_RETRY;
+
+/// The first format in which a `PUT` may have [`SequenceHeaders`](super::SequenceHeaders), and a stream may evict a producer.
+pub const LOG_FORMAT_SEQUENCED: u8 = VERSION_SEQUENCED;
+
+/// The first format with commit times, [`WriteOptions`] and changes of retention.
+pub const LOG_FORMAT_HISTORY: u8 = VERSION_HISTORY;
+
+/// The newest format of commands that this program reads: the version byte of the meta. It reads all older ones, too.
+pub const LOG_FORMAT: u8 = VERSION_HISTORY;
+
+impl Command {
+    /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
+    #[must_use]
+    pub fn log_format(&self) -> u8 {
+        let version = match self.external_body {
+            None => VERSION,
+            Some(_) => VERSION_EXTERNAL,
+        };
+        match &self.op {
+            _ if self.options != WriteOptions::default() => VERSION_HISTORY,
+            Op::StartHistory { .. }
+            | Op::SetRetention(_)
+            | Op::Bucket(BucketOp::SetRetention { .. } | BucketOp::Fence { .. }) => VERSION_HISTORY,
+            Op::SequencedCreate(_) | Op::EvictProducer(_) => VERSION_SEQUENCED,
+            Op::Append(Append {
+                if_match: Some(Condition::CreatedBefore(_)),
+                ..
+            }) => version + RETRY,
+            _ => version,
+        }
+    }
+
+    /// Meta and body. The body is shared, not copied.
+    #[must_use]
+    pub fn encode(&self) -> (Bytes, Bytes) {
+        let meta = match (self.log_format(), self.external_body.as_deref()) {
+            (VERSION_HISTORY, external) => versioned::encode(VERSION_HISTORY, &(external, self.options, self)),
+            (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
+            (version, None) => versioned::encode(version, self),
+            (version, Some(external)) => versioned::encode(version, &(external, self)),
+        };
+        (meta.into(), self.body.clone())
+    }
+
+    /// The command of a meta and a body.
+    ///
+    /// # Errors
+    /// When the meta is damaged or of an unknown version.
+    pub fn decode(meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
+        let what = "command";
+        let found = meta.first().copied().unwrap_or_default();
+        let (external, command): (Option<ExternalBody>, Self) = match found {
+            VERSION | VERSION_RETRY => (None, versioned::decode(what, found, meta)?),
+            VERSION_EXTERNAL | VERSION_EXTERNAL_RETRY => {
+                let (external, command) = versioned::decode(what, found, meta)?;
+                (Some(external), command)
+            }
+            VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
+            _ => {
+                let (external, options, command) = versioned::decode(what, VERSION_HISTORY, meta)?;
+                (external, Self { options, ..command })
+            }
+        };
+        let Some(external) = external else {
+            return Ok(Self { body, ..command });
+        };
+        let pieces = external.len.div_ceil(PIECE_BYTES as u64);
+        if pieces != external.crc32c.len() as u64 || !body.is_empty() {
+            let (sums, bytes) = (external.crc32c.len(), external.len);
+            let because = format!(
+                "{sums} checksums for an external body of {bytes} bytes, {} bytes inline",
+                body.len()
+            );
+            return Err(BadFormat::Damaged { what, because });
+        }
+        Ok(Self {
+            external_body: Some(external.into()),
+            ..command
+        })
+    }
+
+    /// As [`Command::decode`], for a node that is configured to read no newer format than `log_format`.
+    ///
+    /// # Errors
+    /// Also when the meta is of a newer format.
+    pub fn decode_up_to(log_format: u8, meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
+        match meta.first() {
+            Some(&found) if found > log_format && found <= LOG_FORMAT => Err(BadFormat::HeldBack { found, log_format }),
+            _ => Self::decode(meta, body),
+        }
+    }
+}

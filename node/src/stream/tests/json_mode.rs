@@ -1,0 +1,54 @@
+//! JSON mode of `+json` types.
+
+use super::codec::hex;
+use super::*;
+
+const LD: &str = "application/ld+json";
+
+#[test]
+fn the_suffix_belongs_to_the_subtype() {
+    for yes in [LD, "Application/Problem+JSON; charset=utf-8", "a/b+c+json"] {
+        assert!(has_json_suffix(yes), "{yes}");
+    }
+    for no in ["application/json", "a/b+json-seq", "a/b+json+gzip", "a/b; x=y+json"] {
+        assert!(!has_json_suffix(no), "{no}");
+    }
+}
+
+#[test]
+fn creates_and_appends_must_state_the_mode_of_the_stream() {
+    for json_mode in [false, true] {
+        let in_mode = |command: Command, json: bool| if json { command.in_json_mode() } else { command };
+        let (right, wrong) = (|it| in_mode(it, json_mode), |it| in_mode(it, !json_mode));
+        let mut state = TestStream::default();
+        check_outcomes(
+            &mut state,
+            &[
+                (right(create(LD)), "created 0"),
+                (right(create(LD)), "exists 0"),
+                (wrong(create(LD)), "refused: conflict"),
+                (right(append("1\n").of_type(LD)), "appended 2"),
+                (wrong(append("1\n").of_type(LD)), "refused: not application/ld+json"),
+                (close(""), "appended 2 closed"),
+            ],
+        );
+        assert_eq!(state.row.expect("there").is_json(), json_mode);
+    }
+}
+
+/// Golden: these bytes are in journals and indexes.
+#[test]
+fn only_json_mode_needs_the_new_versions() {
+    let plain = TestStream::stream(LD).row.expect("there");
+    let row = StreamRow {
+        json_mode: true,
+        ..plain.clone()
+    };
+    assert_eq!(hex(&row.encode()), format!("02{}01", &hex(&plain.encode())[2..]));
+    assert_eq!((plain.encode()[0], StreamRow::decode(&row.encode())), (1, Ok(row)));
+
+    let command = create(LD).in_json_mode();
+    let (meta, body) = command.encode();
+    assert_eq!(hex(&meta), format!("06000001{}", &hex(&create(LD).encode().0)[2..]));
+    assert_eq!(Command::decode(&meta, body), Ok(command));
+}
