@@ -17,7 +17,8 @@ pub struct OwnCall {
     /// `If-Match`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_match: Option<String>,
-    /// `If-None-Match`.
+    /// `If-None-Match`. In the requests of [model clients](crate::workload::model_clients()), an opaque value that begins with `[` also
+    /// holds further options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_none_match: Option<String>,
     /// How long the request pauses in the middle of its body.
@@ -125,7 +126,8 @@ pub struct OwnReply {
     pub closed: bool,
     /// `Stream-Up-To-Date`.
     pub up_to_date: bool,
-    /// `ETag`; of a compressed response without its mark as weak.
+    /// `ETag`; of a compressed response without its mark as weak. In the responses to model clients, an opaque value that begins with `[`
+    /// also holds further headers.
     pub etag: Option<String>,
     /// `Content-Type`.
     pub content_type: Option<String>,
@@ -177,10 +179,10 @@ impl OwnCall {
     }
 }
 
-impl fmt::Display for OwnCall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.action {
-            Action::Create(new) => {
+impl Action {
+    pub(super) fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create(new) => {
                 match &new.source {
                     Some(Source { stream, offset, sub }) => {
                         let offset = offset.map_or("tail".into(), |offset| offset.to_string());
@@ -199,10 +201,10 @@ impl fmt::Display for OwnCall {
                 }
                 write!(f, " with{}", new.write)?;
             }
-            Action::Append(write) => write!(f, "append{write}")?,
-            Action::Delete => f.write_str("delete")?,
-            Action::Head => f.write_str("head")?,
-            Action::Read {
+            Self::Append(write) => write!(f, "append{write}")?,
+            Self::Delete => f.write_str("delete")?,
+            Self::Head => f.write_str("head")?,
+            Self::Read {
                 from,
                 max_bytes,
                 live,
@@ -219,14 +221,9 @@ impl fmt::Display for OwnCall {
                 })?;
                 f.write_str(if *gzip { " (gzip)" } else { "" })?;
             }
-            Action::Publish { at, blob } => write!(f, "publish snapshot of {} bytes at {at}", blob.len())?,
-            Action::Fetch { at } => write!(f, "get snapshot at {at}")?,
-            Action::Trim { at } => write!(f, "trim before {at}")?,
-        }
-        for (name, condition) in [("if-match", &self.if_match), ("if-none-match", &self.if_none_match)] {
-            if let Some(condition) = condition {
-                write!(f, " {name} {condition}")?;
-            }
+            Self::Publish { at, blob } => write!(f, "publish snapshot of {} bytes at {at}", blob.len())?,
+            Self::Fetch { at } => write!(f, "get snapshot at {at}")?,
+            Self::Trim { at } => write!(f, "trim before {at}")?,
         }
         Ok(())
     }
@@ -244,22 +241,5 @@ impl fmt::Display for Write {
             write!(f, " stream-seq {seq}")?;
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for OwnReply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.status, self.code)?;
-        if let Some(next) = self.next {
-            write!(f, " next offset {next}")?;
-        }
-        if let Some(earliest) = self.earliest {
-            write!(f, ", earliest offset {earliest}")?;
-        }
-        if !self.body.is_empty() {
-            write!(f, ", {} bytes", self.body.len())?;
-        }
-        f.write_str(if self.up_to_date { ", up to date" } else { "" })?;
-        f.write_str(if self.closed { ", closed" } else { "" })
     }
 }

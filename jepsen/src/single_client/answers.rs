@@ -1,49 +1,46 @@
 //! The effect of each request, and its response: an executable form of `docs/api.md`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::contents::media_type;
-use super::expected::{Expected, precondition_failed};
-use super::stream::Stream;
-use super::{Kind, Mismatch, Moment, Tagged, Tags, World};
+use super::expected::{Expected, first, precondition_failed};
+use super::identity::{MISMATCH, incarnation_mismatch};
+use super::stream::{Appended, Stream};
+use super::{Exchange, Kind, Mismatch, Moment, World, has_json_suffix, validation};
 use crate::client::BEGINNING;
-use crate::history::{Action, NewStream, OwnCall, OwnReply, Producer, Source, Write};
+use crate::history::extensions::{Call, Limit, Operation, Reply};
+use crate::history::{Action, NewStream, Policy, Producer, Source, Write};
 
 const TYPE_MISMATCH: &str = "content_type_mismatch";
 
-/// What the stream's tags stand for, and the answer if there is one.
-type Known<'a> = (Option<&'a BTreeMap<String, Tagged>>, Option<&'a OwnReply>);
+/// The rejections of a fork that concern its source.
+const SOURCE_ERRORS: &[&str] = &[
+    "fork_source_not_found",
+    "fork_source_gone",
+    "offset_beyond_tail",
+    "offset_trimmed",
+    TYPE_MISMATCH,
+];
 
 impl Stream {
     /// Whether an entity tag is that of the stream as it is. The answer decides if it is not known what the tag stands for.
-    fn is_at(&self, etag: &str, (tags, reply): Known<'_>, if_unknown: bool) -> bool {
-        match tags.and_then(|tags| tags.get(etag)) {
+    fn is_at(&self, etag: &str, exchange: Exchange<'_>, if_unknown: bool) -> bool {
+        match exchange.known.tagged(exchange.name, etag) {
             _ if etag == "*" => true,
-            Some(tagged) => {
-                let now = Tagged {
-                    stream: self.id,
-                    end: self.tail,
-                    closed: self.closed,
-                    is_tail: true,
-                };
-                *tagged == now
-            }
-            None => reply.is_some_and(|reply| reply.status == 412) != if_unknown,
+            Some(tagged) => tagged.is_tail_of(self),
+            None => exchange.reply.is_some_and(|reply| reply.status == 412) != if_unknown,
         }
     }
 
-    fn fails_if_match(&self, call: &OwnCall, tags: Known<'_>) -> bool {
-        call.if_match.as_ref().is_some_and(|etag| !self.is_at(etag, tags, true))
+    fn fails_if_match(&self, exchange: Exchange<'_>) -> bool {
+        let condition = exchange.call.if_match.as_ref();
+        condition.is_some_and(|etag| !self.is_at(etag, exchange, true))
     }
 
     /// Whether the conditions of a write forbid it.
-    fn forbids(&self, call: &OwnCall, tags: Known<'_>) -> bool {
-        self.fails_if_match(call, tags)
-            || call
-                .if_none_match
-                .as_ref()
-                .is_some_and(|etag| self.is_at(etag, tags, false))
+    fn forbids(&self, exchange: Exchange<'_>) -> bool {
+        let condition = exchange.call.if_none_match.as_ref();
+        self.fails_if_match(exchange) || condition.is_some_and(|etag| self.is_at(etag, exchange, false))
     }
 
     fn is_repeat(&self, producer: &Producer) -> bool {
@@ -52,11 +49,19 @@ impl Stream {
     }
 
     /// Stores a write that is accepted.
-    fn store(&mut self, write: &Write, moment: &Moment<'_>) {
+    fn store(&mut self, write: &Write, Exchange { name, moment, .. }: Exchange<'_>) {
         if !write.stored.is_empty() {
             self.delete_overdue(moment.span, moment.clocks);
+            let is_unframed = has_json_suffix(&self.content_type) && !self.json_mode;
+            let bytes = if is_unframed { &write.sent } else { &write.stored };
+            self.push(bytes.clone(), moment.span);
+            self.appends.push(Appended {
+                end: self.tail,
+                event: moment.event,
+                name: name.clone(),
+                at: moment.span,
+            });
         }
-        self.push(write.stored.clone(), moment.span);
         self.renew(moment.span);
         if write.stored.is_empty() && !write.close {
             return;
@@ -77,8 +82,8 @@ impl Stream {
         self.producers.get(&producer?.id).copied()
     }
 
-    fn append(&mut self, call: &OwnCall, write: &Write, tags: Known<'_>, moment: &Moment<'_>) -> Expected {
-        let producer = write.producer.as_ref();
+    fn append(&mut self, write: &Write, exchange: Exchange<'_>) -> Expected {
+        let (producer, moment) = (write.producer.as_ref(), exchange.moment);
         if self.closed {
             let is_repeat = match producer {
                 Some(_) => self.closed_by.as_ref() == producer,
@@ -121,10 +126,10 @@ impl Stream {
                 _ => {}
             }
         }
-        if self.forbids(call, tags) {
+        if self.forbids(exchange) {
             return precondition_failed(self);
         }
-        self.store(write, moment);
+        self.store(write, exchange);
         let is_numbered = producer.is_some() && !write.stored.is_empty();
         Expected {
             producer: self.last_accepted(producer),
@@ -133,116 +138,114 @@ impl Stream {
         }
     }
 
-    fn publish(&mut self, at: u64, blob: &[u8], moment: &Moment<'_>) -> Expected {
-        let refused = |status, code| Expected::refused(status, code);
-        match &self.snapshot {
-            _ if at > self.tail => return refused(409, "snapshot_beyond_tail"),
-            _ if at < self.earliest => return refused(410, "offset_trimmed"),
-            Some((newest, _)) if at < *newest => return refused(409, "snapshot_older"),
-            Some((newest, known)) if at == *newest && **known != blob => return refused(409, "snapshot_exists"),
-            Some((newest, _)) if at == *newest => return refused(204, ""),
-            _ => {}
+    /// PATCH. The new limits apply at once.
+    fn patch(&mut self, age_s: Limit<u32>, bytes: Limit<u64>, exchange: Exchange<'_>) -> Expected {
+        let Exchange {
+            name, known, moment, ..
+        } = exchange;
+        if self.fails_if_match(exchange) {
+            return precondition_failed(self);
         }
-        self.snapshot = Some((at, Arc::new(blob.to_vec())));
-        self.covered = self.covered.max(at);
-        self.renew(moment.span);
-        refused(204, "")
-    }
-
-    fn fetch(&self, at: u64, reply: Option<&OwnReply>) -> Expected {
-        match &self.snapshot {
-            Some((newest, blob)) if *newest == at => {
-                let is_same = reply.is_none_or(|reply| reply.body == **blob);
-                let objection = (!is_same).then_some(Mismatch::SnapshotContent);
-                Expected::refused(200, "").objecting(objection)
-            }
-            _ => Expected::refused(404, "snapshot_not_found"),
-        }
-    }
-
-    fn trim(&mut self, at: u64, reply: Option<&OwnReply>) -> Expected {
-        if self.snapshot.as_ref().is_none_or(|(newest, _)| at > *newest) {
-            return Expected::refused(409, "no_snapshot");
-        }
-        self.forget(at);
-        let earliest = self.earliest;
-        let is_same = reply.is_none_or(|reply| reply.earliest == Some(earliest));
-        let objection = (!is_same).then_some(Mismatch::EarliestOffset(earliest));
-        Expected::refused(204, "").objecting(objection)
+        let keeps = Policy {
+            age_s: age_s.applied_to(self.keeps.age_s),
+            bytes: bytes.applied_to(self.keeps.bytes),
+        };
+        self.set_retention(keeps, |at| known.has_history(name, at.began_ns), moment);
+        let objection = exchange.reply.and_then(|reply| {
+            self.may_have_forgotten(reply.earliest, moment);
+            first([(reply.keeps != keeps, Mismatch::Retention(keeps))])
+                .or(self.objection_to_earliest(reply.earliest, moment))
+        });
+        Expected::at(204, self).objecting(objection)
     }
 }
 
 impl World {
     /// Carries out a request, and says how it must be answered. Without an answer, it takes effect as far as it can.
-    pub(super) fn respond(
-        &mut self,
-        name: &Arc<str>,
-        call: &OwnCall,
-        reply: Option<&OwnReply>,
-        tags: &Tags,
-        moment: &Moment<'_>,
-    ) -> Expected {
-        match reply {
+    pub(super) fn respond(&mut self, exchange: Exchange<'_>) -> Expected {
+        let Exchange { name, call, moment, .. } = exchange;
+        if let Some(rejection) = validation::rejection(call) {
+            return rejection;
+        }
+        match exchange.reply {
             Some(reply) => self.pass_time(name, call, reply, moment),
             None if matches!(call.action, Action::Create(_)) => self.let_end(name, true, false, moment),
             None => {}
         }
-        let tags = (tags.get(name), reply);
+        let mut expected = self.execute(exchange);
+        let objection = self.identify(exchange);
+        expected.objection = expected.objection.or(objection);
+        expected
+    }
+
+    fn execute(&mut self, exchange: Exchange<'_>) -> Expected {
+        let Exchange { name, call, .. } = exchange;
         if let Action::Create(new) = &call.action {
-            return self.create(name, new, call, tags, moment);
+            return self.create(new, exchange);
         }
         let stream = match self.streams.get_mut(name) {
             None => return Expected::refused(404, "stream_not_found"),
             Some(stream) if stream.is_deleted => return Expected::refused(410, "stream_gone"),
             Some(stream) => stream,
         };
-        match &call.action {
-            Action::Create(_) => Expected::default(),
-            Action::Append(write) => stream.append(call, write, tags, moment),
-            Action::Delete if stream.forbids(call, tags) => precondition_failed(stream),
-            Action::Delete => {
+        if stream.rejects(call.options.incarnation) || stream.rejects(call.options.qualifier) {
+            return incarnation_mismatch(exchange);
+        }
+        match (call.options.operation, &call.action) {
+            (Some(Operation::SetRetention { age_s, bytes }), _) => stream.patch(age_s, bytes, exchange),
+            (Some(Operation::Bootstrap), _) => stream.bootstrap(exchange),
+            (Some(Operation::DeleteSnapshot { at }), _) => stream.delete_snapshot(at),
+            (None, Action::Create(_)) => Expected::default(),
+            (None, Action::Append(write)) => stream.append(write, exchange),
+            (None, Action::Delete) if stream.forbids(exchange) => precondition_failed(stream),
+            (None, Action::Delete) => {
                 self.remove(name);
                 Expected::refused(204, "")
             }
-            Action::Head if stream.fails_if_match(call, tags) => precondition_failed(stream),
-            Action::Head => stream.head(call, reply),
-            Action::Read {
-                from, max_bytes, live, ..
-            } => stream.read(call, from, (*max_bytes, *live), reply, moment),
-            Action::Publish { at, blob } => stream.publish(*at, blob, moment),
-            Action::Fetch { at } => stream.fetch(*at, reply),
-            Action::Trim { at } => stream.trim(*at, reply),
+            (None, Action::Head) if stream.fails_if_match(exchange) => precondition_failed(stream),
+            (None, Action::Head) => stream.head(exchange, &self.times),
+            (
+                None,
+                Action::Read {
+                    from, max_bytes, live, ..
+                },
+            ) => stream.read(from, (*max_bytes, *live), exchange, &mut self.times),
+            (None, Action::Publish { at, blob }) => stream.publish(*at, blob, exchange.moment),
+            (None, Action::Fetch { at }) => stream.fetch(*at, exchange.reply),
+            (None, Action::Trim { at }) => stream.trim(*at, exchange.reply),
         }
     }
 
-    fn create(
-        &mut self,
-        name: &Arc<str>,
-        new: &NewStream,
-        call: &OwnCall,
-        tags: Known<'_>,
-        moment: &Moment<'_>,
-    ) -> Expected {
+    fn create(&mut self, new: &NewStream, exchange: Exchange<'_>) -> Expected {
+        let Exchange { name, call, moment, .. } = exchange;
         if let Some(existing) = self.streams.get(name) {
-            return existing.create_again(new, call, tags);
+            let is_qualified = call.options.qualifier.is_some();
+            return existing
+                .create_again(new, exchange)
+                .or_codes(if is_qualified { &[MISMATCH] } else { &[] });
+        }
+        if call.options.incarnation.is_some() {
+            return incarnation_mismatch(exchange).or_codes(if new.source.is_some() { SOURCE_ERRORS } else { &[] });
         }
         if call.if_match.is_some() {
             return Expected::refused(412, "precondition_failed");
         }
         let mut stream = Stream::new(moment.event, new, moment.span);
+        stream.json_mode = call.options.json_mode && has_json_suffix(&stream.content_type);
         if let Some(base) = &new.source
-            && let Err(refused) = self.begin_fork(&mut stream, base, moment)
+            && let Err(refused) = self.begin_fork(&mut stream, base, exchange)
         {
             return refused;
         }
-        stream.store(&new.write, moment);
+        stream.store(&new.write, exchange);
         let expected = Expected::at(201, &stream);
         self.streams.insert(name.clone(), stream);
         expected
     }
 
     /// Gives a new stream what it has of its source.
-    fn begin_fork(&mut self, fork: &mut Stream, base: &Source, moment: &Moment<'_>) -> Result<(), Expected> {
+    fn begin_fork(&mut self, fork: &mut Stream, base: &Source, exchange: Exchange<'_>) -> Result<(), Expected> {
+        let moment = exchange.moment;
         let refused = |status, code| Err(Expected::refused(status, code));
         let Some(source) = self.streams.get_mut(&base.stream) else {
             return refused(404, "fork_source_not_found");
@@ -250,7 +253,11 @@ impl World {
         if source.is_deleted {
             return refused(409, "fork_source_gone");
         }
-        if media_type(&source.content_type) != media_type(&fork.content_type) {
+        if source.rejects(exchange.call.options.qualifier) {
+            source.was_source = true;
+            return Err(incarnation_mismatch(exchange));
+        }
+        if media_type(&source.content_type) != media_type(&fork.content_type) || fork.json_mode && !source.json_mode {
             return refused(409, TYPE_MISMATCH);
         }
         source.was_source = true;
@@ -275,6 +282,8 @@ impl World {
             (fork.ttl_s, fork.expires_ms) = (source.ttl_s, source.expires_ms);
         }
         fork.content_type.clone_from(&source.content_type);
+        fork.json_mode = source.json_mode;
+        fork.appends = source.appends_before(at);
         (fork.earliest, fork.tail) = (source.earliest, source.earliest);
         let beginnings = source.possible_beginnings(moment.span.ended_ns, moment.clocks);
         fork.may_begin_at = beginnings.into_iter().filter(|begin| *begin <= at).collect();
@@ -320,7 +329,7 @@ impl World {
     }
 
     /// Lets happen what only time decides, if the answer says that it has, and it may have.
-    fn pass_time(&mut self, name: &Arc<str>, call: &OwnCall, reply: &OwnReply, moment: &Moment<'_>) {
+    fn pass_time(&mut self, name: &Arc<str>, call: &Call, reply: &Reply, moment: &Moment<'_>) {
         let refused_source = match &call.action {
             Action::Create(NewStream {
                 source: Some(source), ..
@@ -332,7 +341,9 @@ impl World {
             }
             _ => None,
         };
-        let matches_none = matches!(call.action, Action::Create(_)) && reply.status == 412 && reply.next.is_none();
+        // The token in the rejection of a qualified fork offset is that of the source.
+        let shows_stream = reply.next.is_some() || reply.details.token.is_some() && call.options.qualifier.is_none();
+        let matches_none = matches!(call.action, Action::Create(_)) && reply.status == 412 && !shows_stream;
         let is_free =
             reply.status == 201 || matches_none || refused_source.is_some() || reply.code == "stream_not_found";
         self.let_end(name, is_free, reply.code == "stream_gone", moment);
@@ -349,17 +360,17 @@ impl World {
         };
         let is_json = stream.kind() == Kind::Json;
         let begins_at = match &call.action {
+            _ if reply.earliest.is_some() => reply.earliest,
             Action::Read { from, .. } if from == BEGINNING && [200, 204].contains(&reply.status) => reply
                 .next
                 .map(|next| next.saturating_sub(Kind::stored_bytes(is_json, &reply.body))),
-            _ => reply.earliest,
+            _ => None,
         };
-        if let Some(begins_at) = begins_at.filter(|at| stream.may_forget(*at, until_ns, moment.clocks)) {
-            stream.forget(begins_at);
-        }
+        stream.may_have_forgotten(begins_at, moment);
         // A snapshot goes with the bytes behind it.
         let newest = stream.snapshot.as_ref().map(|(at, _)| *at);
-        let shows_none = matches!(call.action, Action::Head) && reply.status < 400 && reply.snapshot.is_none()
+        let reports_snapshot = call.action == Action::Head || call.options.operation == Some(Operation::Bootstrap);
+        let shows_none = reports_snapshot && reply.status < 400 && reply.snapshot.is_none()
             || ["snapshot_not_found", "no_snapshot"].contains(&&*reply.code) && reply.snapshot != newest;
         if let Some(newest) = newest.filter(|_| shows_none)
             && stream
@@ -374,9 +385,13 @@ impl World {
 
 impl Stream {
     /// The answer to a PUT where the stream exists.
-    fn create_again(&self, new: &NewStream, call: &OwnCall, tags: Known<'_>) -> Expected {
+    fn create_again(&self, new: &NewStream, exchange: Exchange<'_>) -> Expected {
+        let options = &exchange.call.options;
         if self.is_deleted {
             return Expected::refused(409, "stream_gone");
+        }
+        if self.rejects(options.incarnation) {
+            return incarnation_mismatch(exchange);
         }
         let has_lifetime = new.ttl_s.is_some() || new.expires_ms.is_some();
         let is_same_lifetime = (new.ttl_s, new.expires_ms) == (self.ttl_s, self.expires_ms);
@@ -401,10 +416,13 @@ impl Stream {
         let keeps_same = new.keeps.age_s.is_none_or(|age_s| self.keeps.age_s == Some(age_s))
             && new.keeps.bytes.is_none_or(|bytes| self.keeps.bytes == Some(bytes));
         let is_same_type = media_type(&new.write.content_type) == media_type(&self.content_type);
-        if !is_same_kind || !is_same_type || !is_same_end || !keeps_same {
+        // A fork inherits the mode.
+        let json_mode = options.json_mode && has_json_suffix(&self.content_type);
+        let is_same_mode = json_mode == self.json_mode || new.source.is_some() && !json_mode;
+        if !is_same_kind || !is_same_type || !is_same_mode || !is_same_end || !keeps_same {
             return Expected::at(409, self).with_code("stream_exists");
         }
-        if producer.is_none() && self.forbids(call, tags) {
+        if producer.is_none() && self.forbids(exchange) {
             return precondition_failed(self);
         }
         Expected::at(200, self)

@@ -143,6 +143,11 @@ pub(super) fn media_type(content_type: &str) -> String {
     media.trim().to_ascii_lowercase()
 }
 
+/// Whether a stream of this type holds messages only if it was created in JSON mode.
+pub(crate) fn has_json_suffix(content_type: &str) -> bool {
+    media_type(content_type).ends_with("+json")
+}
+
 fn one<'a>(rng: &mut dyn Rng, all: &[&'a str]) -> &'a str {
     all[rng.random_range(0..all.len())]
 }

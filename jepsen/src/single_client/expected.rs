@@ -11,6 +11,8 @@ pub(super) struct Expected {
     /// The status if the server has retried the request internally, where that is possible and makes a difference.
     pub(super) status_after_retry: Option<u16>,
     pub(super) code: &'static str,
+    /// The codes of other rejections that apply, where their order is not documented.
+    pub(super) other_codes: &'static [&'static str],
     pub(super) next: Option<u64>,
     pub(super) closed: Option<bool>,
     pub(super) producer: Option<(u64, u64)>,
@@ -45,9 +47,16 @@ impl Expected {
         Self { objection, ..self }
     }
 
+    pub(super) fn or_codes(self, other_codes: &'static [&'static str]) -> Self {
+        Self { other_codes, ..self }
+    }
+
     /// Compares it with the answer that came.
     pub(super) fn check(&self, reply: &OwnReply) -> Result<(), Mismatch> {
         let Self { status, code, .. } = self;
+        if self.other_codes.contains(&&*reply.code) {
+            return Ok(());
+        }
         let is_status = reply.status == *status || Some(reply.status) == self.status_after_retry;
         if !is_status || reply.code != *code {
             return Err(Mismatch::Status { status: *status, code });
@@ -69,6 +78,23 @@ impl Expected {
         }
         self.objection.clone().map_or(Ok(()), Err)
     }
+}
+
+/// The first objection whose condition holds.
+pub(super) fn first<const N: usize>(objections: [(bool, Mismatch); N]) -> Option<Mismatch> {
+    let found = objections.into_iter().find(|(holds, _)| *holds);
+    found.map(|(_, objection)| objection)
+}
+
+pub(super) fn differs(got: &[u8], wanted: &[u8]) -> Option<Mismatch> {
+    (got != wanted).then(|| {
+        let common = got.iter().zip(wanted).take_while(|(one, other)| one == other).count();
+        Mismatch::Body {
+            at: common,
+            got: got.len(),
+            expected: wanted.len(),
+        }
+    })
 }
 
 pub(super) fn precondition_failed(stream: &Stream) -> Expected {

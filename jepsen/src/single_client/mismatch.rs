@@ -13,6 +13,24 @@ pub(crate) enum Mismatch {
     NextOffsetOutOfRange { start: u64, tail: u64 },
     #[error("expected the earliest offset {0}")]
     EarliestOffset(u64),
+    #[error("expected Stream-Offset to be one of {0:?}")]
+    StartOffset(Vec<u64>),
+    #[error("expected Stream-Incarnation to be {}", header(*.0))]
+    Token(Option<u64>),
+    #[error("the response has no Stream-Incarnation")]
+    NoToken,
+    #[error("the token {0} is malformed, or belongs to another incarnation")]
+    NewToken(u64),
+    #[error("expected the token of each offset to be {}", header(*.0))]
+    Qualifier(Option<u64>),
+    #[error("expected JSON mode to be {0}")]
+    JsonMode(bool),
+    #[error("expected the envelope of the message at offset {0}")]
+    Envelope(u64),
+    #[error("the commit time of the record at offset {0} was {1}")]
+    CommitTime(u64, &'static str),
+    #[error("expected Cache-Control: no-store")]
+    Storable,
     #[error("expected Stream-Closed to be {0}")]
     Closed(bool),
     #[error("expected Producer-Epoch {epoch} and Producer-Seq {seq}")]

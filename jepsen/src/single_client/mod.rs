@@ -3,9 +3,15 @@
 //! | file | content |
 //! |---|---|
 //! | `stream` | the data, retention and expiry of one stream |
+//! | `clocks` | what the servers' clocks may have shown |
 //! | `idleness` | when a TTL must have elapsed |
+//! | `validation` | requests that are rejected whatever the state |
 //! | `answers` | the effect of each request, and its response |
-//! | `reads` | the same for HEAD and GET |
+//! | `reads`, `snapshots` | the same for HEAD and GET, and for snapshots, bootstrap and trimming |
+//! | `window` | where a read with `tail` or `since` starts |
+//! | `times` | commit times, and the envelopes that report them |
+//! | `identity` | incarnation tokens and qualified offsets |
+//! | `knowledge` | the opaque values that the server has revealed |
 //! | `expected`, `mismatch` | a predicted response, and how the actual one differs |
 //! | `contents` | generated request bodies |
 //!
@@ -17,23 +23,34 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::exemption::Exemption;
-use crate::history::{Action, Answer, Ending, Event, History, NewStream, OwnCall, OwnReply};
+use crate::history::extensions::{Call, Reply, Support};
+use crate::history::{Action, Answer, Ending, Event, History, NewStream, OwnCall, OwnReply, Refusal};
 
 mod answers;
+mod clocks;
 mod contents;
 mod expected;
+mod identity;
 mod idleness;
+mod knowledge;
 mod mismatch;
 mod reads;
+mod snapshots;
 mod stream;
 #[cfg(test)]
 pub(crate) mod tests;
+mod times;
+mod validation;
+mod window;
 
-pub(crate) use contents::Kind;
+pub(crate) use clocks::{Clocks, Span, Unknown};
+pub(crate) use contents::{Kind, has_json_suffix};
 use idleness::LastUse;
 pub(crate) use idleness::max_idle_ms;
+use knowledge::Knowledge;
 pub(crate) use mismatch::Mismatch;
-pub(crate) use stream::{Span, Stream, max_age_ms};
+pub(crate) use stream::{Stream, max_age_ms};
+pub(crate) use validation::TAIL_MAX;
 
 /// The prefix of the names of such streams. The number of their user follows.
 pub(crate) const PREFIX: &str = "own-";
@@ -47,98 +64,6 @@ const WORLDS_CROWDED: usize = 40;
 
 /// How long a cluster takes to settle after a fault or a leader change, and to delete data that is due, in nanoseconds.
 pub(crate) const STABLE_NS: u64 = 3_000_000_000;
-
-/// What servers' clocks may have shown.
-pub(crate) trait Clocks {
-    /// Whether a time may have passed for a server since something that happened within a span.
-    fn may_have_passed(&self, since: Span, until_ns: u64, ms: u64) -> bool;
-
-    /// Whether a server's clock may have shown a time of the run.
-    fn may_have_shown(&self, until_ns: u64, ms: u64) -> bool;
-
-    /// Whether a time has passed for all servers during a call, since something that happened before `since_ns`.
-    fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool;
-
-    /// Whether the clocks of all servers were beyond a time of the run during a call.
-    fn must_show(&self, call: Span, ms: u64) -> bool;
-}
-
-/// A client knows nothing of the servers' clocks.
-pub(crate) struct Unknown;
-
-impl Clocks for Unknown {
-    fn may_have_passed(&self, _: Span, _: u64, _: u64) -> bool {
-        true
-    }
-
-    fn may_have_shown(&self, _: u64, _: u64) -> bool {
-        true
-    }
-
-    fn must_have_passed(&self, _: u64, _: Span, _: u64) -> bool {
-        false
-    }
-
-    fn must_show(&self, _: Span, _: u64) -> bool {
-        false
-    }
-}
-
-/// Clock readings are rounded to the millisecond.
-const ROUNDED_MS: i64 = 2;
-
-impl Clocks for History {
-    fn may_have_passed(&self, since: Span, until_ns: u64, ms: u64) -> bool {
-        if let Some(error_ms) = self.clock_error_ms {
-            return until_ns / 1_000_000 + 2 * error_ms + 2 >= since.began_ns / 1_000_000 + ms;
-        }
-        let earliest = self.shown_ms(since.began_ns..=since.ended_ns.max(since.began_ns));
-        let latest = self.shown_ms(0..=until_ns);
-        let passed = earliest.zip(latest).map(|((from, _), (_, to))| to - from);
-        passed.is_none_or(|passed| passed + ROUNDED_MS >= i64::try_from(ms).unwrap_or(i64::MAX))
-    }
-
-    fn may_have_shown(&self, until_ns: u64, ms: u64) -> bool {
-        if let Some(error_ms) = self.clock_error_ms {
-            return until_ns / 1_000_000 + error_ms + 2 >= ms;
-        }
-        let latest = self.shown_ms(0..=until_ns);
-        latest.is_none_or(|(_, to)| to + ROUNDED_MS >= i64::try_from(ms).unwrap_or(i64::MAX))
-    }
-
-    fn must_have_passed(&self, since_ns: u64, call: Span, ms: u64) -> bool {
-        let latest_ms = match self.clock_error_ms {
-            Some(error_ms) => Some(since_ns / 1_000_000 + error_ms),
-            None => self.shown_ms(0..=since_ns).and_then(|(_, to)| to.try_into().ok()),
-        };
-        latest_ms.is_some_and(|latest_ms| self.must_show(call, latest_ms + ms))
-    }
-
-    fn must_show(&self, call: Span, ms: u64) -> bool {
-        let earliest_ms = match self.clock_error_ms {
-            Some(error_ms) => (call.began_ns / 1_000_000).checked_sub(error_ms),
-            None => {
-                let shown = self.shown_ms(call.began_ns..=call.ended_ns);
-                shown.and_then(|(from, _)| from.try_into().ok())
-            }
-        };
-        earliest_ms.is_some_and(|earliest_ms| earliest_ms > ms + ROUNDED_MS.unsigned_abs())
-    }
-}
-
-/// What an entity tag stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Tagged {
-    /// The stream, by the call that created it.
-    stream: u32,
-    end: u64,
-    closed: bool,
-    /// Whether the answer reached the tail.
-    is_tail: bool,
-}
-
-/// What each stream's entity tags stand for.
-pub(crate) type Tags = BTreeMap<Arc<str>, BTreeMap<String, Tagged>>;
 
 /// A call, with the time that it took.
 pub(crate) struct Moment<'a> {
@@ -164,6 +89,20 @@ impl<'a> Moment<'a> {
         }
     }
 }
+
+/// A request that the model executes.
+#[derive(Clone, Copy)]
+struct Exchange<'a> {
+    name: &'a Arc<str>,
+    call: &'a Call,
+    /// `None` for an indeterminate write.
+    reply: Option<&'a Reply>,
+    known: &'a Knowledge,
+    moment: &'a Moment<'a>,
+}
+
+/// The commit times that envelopes have shown, in Unix milliseconds, by the event of the append. `None`: the append is untimed.
+pub(crate) type Times = Arc<BTreeMap<u32, Option<u64>>>;
 
 /// The client that a stream belongs to, if it is a model client.
 pub(crate) fn owner(stream: &str) -> Option<&str> {
@@ -198,7 +137,7 @@ pub(crate) fn may_lose_data(request: &Event, history: &History) -> bool {
 #[derive(Debug)]
 struct Pending {
     name: Arc<str>,
-    call: OwnCall,
+    call: Call,
     event: u32,
     began_ns: u64,
 }
@@ -207,6 +146,7 @@ struct Pending {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct World {
     pub(crate) streams: BTreeMap<Arc<str>, Stream>,
+    pub(crate) times: Times,
     pending: Vec<Arc<Pending>>,
 }
 
@@ -214,8 +154,8 @@ impl World {
     /// Whether every future of the other state is also a future of this one. A pending write need not take effect, so additional
     /// ones only add futures.
     fn subsumes(&self, other: &Self) -> bool {
-        let is_pending = |write: &Arc<Pending>| self.pending.iter().any(|own| own.event == write.event);
-        other.pending.iter().all(is_pending) && self.streams == other.streams
+        let is_pending = |write: &Arc<Pending>| self.pending.iter().any(|own| Arc::ptr_eq(own, write));
+        other.pending.iter().all(is_pending) && self.streams == other.streams && self.times == other.times
     }
 
     /// Whether a pending write can affect the response to a request.
@@ -236,7 +176,7 @@ impl World {
 #[derive(Debug)]
 pub(crate) struct Worlds {
     possible: Vec<World>,
-    tags: Tags,
+    known: Knowledge,
     uses: BTreeMap<Arc<str>, LastUse>,
     is_crowded: bool,
     is_inconclusive: bool,
@@ -246,7 +186,7 @@ impl Worlds {
     pub(crate) fn new() -> Self {
         Self {
             possible: vec![World::default()],
-            tags: BTreeMap::new(),
+            known: Knowledge::default(),
             uses: BTreeMap::new(),
             is_crowded: false,
             is_inconclusive: false,
@@ -270,7 +210,17 @@ impl Worlds {
 
     /// Whether it can be predicted how a condition with this tag turns out.
     pub(crate) fn knows(&self, name: &str, etag: &str) -> bool {
-        self.tags.get(name).is_some_and(|tags| tags.contains_key(etag))
+        self.known.tagged(name, etag).is_some()
+    }
+
+    /// The incarnation tokens seen so far with their streams, oldest first.
+    pub(crate) fn tokens(&self) -> &[(Arc<str>, u64)] {
+        &self.known.tokens
+    }
+
+    /// Whether the server is known to record commit times for this name.
+    pub(crate) fn has_history(&self, name: &str) -> bool {
+        self.known.has_history(name, u64::MAX)
     }
 
     /// Processes the client's next request. Returns the exemption that its response needs, if any.
@@ -284,32 +234,45 @@ impl Worlds {
         ending: &Ending,
         moment: &Moment<'_>,
     ) -> Result<Option<Exemption>, Mismatch> {
-        if !matches!(ending, Ending::Done(_)) {
+        let call = &Call::unpack(call);
+        if !matches!(ending, Ending::Done(_)) || call.options.incarnation.is_some() {
             self.may_have_forked(call);
         }
         let used = self.note_use(name, call, ending, moment);
         match ending {
             _ if self.is_inconclusive => Ok(None),
             Ending::Done(Answer::Own(reply)) => {
-                let exemption = self.answered(name, call, reply, moment)?;
+                let exemption = self.answered(name, call, &Reply::unpack(reply), moment)?;
                 self.check_expiry(name, call, reply, used, moment)?;
                 Ok(exemption)
             }
             Ending::Unknown(_) | Ending::Open if call.writes() => {
-                let pending = Arc::new(Pending {
-                    name: name.clone(),
-                    call: call.clone(),
-                    event: moment.event,
-                    began_ns: moment.span.began_ns,
-                });
-                self.possible
-                    .iter_mut()
-                    .for_each(|world| world.pending.push(pending.clone()));
-                let expanded = self.expand(self.possible.clone(), name, call, moment, WORLDS_CROWDED);
-                self.is_crowded |= expanded.is_none();
+                self.may_take_effect(name, implied_create(call).into_iter().chain([call.clone()]), moment);
+                Ok(None)
+            }
+            // The append may have failed after it created the stream.
+            Ending::Refused(refusal) if *refusal != Refusal::NotSent => {
+                self.may_take_effect(name, implied_create(call), moment);
                 Ok(None)
             }
             _ => Ok(None),
+        }
+    }
+
+    /// Records indeterminate writes.
+    fn may_take_effect(&mut self, name: &Arc<str>, calls: impl IntoIterator<Item = Call>, moment: &Moment<'_>) {
+        for call in calls {
+            let pending = Arc::new(Pending {
+                name: name.clone(),
+                call,
+                event: moment.event,
+                began_ns: moment.span.began_ns,
+            });
+            self.possible
+                .iter_mut()
+                .for_each(|world| world.pending.push(pending.clone()));
+            let expanded = self.expand(self.possible.clone(), name, &pending.call, moment, WORLDS_CROWDED);
+            self.is_crowded |= expanded.is_none();
         }
     }
 
@@ -381,7 +344,13 @@ impl Worlds {
                     },
                     ..*moment
                 };
-                after.respond(&pending.name, &pending.call, None, &self.tags, &late);
+                after.respond(Exchange {
+                    name: &pending.name,
+                    call: &pending.call,
+                    reply: None,
+                    known: &self.known,
+                    moment: &late,
+                });
                 if !worlds.iter().any(|world| world.subsumes(&after)) {
                     worlds.push(after);
                 }
@@ -394,23 +363,48 @@ impl Worlds {
         Some(worlds)
     }
 
-    /// Adds a candidate state, and drops those that it subsumes.
-    fn keep(&mut self, world: World) {
-        if !self.possible.iter().any(|known| known.subsumes(&world)) {
-            self.possible.retain(|known| !world.subsumes(known));
-            self.possible.push(world);
+    /// The states in which a request may be executed. `None` if there are too many.
+    fn candidates(&self, worlds: Vec<World>, exchange: Exchange<'_>) -> Option<Vec<World>> {
+        let Exchange { name, call, moment, .. } = exchange;
+        let worlds = self.expand(worlds, name, call, moment, WORLDS_MAX)?;
+        let Some(create) = implied_create(call) else {
+            return Some(worlds);
+        };
+        let found_none = exchange.reply.is_some_and(|reply| reply.status == 404);
+        let mut after = Vec::new();
+        for world in worlds {
+            // The PUT replaces a stream that may have expired, but the stream may also still exist.
+            let mut created = world.clone();
+            created.respond(Exchange {
+                call: &create,
+                reply: None,
+                ..exchange
+            });
+            if world.streams.contains_key(name) && !found_none && !created.subsumes(&world) {
+                after.push(world);
+            }
+            after.push(created);
         }
+        // Pending writes can take effect between the two steps.
+        self.expand(after, name, call, moment, WORLDS_MAX)
     }
 
     fn answered(
         &mut self,
         name: &Arc<str>,
-        call: &OwnCall,
-        reply: &OwnReply,
+        call: &Call,
+        reply: &Reply,
         moment: &Moment<'_>,
     ) -> Result<Option<Exemption>, Mismatch> {
         let before = std::mem::take(&mut self.possible);
-        let Some(before) = self.expand(before, name, call, moment, WORLDS_MAX) else {
+        let exchange = Exchange {
+            name,
+            call,
+            reply: Some(reply),
+            known: &self.known,
+            moment,
+        };
+        let Some(before) = self.candidates(before, exchange) else {
             self.is_crowded = true;
             self.is_inconclusive = true;
             self.possible = vec![World::default()];
@@ -420,11 +414,11 @@ impl Worlds {
         let mut objection = None;
         let mut needs_retry = true;
         for mut world in before {
-            let expected = world.respond(name, call, Some(reply), &self.tags, moment);
+            let expected = world.respond(exchange);
             match expected.check(reply) {
                 Ok(()) => {
-                    needs_retry &= reply.status != expected.status;
-                    self.keep(world);
+                    needs_retry &= Some(reply.status) == expected.status_after_retry;
+                    keep(&mut self.possible, world);
                 }
                 Err(why) => drop(objection.get_or_insert(why)),
             }
@@ -434,36 +428,35 @@ impl Worlds {
         }
         let mut etags = call.if_match.iter().chain(&call.if_none_match);
         let has_unknown_etag = etags.any(|etag| etag != "*" && !self.knows(name, etag));
-        self.learn_tag(name, call, reply)?;
-        let retried = needs_retry.then_some(Exemption::RetriedAppend);
-        Ok(retried.or(has_unknown_etag.then_some(Exemption::UnknownEtag)))
-    }
-
-    /// Remembers what the entity tag of an answer stands for.
-    fn learn_tag(&mut self, name: &Arc<str>, call: &OwnCall, reply: &OwnReply) -> Result<(), Mismatch> {
-        let streams: Vec<u32> = self
+        let streams: Vec<&Stream> = self
             .possible
             .iter()
-            .filter_map(|world| Some(world.streams.get(name)?.id))
+            .filter_map(|world| world.streams.get(name))
             .collect();
-        let (Some(etag), Some(end), [stream, others @ ..]) = (&reply.etag, reply.next, &streams[..]) else {
-            return Ok(());
-        };
-        let is_read = matches!(call.action, Action::Read { .. });
-        if others.iter().any(|other| other != stream) || matches!(call.action, Action::Fetch { .. }) {
-            return Ok(());
-        }
-        let tagged = Tagged {
-            stream: *stream,
-            end,
-            closed: reply.closed,
-            is_tail: !is_read || reply.up_to_date || reply.closed,
-        };
-        match self.tags.entry(name.clone()).or_default().insert(etag.clone(), tagged) {
-            Some(before) if before != tagged => Err(Mismatch::ReusedEtag(etag.clone())),
-            _ => Ok(()),
-        }
+        self.known.learn(name, call, reply, &streams, moment.span)?;
+        let is_old_version = call.options.support == Support::Unknown
+            && (reply.status, reply.details.token) == (200, None)
+            && !call.writes();
+        let exemptions = [
+            (needs_retry, Exemption::RetriedAppend),
+            (has_unknown_etag, Exemption::UnknownEtag),
+            (is_old_version, Exemption::UpgradeUnfinished),
+        ];
+        Ok(exemptions.into_iter().find_map(|(applies, it)| applies.then_some(it)))
     }
+}
+
+/// Adds a candidate state, and drops those that it subsumes.
+fn keep(worlds: &mut Vec<World>, world: World) {
+    if !worlds.iter().any(|known| known.subsumes(&world)) {
+        worlds.retain(|known| !world.subsumes(known));
+        worlds.push(world);
+    }
+}
+
+/// The PUT that a valid append may run first.
+fn implied_create(call: &Call) -> Option<Call> {
+    call.implied_create().filter(|_| validation::rejection(call).is_none())
 }
 
 /// The name of the stream that a call forks.

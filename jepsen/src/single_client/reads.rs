@@ -1,9 +1,10 @@
 //! The responses to HEAD and GET.
 
-use super::expected::Expected;
+use super::expected::{Expected, differs, first};
 use super::stream::Stream;
-use super::{Kind, Mismatch, Moment};
+use super::{Exchange, Kind, Mismatch, Moment, Times};
 use crate::client::BEGINNING;
+use crate::history::extensions::{Reply, SNAPSHOT, Support};
 use crate::history::{Live, OwnCall, OwnReply};
 
 /// The bytes of the longest character: a response has at least one.
@@ -12,21 +13,16 @@ const CHARACTER_BYTES_MAX: u64 = 4;
 /// `max_bytes` and `live`.
 type Options = (Option<u64>, Option<Live>);
 
-/// The first objection whose condition holds.
-fn first<const N: usize>(objections: [(bool, Mismatch); N]) -> Option<Mismatch> {
-    let found = objections.into_iter().find(|(holds, _)| *holds);
-    found.map(|(_, objection)| objection)
-}
-
-fn differs(got: &[u8], wanted: &[u8]) -> Option<Mismatch> {
-    (got != wanted).then(|| {
-        let common = got.iter().zip(wanted).take_while(|(one, other)| one == other).count();
-        Mismatch::Body {
-            at: common,
-            got: got.len(),
-            expected: wanted.len(),
-        }
-    })
+/// A response to a read, and the range that it may have.
+#[derive(Clone, Copy)]
+struct Page<'a> {
+    reply: &'a Reply,
+    start: u64,
+    next: u64,
+    /// The tail, or `before`.
+    end: u64,
+    /// Whether `tail` or `since` selected the start.
+    is_selected: bool,
 }
 
 /// How many bytes at the end of a text are the beginning of a character.
@@ -41,9 +37,19 @@ fn is_known(call: &OwnCall, reply: &OwnReply) -> bool {
 }
 
 impl Stream {
-    pub(super) fn head(&self, call: &OwnCall, reply: Option<&OwnReply>) -> Expected {
-        let Some(reply) = reply else { return Expected::default() };
+    pub(super) fn head(&self, exchange: Exchange<'_>, times: &Times) -> Expected {
+        let Exchange { call, moment, .. } = exchange;
+        let Some(reply) = exchange.reply else {
+            return Expected::default();
+        };
         let snapshot = self.snapshot.as_ref().map(|(at, _)| *at);
+        let start = call.options.since_ms.and_then(|since_ms| {
+            let beginnings = self.possible_beginnings(moment.span.ended_ns, moment.clocks);
+            let starts = beginnings
+                .into_iter()
+                .flat_map(|earliest| self.starts_since(since_ms, earliest, exchange, times));
+            objection_to_start(reply.details.offset, starts.collect())
+        });
         let objection = [
             (reply.content_type.as_ref() != Some(&self.content_type))
                 .then(|| Mismatch::ContentType(self.content_type.clone())),
@@ -51,73 +57,141 @@ impl Stream {
             (reply.keeps != self.keeps).then_some(Mismatch::Retention(self.keeps)),
             (reply.snapshot != snapshot).then_some(Mismatch::SnapshotOffset(snapshot)),
             reply.is_fresh.then_some(Mismatch::Cacheable),
+            start,
         ];
         let status = if is_known(call, reply) { 304 } else { 200 };
         Expected::at(status, self).objecting(objection.into_iter().flatten().next())
     }
 
-    pub(super) fn read(
-        &mut self,
-        call: &OwnCall,
-        from: &str,
-        options: Options,
-        reply: Option<&OwnReply>,
-        moment: &Moment<'_>,
-    ) -> Expected {
-        let start = match from {
-            BEGINNING => self.earliest,
+    pub(super) fn read(&mut self, from: &str, options: Options, exchange: Exchange<'_>, times: &mut Times) -> Expected {
+        let Exchange { call, moment, .. } = exchange;
+        let Some(reply) = exchange.reply else {
+            return Expected::default();
+        };
+        if let Some(expected) = (from == SNAPSHOT).then(|| self.read_snapshot(reply)).flatten() {
+            return expected;
+        }
+        let offset = match from {
+            BEGINNING | SNAPSHOT => self.earliest,
             "now" => self.tail,
             offset => offset.parse().unwrap_or(u64::MAX),
         };
-        if start > self.tail {
-            return Expected {
-                next: Some(self.tail),
-                ..Expected::refused(400, "offset_beyond_tail")
-            };
+        let end = call.options.before.unwrap_or(self.tail);
+        let has_no_messages = call.options.envelope && self.kind() != Kind::Json;
+        match self.rejection_of(offset).or_else(|| self.rejection_of(end)) {
+            Some(rejection) if has_no_messages => return rejection.or_codes(&["bad_query"]),
+            Some(rejection) => return rejection,
+            None if has_no_messages => return Expected::refused(400, "bad_query"),
+            None => self.renew(moment.span),
         }
-        if start < self.earliest {
-            return Expected::refused(410, "offset_trimmed");
-        }
-        if self.kind() == Kind::Json && !self.begins_a_message(start) {
-            return Expected::refused(400, "bad_offset");
-        }
-        self.renew(moment.span);
-        let Some(reply) = reply else { return Expected::default() };
-        let next = reply.next.unwrap_or(u64::MAX);
+        let is_selected = from == BEGINNING && (call.options.tail.is_some() || call.options.since_ms.is_some());
+        let starts = match is_selected {
+            true => self.starts(end, options.0.filter(|_| !call.is_for_events()), exchange, times),
+            false => vec![offset],
+        };
+        let page = Page {
+            reply,
+            start: reply
+                .details
+                .offset
+                .filter(|start| starts.contains(start))
+                .unwrap_or(starts[0]),
+            next: reply.next.unwrap_or(u64::MAX),
+            end,
+            is_selected,
+        };
+        let is_at_tail = page.start == self.tail;
         let status = match options.1 {
             _ if is_known(call, reply) => 304,
-            Some(Live::LongPoll) if start == self.tail => 204,
+            Some(Live::LongPoll) if is_at_tail => 204,
+            Some(Live::Sse) if is_at_tail && self.closed && call.options.reconnects => 204,
             _ => 200,
         };
+        let has_headers = call.options.support == Support::Confirmed && status == 200;
         let objection = match options.1 {
-            _ if !(start..=self.tail).contains(&next) => {
-                Some(Mismatch::NextOffsetOutOfRange { start, tail: self.tail })
-            }
-            _ if status == 200 && self.is_too_large(start) => Some(Mismatch::RetainedBeyondSize),
-            _ if status == 200 && self.is_too_old(start, moment) => Some(Mismatch::RetainedBeyondAge),
-            Some(Live::Sse) => self.objection_to_events(start, next, reply),
-            _ => self.objection_to_response(start, next, options, reply),
+            _ if has_headers && reply.earliest.is_none() => Some(Mismatch::EarliestOffset(self.earliest)),
+            _ if !(page.start..=end).contains(&page.next) => Some(Mismatch::NextOffsetOutOfRange {
+                start: page.start,
+                tail: end,
+            }),
+            Some(Live::Sse) if status == 204 => None,
+            Some(Live::Sse) => self.objection_to_events(page, exchange, times),
+            _ => self.objection_to_response(page, options, exchange, times),
         };
+        let has_offset = has_headers || reply.details.offset.is_some();
+        let objections = [
+            self.objection_to_earliest(reply.earliest, moment),
+            self.objection_to_retained(page.start, moment).filter(|_| status == 200),
+            objection_to_start(reply.details.offset, starts).filter(|_| has_offset),
+            objection,
+        ];
         Expected {
             status,
-            closed: Some(self.closed && next == self.tail),
-            objection,
+            closed: Some(self.closed && page.next == self.tail),
+            objection: objections.into_iter().flatten().next(),
             ..Expected::default()
         }
     }
 
-    fn objection_to_response(&self, start: u64, next: u64, options: Options, reply: &OwnReply) -> Option<Mismatch> {
-        let (max_bytes, live) = options;
-        let (kind, stored, is_tail) = (self.kind(), self.slice(start, next), next == self.tail);
-        let is_continued = self.slice(next, next + 1).first().is_some_and(|byte| byte >> 6 == 0b10);
+    /// The error for an `offset` or `before` that is not in the stream.
+    fn rejection_of(&self, offset: u64) -> Option<Expected> {
+        if offset > self.tail {
+            return Some(Expected {
+                next: Some(self.tail),
+                ..Expected::refused(400, "offset_beyond_tail")
+            });
+        }
+        if offset < self.earliest {
+            return Some(Expected::refused(410, "offset_trimmed"));
+        }
+        let is_inside_a_message = self.kind() == Kind::Json && !self.begins_a_message(offset);
+        is_inside_a_message.then(|| Expected::refused(400, "bad_offset"))
+    }
+
+    /// Checks `Stream-Earliest-Offset`, if a response has it.
+    pub(super) fn objection_to_earliest(&self, earliest: Option<u64>, moment: &Moment<'_>) -> Option<Mismatch> {
+        match earliest? == self.earliest {
+            true => self.objection_to_retained(self.earliest, moment),
+            false => Some(Mismatch::EarliestOffset(self.earliest)),
+        }
+    }
+
+    fn objection_to_retained(&self, offset: u64, moment: &Moment<'_>) -> Option<Mismatch> {
+        first([
+            (self.is_too_large(offset), Mismatch::RetainedBeyondSize),
+            (self.is_too_old(offset, moment), Mismatch::RetainedBeyondAge),
+        ])
+    }
+
+    fn objection_to_response(
+        &self,
+        page: Page<'_>,
+        (max_bytes, live): Options,
+        exchange: Exchange<'_>,
+        times: &mut Times,
+    ) -> Option<Mismatch> {
+        let Page {
+            reply,
+            start,
+            next,
+            end,
+            is_selected,
+        } = page;
+        let options = &exchange.call.options;
+        let (kind, stored) = (self.kind(), self.slice(start, next));
+        let is_continued = next < end && self.slice(next, next + 1).first().is_some_and(|byte| byte >> 6 == 0b10);
+        // With `tail`, the limit moves the start instead of the end.
+        let is_whole = is_selected && options.tail.is_some();
         // Without a body it is not known where a stream with retention begins.
-        let max_bytes = max_bytes.filter(|_| reply.status == 200);
+        let max_bytes = max_bytes.filter(|_| reply.status == 200 && !is_whole);
         let is_too_long = max_bytes.is_some_and(|max| next - start > max.max(CHARACTER_BYTES_MAX));
         let expires = self.ttl_s.is_some() || self.expires_ms.is_some();
-        let may_change = expires || is_tail && !self.closed && live.is_none();
+        let start_moves = is_selected && (options.since_ms.is_some() || options.before.is_none());
+        let may_change = expires || start_moves || next == self.tail && !self.closed && live.is_none();
         first([
-            (next == start && !is_tail, Mismatch::NoProgress),
-            (reply.up_to_date != is_tail, Mismatch::UpToDate),
+            (is_whole && next != end, Mismatch::NextOffset(end)),
+            (next == start && next != end, Mismatch::NoProgress),
+            (reply.up_to_date != (next == end), Mismatch::UpToDate),
             (reply.ttl_s != self.ttl_s, Mismatch::Ttl(self.ttl_s)),
             (reply.is_fresh && may_change, Mismatch::Cacheable),
             (kind != Kind::Json && is_too_long, Mismatch::TooLong),
@@ -126,38 +200,59 @@ impl Stream {
                 Mismatch::SplitCharacter,
             ),
         ])
-        .or_else(|| differs(&reply.body, &kind.as_read(&stored)).filter(|_| reply.status == 200))
+        .or_else(|| match reply.status {
+            200 => self.objection_to_body(&reply.body, page, exchange, times),
+            _ => None,
+        })
     }
 
-    fn objection_to_events(&self, start: u64, next: u64, reply: &OwnReply) -> Option<Mismatch> {
-        let (kind, stored) = (self.kind(), self.slice(start, next));
+    fn objection_to_body(
+        &self,
+        body: &[u8],
+        page: Page<'_>,
+        exchange: Exchange<'_>,
+        times: &mut Times,
+    ) -> Option<Mismatch> {
+        match exchange.call.options.envelope {
+            true => self.check_envelopes(body, page.start..page.next, exchange, times).err(),
+            false => differs(body, &self.kind().as_read(&self.slice(page.start, page.next))),
+        }
+    }
+
+    fn objection_to_events(&self, page: Page<'_>, exchange: Exchange<'_>, times: &mut Times) -> Option<Mismatch> {
+        let Page { reply, start, next, .. } = page;
+        let kind = self.kind();
         // What the next append may continue waits for it.
         let waiting = match self.slice(start, self.tail) {
             _ if kind != Kind::Text || self.closed => 0,
             text if text.ends_with(b"\r") => 1,
             text => incomplete_character(&text),
         };
-        let (got, wanted) = match kind {
-            Kind::Bytes => (reply.events.concat(), stored),
+        first([
+            (reply.base64 != (kind == Kind::Bytes), Mismatch::EventEncoding),
+            (reply.up_to_date && next != self.tail - waiting, Mismatch::UpToDate),
+        ])
+        .or_else(|| match kind {
+            Kind::Bytes => self.objection_to_body(&reply.events.concat(), page, exchange, times),
             Kind::Text => {
-                let text = String::from_utf8_lossy(&stored);
-                (
-                    reply.events.concat(),
-                    text.replace("\r\n", "\n").replace('\r', "\n").into(),
-                )
+                let stored = self.slice(start, next);
+                let text = String::from_utf8_lossy(&stored)
+                    .replace("\r\n", "\n")
+                    .replace('\r', "\n");
+                differs(&reply.events.concat(), text.as_bytes())
             }
             Kind::Json => {
                 let messages = |array: &Vec<u8>| Some(array.strip_prefix(b"[")?.strip_suffix(b"]")?.to_vec());
                 let Some(messages) = reply.events.iter().map(messages).collect::<Option<Vec<_>>>() else {
                     return Some(Mismatch::EventNotArray);
                 };
-                ([b"[", &messages.join(&b',')[..], b"]"].concat(), kind.as_read(&stored))
+                self.objection_to_body(&[b"[", &messages.join(&b',')[..], b"]"].concat(), page, exchange, times)
             }
-        };
-        first([
-            (reply.base64 != (kind == Kind::Bytes), Mismatch::EventEncoding),
-            (reply.up_to_date && next != self.tail - waiting, Mismatch::UpToDate),
-        ])
-        .or_else(|| differs(&got, &wanted))
+        })
     }
+}
+
+fn objection_to_start(start: Option<u64>, valid: Vec<u64>) -> Option<Mismatch> {
+    let is_valid = start.is_some_and(|start| valid.contains(&start));
+    (!is_valid).then_some(Mismatch::StartOffset(valid))
 }

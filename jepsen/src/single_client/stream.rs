@@ -1,9 +1,9 @@
 //! The model of one stream: its data, retention and expiry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Clocks, Kind, LastUse, Moment, STABLE_NS};
+use super::{Clocks, Kind, LastUse, Moment, STABLE_NS, Span};
 use crate::history::{NewStream, Policy, Producer, Source, Write};
 
 /// The age beyond which data must be deleted: a stream can exceed its age limit by an eighth.
@@ -11,15 +11,8 @@ pub(crate) fn max_age_ms(age_s: u32) -> u64 {
     u64::from(age_s) * 1125
 }
 
-/// From the beginning to the end of a call, in nanoseconds of the run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) began_ns: u64,
-    pub(crate) ended_ns: u64,
-}
-
 /// The bytes of one append, or what a fork began with.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
     pub(crate) start: u64,
     pub(crate) bytes: Vec<u8>,
@@ -32,16 +25,31 @@ impl Piece {
     }
 }
 
+/// An append. A fork inherits those of its source, cut at the fork offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Appended {
+    pub(crate) end: u64,
+    /// The event that stored it.
+    pub(crate) event: u32,
+    /// The stream that it was sent to.
+    pub(super) name: Arc<str>,
+    pub(super) at: Span,
+}
+
 /// A stream, or what is left of a deleted one that has forks.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Stream {
     /// The event that created it.
     pub(crate) id: u32,
+    /// Its incarnation token, once a response has shown it.
+    pub(crate) token: Option<u64>,
     /// It is deleted or expired, and may be kept for its forks.
     pub(crate) is_deleted: bool,
     /// Whether a fork was ever asked for.
     pub(super) was_source: bool,
     pub(crate) content_type: String,
+    /// Whether it has a `+json` type and holds messages.
+    pub(crate) json_mode: bool,
     pub(crate) closed: bool,
     pub(super) closed_by: Option<Producer>,
     pub(crate) ttl_s: Option<u32>,
@@ -53,11 +61,12 @@ pub(crate) struct Stream {
     pub(super) has_own_lifetime: bool,
     /// It begins here, or later if it may have forgotten more.
     pub(crate) earliest: u64,
-    /// Where a fork may begin, because its source had forgotten as much.
+    /// Where it may begin because of the retention of its source, or because of an earlier policy.
     pub(super) may_begin_at: Vec<u64>,
     /// An append has deleted the data before this offset, because of its age.
     overdue: u64,
     pub(crate) pieces: Vec<Arc<Piece>>,
+    pub(crate) appends: Vec<Appended>,
     pub(crate) tail: u64,
     pub(crate) seq: Option<String>,
     pub(crate) producers: BTreeMap<String, (u64, u64)>,
@@ -74,9 +83,11 @@ impl Stream {
     pub(crate) fn new(id: u32, options: &NewStream, at: Span) -> Self {
         Self {
             id,
+            token: None,
             is_deleted: false,
             was_source: false,
             content_type: options.write.content_type.clone(),
+            json_mode: false,
             closed: false,
             closed_by: None,
             ttl_s: options.ttl_s,
@@ -88,6 +99,7 @@ impl Stream {
             may_begin_at: Vec::new(),
             overdue: 0,
             pieces: Vec::new(),
+            appends: Vec::new(),
             tail: 0,
             seq: None,
             producers: BTreeMap::new(),
@@ -120,7 +132,11 @@ impl Stream {
     }
 
     pub(crate) fn kind(&self) -> Kind {
-        Kind::of(&self.content_type)
+        if self.json_mode {
+            Kind::Json
+        } else {
+            Kind::of(&self.content_type)
+        }
     }
 
     /// Renews the TTL. A write that takes effect late never shortens it.
@@ -176,6 +192,16 @@ impl Stream {
         self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
     }
 
+    /// Changes the retention. `is_timed` says whether an append certainly has a commit time; others may count as made during the change.
+    pub(super) fn set_retention(&mut self, keeps: Policy, is_timed: impl Fn(Span) -> bool, change: &Moment<'_>) {
+        self.may_begin_at = self.possible_beginnings(change.span.ended_ns, change.clocks);
+        self.keeps = keeps;
+        for piece in self.pieces.iter_mut().filter(|piece| !is_timed(piece.at)) {
+            Arc::make_mut(piece).at.ended_ns = change.span.ended_ns;
+        }
+        self.delete_overdue(change.span, change.clocks);
+    }
+
     /// Applies retention by age, as every append does.
     pub(super) fn delete_overdue(&mut self, append: Span, clocks: &dyn Clocks) {
         self.overdue = self.overdue_during(append, clocks);
@@ -227,13 +253,33 @@ impl Stream {
         }
     }
 
+    /// Takes note of the earliest offset that a response shows, if the data before it may be gone.
+    pub(super) fn may_have_forgotten(&mut self, earliest: Option<u64>, moment: &Moment<'_>) {
+        if let Some(earliest) = earliest.filter(|at| self.may_forget(*at, moment.span.ended_ns, moment.clocks)) {
+            self.forget(earliest);
+        }
+    }
+
+    /// The appends that a fork at this offset inherits.
+    pub(super) fn appends_before(&self, at: u64) -> Vec<Appended> {
+        let (mut start, mut inherited) = (0, Vec::new());
+        for append in &self.appends {
+            if start < at {
+                let end = append.end.min(at);
+                inherited.push(Appended { end, ..append.clone() });
+            }
+            start = append.end;
+        }
+        inherited
+    }
+
     /// Where it may begin by now.
     pub(super) fn possible_beginnings(&self, until_ns: u64, clocks: &dyn Clocks) -> Vec<u64> {
         let ends = self.pieces.iter().map(|piece| piece.end());
         let all = ends
             .chain(self.may_begin_at.iter().copied())
             .chain([self.earliest, self.covered]);
-        all.filter(|upto| *upto >= self.earliest && self.may_forget(*upto, until_ns, clocks))
-            .collect()
+        let possible = all.filter(|upto| *upto >= self.earliest && self.may_forget(*upto, until_ns, clocks));
+        possible.collect::<BTreeSet<u64>>().into_iter().collect()
     }
 }

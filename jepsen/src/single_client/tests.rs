@@ -3,6 +3,8 @@
 use super::*;
 use crate::history::{Live, Policy, Producer, Source, Write};
 
+mod options;
+
 const MS: u64 = 1_000_000;
 
 /// One user's calls, a second apart, with clocks that are right.

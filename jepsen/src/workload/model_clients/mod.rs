@@ -1,7 +1,7 @@
 //! Model clients: each has private streams with random options, and sends them random requests. As their only client, it can predict every
 //! response: see [`single_client`](crate::single_client).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +9,15 @@ use rand::{Rng, RngExt};
 
 use super::{ClientTask, RunState};
 use crate::client::{BEGINNING, Client, long_names};
+use crate::history::extensions::{Call, Reply, Support};
 use crate::history::{Action, Answer, Ending, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Unknown, Worlds};
 
 pub(super) mod deadlines;
+mod options;
 mod recreation;
 
+use options::Chooser;
 use recreation::Recreation;
 
 /// Streams of a client.
@@ -48,16 +51,25 @@ struct User {
 pub(super) async fn run(mut task: ClientTask) {
     let mut generation = 0;
     let mut user = User::new(task.client.id, generation);
+    // The nodes that have sent a token. Others may run an earlier version, which would ignore the options.
+    let mut current_nodes = BTreeSet::new();
     while task.next_turn().await {
         if user.worlds.is_crowded() {
             generation += 1;
             user = User::new(task.client.id, generation);
         }
         let began_ns = task.client.transport.now_ns();
-        let Some((name, call)) = user.next_request(&mut task, began_ns) else {
+        let node = task.node;
+        let has_options = current_nodes.contains(&node);
+        let Some((name, mut call)) = user.next_request(&mut task, began_ns, has_options) else {
             continue;
         };
-        let node = task.node;
+        call.options.support = if has_options {
+            Support::Confirmed
+        } else {
+            Support::Unknown
+        };
+        let call = call.pack();
         let (event, ending) = task.client.own(node, &name, &call).await;
         let ended_ns = task.client.transport.now_ns();
         let moment = Moment {
@@ -71,8 +83,12 @@ pub(super) async fn run(mut task: ClientTask) {
             return;
         }
         user.may_rest(&mut task, &name, ended_ns);
-        if let Ending::Done(Answer::Own(reply)) = ending
-            && let Some(etag) = reply.etag
+        let Ending::Done(Answer::Own(reply)) = ending else {
+            continue;
+        };
+        let Reply { base, details } = Reply::unpack(&reply);
+        current_nodes.extend(details.token.map(|_| node));
+        if let Some(etag) = base.etag
             && user.worlds.knows(&name, &etag)
         {
             if let Some(recreation) = &mut user.recreation {
@@ -100,18 +116,18 @@ impl User {
     }
 
     /// The next request and its stream; `None` if the client skips this turn.
-    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64) -> Option<(Arc<str>, OwnCall)> {
+    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64, has_options: bool) -> Option<(Arc<str>, Call)> {
         if let Some(recreation) = &mut self.recreation
             && let Some(call) = recreation.next_request()
         {
-            return Some((recreation.name.clone(), call));
+            return Some((recreation.name.clone(), Call::unpack(&call)));
         }
         self.recreation = None;
         let name: Arc<str> = format!("{}{}", self.prefix, task.rng.random_range(0..STREAMS)).into();
         if self.rests.get(&name).is_some_and(|until_ns| now_ns < *until_ns) {
             return None;
         }
-        let call = self.next_call(task, &name);
+        let mut call = self.next_call(task, &name, has_options);
         if call.action == Action::Delete
             && let Some(stream) = self.worlds.likely().streams.get(&name)
             && !stream.is_deleted
@@ -119,7 +135,11 @@ impl User {
             && let Some(recreation) = Recreation::of(&name, stream, task.rng.as_mut())
         {
             self.recreation = Some(recreation);
-            return self.next_request(task, now_ns);
+            return self.next_request(task, now_ns, has_options);
+        }
+        if has_options {
+            let (worlds, name) = (&self.worlds, &name);
+            Chooser { task, worlds, name }.extend(&mut call);
         }
         Some((name, call))
     }
@@ -135,14 +155,14 @@ impl User {
         }
     }
 
-    fn next_call(&self, task: &mut ClientTask, name: &Arc<str>) -> OwnCall {
+    fn next_call(&self, task: &mut ClientTask, name: &Arc<str>, has_options: bool) -> Call {
         let stream = self
             .worlds
             .likely()
             .streams
             .get(name)
             .filter(|stream| !stream.is_deleted);
-        let mut call = OwnCall::of(Action::Head);
+        let mut call = Call::of(Action::Head);
         let Some(stream) = stream else {
             call.action = match task.rng.random_range(0..20) {
                 0 => Action::Delete,
@@ -155,7 +175,11 @@ impl User {
             return call;
         };
         let kind = stream.kind();
-        let actions = if long_names::may_have_snapshots(name) { 100 } else { 89 };
+        let actions = if has_options || long_names::may_have_snapshots(name) {
+            100
+        } else {
+            89
+        };
         call.action = match task.rng.random_range(0..actions) {
             0..42 => Action::Append(write(task, kind, Some(stream))),
             42..68 => any_read(task, stream),
@@ -231,13 +255,17 @@ impl User {
         NewStream {
             ttl_s,
             expires_ms,
-            keeps: Policy {
-                age_s: task.one_in(6).then(|| task.rng.random_range(1..4)),
-                bytes: task.one_in(4).then(|| 1 << task.rng.random_range(4..12)),
-            },
+            keeps: retention(task),
             source: source.map(|(other, stream)| fork_of(task, other, stream)),
             write: first,
         }
+    }
+}
+
+fn retention(task: &mut ClientTask) -> Policy {
+    Policy {
+        age_s: task.one_in(6).then(|| task.rng.random_range(1..4)),
+        bytes: task.one_in(4).then(|| 1 << task.rng.random_range(4..12)),
     }
 }
 

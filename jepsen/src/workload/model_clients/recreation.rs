@@ -10,7 +10,7 @@ use rand::{Rng, RngExt};
 use super::{boundary, read};
 use crate::client::BEGINNING;
 use crate::history::{Action, NewStream, OwnCall, Write};
-use crate::single_client::{Kind, Stream};
+use crate::single_client::{Kind, Stream, has_json_suffix};
 
 /// The longest stream that is recreated, in bytes. The new one is a single append, which must fit any limit on bodies.
 const LEN_MAX: u64 = 16 * 1024;
@@ -28,9 +28,9 @@ pub(super) struct Recreation {
 }
 
 impl Recreation {
-    /// Plans the recreation of a stream, unless it is too long.
+    /// Plans the recreation of a stream, unless it is too long or has a `+json` type.
     pub(super) fn of(name: &Arc<str>, old: &Stream, rng: &mut dyn Rng) -> Option<Self> {
-        if old.tail > LEN_MAX {
+        if old.tail > LEN_MAX || has_json_suffix(&old.content_type) {
             return None;
         }
         let twin = NewStream {

@@ -1,0 +1,114 @@
+//! What responses have revealed, in all candidate states alike: the meaning of entity tags, the tokens in use, and the end of the upgrade.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::stream::Stream;
+use super::{Mismatch, Span};
+use crate::client::BEGINNING;
+use crate::history::Action;
+use crate::history::extensions::{Call, Reply, SNAPSHOT};
+
+/// What an entity tag stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Tagged {
+    /// The stream, by the call that created it.
+    stream: u32,
+    end: u64,
+    closed: bool,
+    /// Whether the answer reached the tail.
+    is_tail: bool,
+    has_envelopes: bool,
+}
+
+impl Tagged {
+    /// Whether it satisfies the condition of a write.
+    pub(super) fn is_tail_of(self, stream: &Stream) -> bool {
+        self == Self {
+            stream: stream.id,
+            end: stream.tail,
+            closed: stream.closed,
+            is_tail: true,
+            has_envelopes: false,
+        }
+    }
+}
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(super) struct Knowledge {
+    tags: BTreeMap<Arc<str>, BTreeMap<String, Tagged>>,
+    /// Each token with its stream, oldest first.
+    pub(super) tokens: Vec<(Arc<str>, u64)>,
+    /// Since when each name's group certainly records commit times, in nanoseconds of the run.
+    history_ns: BTreeMap<Arc<str>, u64>,
+}
+
+impl Knowledge {
+    pub(super) fn tagged(&self, name: &str, etag: &str) -> Option<Tagged> {
+        self.tags.get(name)?.get(etag).copied()
+    }
+
+    pub(super) fn has_token(&self, token: u64) -> bool {
+        self.tokens.iter().any(|(_, known)| *known == token)
+    }
+
+    /// Whether an append to this name that begins at `at_ns` certainly gets a commit time.
+    pub(super) fn has_history(&self, name: &str, at_ns: u64) -> bool {
+        self.history_ns.get(name).is_some_and(|since_ns| *since_ns <= at_ns)
+    }
+
+    /// Learns from a valid response. `streams` has the stream in each candidate state.
+    pub(super) fn learn(
+        &mut self,
+        name: &Arc<str>,
+        call: &Call,
+        reply: &Reply,
+        streams: &[&Stream],
+        span: Span,
+    ) -> Result<(), Mismatch> {
+        let is_adopted = |token: &u64| streams.iter().any(|stream| stream.token == Some(*token));
+        if let Some(token) = reply
+            .details
+            .token
+            .filter(|token| is_adopted(token) && !self.has_token(*token))
+        {
+            self.tokens.push((name.clone(), token));
+        }
+        // `since`, and the cursor of a catch-up read, exist only once the group records commit times.
+        if let (Action::Read { from, live, .. }, 200) = (&call.action, reply.status)
+            && (from == BEGINNING && call.options.since_ms.is_some() || live.is_none() && reply.details.has_cursor)
+        {
+            self.history_ns.entry(name.clone()).or_insert(span.ended_ns);
+        }
+        self.learn_tag(name, call, reply, streams)
+    }
+
+    fn learn_tag(&mut self, name: &Arc<str>, call: &Call, reply: &Reply, streams: &[&Stream]) -> Result<(), Mismatch> {
+        let (Some(etag), Some(end), [stream, others @ ..]) = (&reply.etag, reply.next, streams) else {
+            return Ok(());
+        };
+        let is_tail = match &call.action {
+            _ if others.iter().any(|other| other.id != stream.id) => return Ok(()),
+            // The offset is that of the snapshot, and the tag that of the stream.
+            Action::Fetch { .. } => return Ok(()),
+            Action::Read { from, .. } if from == SNAPSHOT && call.options.operation.is_none() => return Ok(()),
+            Action::Read { .. } if call.options.before.is_none() => reply.up_to_date || reply.closed,
+            // A read that reaches `before` is up to date, too.
+            Action::Read { .. } if others.iter().any(|other| other.tail != stream.tail) => return Ok(()),
+            Action::Read { .. } => end == stream.tail,
+            _ => true,
+        };
+        let tagged = Tagged {
+            stream: stream.id,
+            end,
+            closed: reply.closed,
+            is_tail,
+            has_envelopes: call.options.envelope,
+        };
+        match self.tags.entry(name.clone()).or_default().insert(etag.clone(), tagged) {
+            Some(before) if before != tagged => Err(Mismatch::ReusedEtag(etag.clone())),
+            _ => Ok(()),
+        }
+    }
+}

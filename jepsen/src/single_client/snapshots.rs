@@ -1,0 +1,119 @@
+//! Snapshots, bootstrap and trimming: the effect of each request, and its response. Both forms of the routes behave alike.
+
+use std::sync::Arc;
+
+use super::expected::{Expected, differs, first};
+use super::stream::Stream;
+use super::{Exchange, Kind, Mismatch, Moment};
+use crate::history::extensions::Reply;
+
+/// The content type of a snapshot that is published without one, and of the empty part that replaces a missing snapshot.
+const BLOB_TYPE: &str = "application/octet-stream";
+
+impl Stream {
+    pub(super) fn publish(&mut self, at: u64, blob: &[u8], moment: &Moment<'_>) -> Expected {
+        let refused = |status, code| Expected::refused(status, code);
+        match &self.snapshot {
+            _ if at > self.tail => return refused(409, "snapshot_beyond_tail"),
+            _ if at < self.earliest => return refused(410, "offset_trimmed"),
+            Some((newest, _)) if at < *newest => return refused(409, "snapshot_older"),
+            Some((newest, known)) if at == *newest && **known != blob => return refused(409, "snapshot_exists"),
+            Some((newest, _)) if at == *newest => return refused(204, ""),
+            _ => {}
+        }
+        self.snapshot = Some((at, Arc::new(blob.to_vec())));
+        self.covered = self.covered.max(at);
+        self.renew(moment.span);
+        refused(204, "")
+    }
+
+    pub(super) fn fetch(&self, at: u64, reply: Option<&Reply>) -> Expected {
+        match &self.snapshot {
+            Some((newest, blob)) if *newest == at => {
+                let is_same = reply.is_none_or(|reply| reply.body == **blob);
+                let objection = (!is_same).then_some(Mismatch::SnapshotContent);
+                Expected::refused(200, "").objecting(objection)
+            }
+            _ => Expected::refused(404, "snapshot_not_found"),
+        }
+    }
+
+    pub(super) fn trim(&mut self, at: u64, reply: Option<&Reply>) -> Expected {
+        if self.snapshot.as_ref().is_none_or(|(newest, _)| at > *newest) {
+            return Expected::refused(409, "no_snapshot");
+        }
+        self.forget(at);
+        let earliest = self.earliest;
+        let is_same = reply.is_none_or(|reply| reply.earliest == Some(earliest));
+        let objection = (!is_same).then_some(Mismatch::EarliestOffset(earliest));
+        Expected::refused(204, "").objecting(objection)
+    }
+
+    pub(super) fn delete_snapshot(&self, at: u64) -> Expected {
+        match &self.snapshot {
+            Some((newest, _)) if *newest == at => Expected::refused(409, "snapshot_is_newest"),
+            _ => Expected::refused(404, "snapshot_not_found"),
+        }
+    }
+
+    /// The response to `offset=snapshot`; `None` if there is no snapshot.
+    pub(super) fn read_snapshot(&self, reply: &Reply) -> Option<Expected> {
+        let (at, blob) = self.snapshot.as_ref()?;
+        let objection = first([
+            (reply.body != **blob, Mismatch::SnapshotContent),
+            (reply.up_to_date, Mismatch::UpToDate),
+            (
+                reply.closed && !(self.closed && *at == self.tail),
+                Mismatch::Closed(false),
+            ),
+            (!reply.details.no_store, Mismatch::Storable),
+        ]);
+        Some(Expected {
+            status: 200,
+            next: Some(*at),
+            objection,
+            ..Expected::default()
+        })
+    }
+
+    pub(super) fn bootstrap(&self, Exchange { reply, moment, .. }: Exchange<'_>) -> Expected {
+        let Some(reply) = reply else { return Expected::default() };
+        let newest = self.snapshot.as_ref().map(|(at, _)| *at);
+        let content_type = reply.content_type.as_deref().unwrap_or_default();
+        let boundary = content_type
+            .strip_prefix("multipart/mixed; boundary=")
+            .unwrap_or_default();
+        // The response does not say where it starts.
+        let starts = match newest {
+            Some(at) => vec![at],
+            None => self.possible_beginnings(moment.span.ended_ns, moment.clocks),
+        };
+        let differences = starts
+            .into_iter()
+            .map(|start| differs(&reply.body, &self.multipart(start, boundary)));
+        let objection = first([
+            (reply.snapshot != newest, Mismatch::SnapshotOffset(newest)),
+            (!reply.up_to_date, Mismatch::UpToDate),
+        ]);
+        let difference = differences
+            .collect::<Option<Vec<_>>>()
+            .and_then(|all| all.into_iter().next());
+        Expected::at(200, self).objecting(objection.or(difference))
+    }
+
+    /// The snapshot, and a part for each record from `start` on.
+    fn multipart(&self, start: u64, boundary: &str) -> Vec<u8> {
+        let mut body = Vec::new();
+        let mut add = |content_type: &str, content: &[u8]| {
+            let head = format!("--{boundary}\r\nContent-Type: {content_type}\r\n\r\n");
+            body.extend([head.as_bytes(), content, b"\r\n"].concat());
+        };
+        add(BLOB_TYPE, self.snapshot.as_ref().map_or(&[], |(_, blob)| blob));
+        let terminator = u64::from(self.kind() == Kind::Json);
+        for record in self.records(start, self.tail) {
+            add(&self.content_type, &self.slice(record.start, record.end - terminator));
+        }
+        body.extend(format!("--{boundary}--\r\n").bytes());
+        body
+    }
+}

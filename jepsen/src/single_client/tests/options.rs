@@ -1,0 +1,495 @@
+//! Valid and invalid responses to requests with options. Request number N takes the first millisecond of second N.
+
+use super::*;
+use crate::history::extensions::{Creation, Details, Limit, Malformed, Operation, Options, SNAPSHOT};
+
+const A: &str = "own-1-0";
+const B: &str = "own-1-1";
+const TOKEN: u64 = (1 << 52) + 1;
+const OTHER: u64 = TOKEN + 1;
+
+fn with(action: Action, change: impl FnOnce(&mut Options)) -> Call {
+    let mut call = Call::of(action);
+    change(&mut call.options);
+    call
+}
+
+/// A response of the incarnation [`TOKEN`], in a run that starts at the Unix epoch.
+fn tokened(base: OwnReply) -> Reply {
+    let details = Details {
+        token: Some(TOKEN),
+        no_store: base.status >= 400,
+        epoch_ms: Some(0),
+        ..Details::default()
+    };
+    Reply { base, details }
+}
+
+fn changed(mut reply: Reply, change: impl FnOnce(&mut Reply)) -> Reply {
+    change(&mut reply);
+    reply
+}
+
+/// A response to a read from a stream that begins at 0.
+fn page(start: u64, next: u64, body: &str) -> Reply {
+    changed(tokened(shows(next, body)), |reply| {
+        (reply.details.offset, reply.base.earliest) = (Some(start), Some(0));
+    })
+}
+
+fn typed(content_type: &str, sent: &str, stored: &str) -> Write {
+    Write {
+        content_type: content_type.into(),
+        stored: stored.into(),
+        ..text(sent)
+    }
+}
+
+fn create_as(content_type: &str) -> Action {
+    Action::Create(NewStream {
+        write: typed(content_type, "", ""),
+        ..NewStream::default()
+    })
+}
+
+impl Play {
+    fn send(&mut self, name: &str, mut call: Call, reply: Reply) -> Result<(), Mismatch> {
+        call.options.support = Support::Confirmed;
+        self.observe(name, &call.pack(), &Ending::Done(Answer::Own(Box::new(reply.pack()))))
+    }
+
+    /// Creates [`A`] in second 1, and appends in the following seconds. The bodies of a JSON stream are given as stored.
+    fn filled(content_type: &str, bodies: &[&str]) -> Self {
+        let (mut play, mut tail) = (Self::new(), 0);
+        play.send(A, Call::of(create_as(content_type)), tokened(status(201, 0)))
+            .unwrap();
+        for body in bodies {
+            tail += body.len() as u64;
+            play.call(A, Action::Append(typed(content_type, body, body)), status(204, tail))
+                .unwrap();
+        }
+        play
+    }
+
+    fn of_text() -> Self {
+        Self::filled("text/plain", &["aa", "bb", "cc"])
+    }
+
+    /// A catch-up read with a cursor shows that the server records commit times.
+    fn with_history(content_type: &str) -> Self {
+        let mut play = Self::filled(content_type, &[]);
+        let empty = if content_type == "text/plain" { "" } else { "[]" };
+        let reply = changed(page(0, 0, empty), |reply| reply.details.has_cursor = true);
+        play.send(A, Call::of(read()), reply).unwrap();
+        play
+    }
+
+    /// The messages 1 and 2 are appended in second 3, and the message 3 in second 4.
+    fn of_messages() -> Self {
+        let mut play = Self::with_history("application/json");
+        for (stored, tail) in [("1\n2\n", 4), ("3\n", 6)] {
+            let write = typed("application/json", stored, stored);
+            play.call(A, Action::Append(write), status(204, tail)).unwrap();
+        }
+        play
+    }
+}
+
+#[test]
+fn tail_selects_the_newest_records_that_fit() {
+    for (from, tail, before, max_bytes, start, end) in [
+        ("-1", 2, None, None, 2, 6),
+        ("-1", 9, None, None, 0, 6),
+        ("-1", 1, Some(4), None, 2, 4),
+        ("-1", 1, Some(3), None, 2, 3),
+        ("-1", 1, Some(0), None, 0, 0),
+        ("-1", 3, None, Some(5), 2, 6),
+        ("-1", 3, None, Some(1), 4, 6),
+        ("0", 1, None, None, 0, 6),
+    ] {
+        for (got_start, got_end) in (0..=6).flat_map(|start| (start..=6).map(move |end| (start, end))) {
+            let call = with(read_by(None, from, max_bytes), |it| {
+                (it.tail, it.before) = (Some(tail), before)
+            });
+            let reply = page(got_start as u64, got_end as u64, &"aabbcc"[got_start..got_end]);
+            let is_valid = Play::of_text().send(A, call, reply).is_ok();
+            assert_eq!(
+                is_valid,
+                (got_start, got_end) == (start, end),
+                "{from} {tail} {got_start}..{got_end}"
+            );
+        }
+    }
+}
+
+#[test]
+fn tail_counts_the_messages_of_a_json_stream() {
+    for (reply, is_valid) in [(page(2, 6, "[2,3]"), true), (page(0, 6, "[1,2,3]"), false)] {
+        let call = with(read(), |it| it.tail = Some(2));
+        assert_eq!(Play::of_messages().send(A, call, reply).is_ok(), is_valid);
+    }
+}
+
+#[test]
+fn tail_counts_inherited_appends_and_stops_at_the_earliest_offset_of_a_fork() {
+    for (tail, start, is_valid) in [(1, 4, true), (1, 2, false), (3, 2, true), (3, 0, false)] {
+        let mut play = Play::of_text();
+        play.call(A, Action::Publish { at: 2, blob: vec![] }, refused(204, ""))
+            .unwrap();
+        let trimmed = OwnReply {
+            earliest: Some(2),
+            ..refused(204, "")
+        };
+        play.call(A, Action::Trim { at: 2 }, trimmed).unwrap();
+        play.call(B, fork_as("text/plain"), status(201, 6)).unwrap();
+        let reply = changed(page(start as u64, 6, &"aabbcc"[start..]), |reply| {
+            (reply.details.token, reply.base.earliest) = (Some(OTHER), Some(2));
+        });
+        assert_eq!(
+            play.send(B, with(read(), |it| it.tail = Some(tail)), reply).is_ok(),
+            is_valid
+        );
+    }
+}
+
+#[test]
+fn the_headers_of_a_page_are_checked() {
+    type Change = fn(&mut Reply);
+    let cases: [(Option<u64>, Change, _); 6] = [
+        (Some(6), |it| it.base.up_to_date = false, Mismatch::UpToDate),
+        (None, |it| it.base.is_fresh = true, Mismatch::Cacheable),
+        (None, |it| it.base.earliest = None, Mismatch::EarliestOffset(0)),
+        (None, |it| it.base.earliest = Some(2), Mismatch::EarliestOffset(0)),
+        (None, |it| it.details.offset = None, Mismatch::StartOffset(vec![4])),
+        (None, |it| it.details.token = None, Mismatch::NoToken),
+    ];
+    for (before, change, mismatch) in cases {
+        let call = with(read(), |it| (it.tail, it.before) = (Some(1), before));
+        assert_eq!(
+            Play::of_text().send(A, call, changed(page(4, 6, "cc"), change)),
+            Err(mismatch)
+        );
+    }
+}
+
+#[test]
+fn invalid_requests_must_be_rejected() {
+    let unchanged = Operation::SetRetention {
+        age_s: Limit::Keep,
+        bytes: Limit::Keep,
+    };
+    let creating = |it: &mut Options| (it.create, it.incarnation) = (Some(Creation::default()), Some(TOKEN));
+    for (call, code) in [
+        (with(read(), |it| it.tail = Some(0)), "bad_query"),
+        (with(read(), |it| it.tail = Some(TAIL_MAX + 1)), "bad_query"),
+        (with(read_by(None, "4", None), |it| it.before = Some(2)), "bad_query"),
+        (
+            with(read_by(Some(Live::Sse), "0", None), |it| it.before = Some(2)),
+            "bad_query",
+        ),
+        (with(read(), |it| it.before = Some(7)), "offset_beyond_tail"),
+        (with(read(), |it| it.envelope = true), "bad_query"),
+        (with(read(), |it| it.malformed = Some(Malformed::Before)), "bad_offset"),
+        (Call::of(read_by(Some(Live::Sse), SNAPSHOT, None)), "bad_live"),
+        (with(create_plain(), |it| it.json_mode = true), "bad_header"),
+        (with(append("d"), creating), "bad_header"),
+        (Call::of_operation(unchanged), "bad_retention"),
+    ] {
+        let rejection = changed(tokened(refused(400, code)), |it| it.base.next = Some(6));
+        assert_eq!(Play::of_text().send(A, call.clone(), rejection), Ok(()));
+        let accepted = Play::of_text().send(A, call, page(0, 6, "aabbcc"));
+        assert_eq!(accepted, Err(Mismatch::Status { status: 400, code }));
+    }
+}
+
+/// The envelopes of [`Play::of_messages`], with these commit times in seconds.
+fn envelopes(times: [Option<u64>; 3]) -> Reply {
+    let envelope = |(at, time): (u64, Option<u64>)| {
+        let time = time.map_or("null".into(), |s| format!("\"1970-01-01T00:00:{s:02}.000Z\""));
+        let (offset, next, value) = (2 * at, 2 * at + 2, at + 1);
+        format!(r#"{{"offset":"{offset:020}","next":"{next:020}","time":{time},"value":{value}}}"#)
+    };
+    let all: Vec<String> = (0..).zip(times).map(envelope).collect();
+    page(0, 6, &format!("[{}]", all.join(",")))
+}
+
+#[test]
+fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
+    let enveloped = || with(read(), |it| it.envelope = true);
+    let valid = || envelopes([Some(3), Some(3), Some(4)]);
+    assert_eq!(Play::of_messages().send(A, enveloped(), valid()), Ok(()));
+    for times in [
+        [Some(2), Some(2), Some(4)],
+        [Some(3), Some(3), Some(5)],
+        [Some(3), Some(4), Some(4)],
+        [None, None, Some(4)],
+    ] {
+        let result = Play::of_messages().send(A, enveloped(), envelopes(times));
+        assert!(matches!(result, Err(Mismatch::CommitTime(..))), "{times:?}");
+    }
+    for at in 0..valid().body.len() {
+        let corrupt = changed(valid(), |reply| reply.base.body[at] = b'~');
+        assert!(Play::of_messages().send(A, enveloped(), corrupt).is_err(), "{at}");
+    }
+}
+
+#[test]
+fn only_the_oldest_records_may_be_untimed_and_they_stay_so() {
+    let enveloped = || with(read(), |it| it.envelope = true);
+    let upgraded = || Play::filled("application/json", &["1\n2\n", "3\n"]);
+    assert!(
+        upgraded()
+            .send(A, enveloped(), envelopes([Some(2), Some(2), None]))
+            .is_err()
+    );
+    let mut play = upgraded();
+    play.send(A, enveloped(), envelopes([None, None, Some(3)])).unwrap();
+    assert!(
+        play.send(A, enveloped(), envelopes([Some(2), Some(2), Some(3)]))
+            .is_err()
+    );
+}
+
+#[test]
+fn since_starts_at_the_first_record_that_is_new_enough() {
+    let pages = [page(0, 6, "[1,2,3]"), page(4, 6, "[3]"), page(6, 6, "[]")];
+    for (is_known, since_ms, tail, valid) in [
+        (false, 2500, None, [true, false, false]),
+        (false, 3001, None, [true, true, false]),
+        (true, 3000, None, [true, false, false]),
+        (true, 3001, None, [false, true, false]),
+        (false, 4500, None, [false, false, true]),
+        (false, 2500, Some(1), [false, true, false]),
+    ] {
+        let is_valid = |reply: Reply| {
+            let mut play = Play::of_messages();
+            if is_known {
+                let times = envelopes([Some(3), Some(3), Some(4)]);
+                play.send(A, with(read(), |it| it.envelope = true), times).unwrap();
+            }
+            let call = with(read(), |it| (it.since_ms, it.tail) = (Some(since_ms), tail));
+            play.send(A, call, reply).is_ok()
+        };
+        assert_eq!(pages.clone().map(is_valid), valid, "{since_ms}");
+    }
+}
+
+#[test]
+fn since_may_start_early_among_untimed_records_but_not_late() {
+    for (start, is_valid) in [(0, true), (2, true), (4, false)] {
+        let head = changed(page(start, 6, ""), |it| {
+            it.base.content_type = Some("text/plain".into())
+        });
+        let call = with(Action::Head, |it| it.since_ms = Some(2500));
+        assert_eq!(Play::of_text().send(A, call, head).is_ok(), is_valid);
+    }
+}
+
+/// [`A`] is recreated with the token [`OTHER`].
+fn recreated() -> Play {
+    let mut play = Play::of_text();
+    play.call(A, Action::Delete, refused(204, "")).unwrap();
+    let created = changed(tokened(status(201, 0)), |it| it.details.token = Some(OTHER));
+    play.send(A, Call::of(create_plain()), created).unwrap();
+    play
+}
+
+#[test]
+fn only_a_stale_token_is_rejected() {
+    let mismatch = changed(tokened(refused(412, "incarnation_mismatch")), |it| {
+        it.details.token = Some(OTHER)
+    });
+    for (action, mut accepted, is_qualifier) in [
+        (append("a"), tokened(status(204, 1)), false),
+        (Action::Delete, tokened(refused(204, "")), false),
+        (create_plain(), tokened(status(200, 0)), false),
+        (read(), page(0, 0, ""), false),
+        (read_by(None, "0", None), page(0, 0, ""), true),
+    ] {
+        accepted.details.token = Some(OTHER);
+        for token in [TOKEN, OTHER] {
+            let call = with(action.clone(), |it| match is_qualifier {
+                true => it.qualifier = Some(token),
+                false => it.incarnation = Some(token),
+            });
+            assert_eq!(
+                recreated().send(A, call.clone(), accepted.clone()).is_ok(),
+                token == OTHER
+            );
+            assert_eq!(recreated().send(A, call, mismatch.clone()).is_ok(), token == TOKEN);
+        }
+    }
+}
+
+#[test]
+fn a_token_identifies_one_incarnation() {
+    assert_eq!(
+        recreated().send(A, Call::of(read()), page(0, 0, "")),
+        Err(Mismatch::Token(Some(OTHER)))
+    );
+    let fork = Play::of_text().send(B, Call::of(fork_as("text/plain")), tokened(status(201, 6)));
+    assert_eq!(fork, Err(Mismatch::NewToken(TOKEN)));
+    let put = with(create_plain(), |it| it.incarnation = Some(TOKEN));
+    assert!(Play::new().send(A, put, tokened(status(201, 0))).is_err());
+}
+
+#[test]
+fn offsets_are_qualified_on_request_only() {
+    for (wants_qualified, qualifier, is_valid) in [
+        (true, Some(TOKEN), true),
+        (true, Some(OTHER), false),
+        (true, None, false),
+        (false, Some(TOKEN), false),
+    ] {
+        let reply = changed(page(0, 6, "aabbcc"), |it| it.details.qualifiers = vec![qualifier]);
+        let call = with(read(), |it| it.wants_qualified = wants_qualified);
+        assert_eq!(Play::of_text().send(A, call, reply).is_ok(), is_valid);
+    }
+}
+
+fn with_snapshot() -> Play {
+    let mut play = Play::of_text();
+    let blob = b"state".to_vec();
+    play.call(A, Action::Publish { at: 2, blob }, refused(204, "")).unwrap();
+    play
+}
+
+#[test]
+fn a_read_from_the_snapshot_continues_at_its_offset() {
+    let call = || Call::of(read_by(None, SNAPSHOT, None));
+    for (next, up_to_date, result) in [
+        (2, false, Ok(())),
+        (6, false, Err(Mismatch::NextOffset(2))),
+        (2, true, Err(Mismatch::UpToDate)),
+    ] {
+        let reply = changed(tokened(shows(next, "state")), |it| {
+            (it.base.up_to_date, it.details.no_store) = (up_to_date, true);
+        });
+        assert_eq!(with_snapshot().send(A, call(), reply), result);
+    }
+    assert_eq!(Play::of_text().send(A, call(), page(0, 6, "aabbcc")), Ok(()));
+}
+
+#[test]
+fn a_bootstrap_has_a_part_for_each_record_after_the_snapshot() {
+    for (records, is_valid) in [
+        (&["bb", "cc"][..], true),
+        (&["bbcc"], false),
+        (&["aa", "bb", "cc"], false),
+    ] {
+        let part = |content_type, content| format!("--x\r\nContent-Type: {content_type}\r\n\r\n{content}\r\n");
+        let parts: String = records.iter().map(|record| part("text/plain", *record)).collect();
+        let reply = OwnReply {
+            content_type: Some("multipart/mixed; boundary=x".into()),
+            snapshot: Some(2),
+            ..shows(6, &(part("application/octet-stream", "state") + &parts + "--x--\r\n"))
+        };
+        let result = with_snapshot().send(A, Call::of_operation(Operation::Bootstrap), tokened(reply));
+        assert_eq!(result.is_ok(), is_valid);
+    }
+}
+
+fn patch(play: &mut Play, age_s: Option<u32>, bytes: Option<u64>, earliest: u64) -> Result<(), Mismatch> {
+    let operation = Operation::SetRetention {
+        age_s: age_s.map_or(Limit::Remove, Limit::Set),
+        bytes: bytes.map_or(Limit::Remove, Limit::Set),
+    };
+    let reply = OwnReply {
+        keeps: Policy { age_s, bytes },
+        earliest: Some(earliest),
+        ..status(204, play.worlds.likely().streams[A].tail)
+    };
+    play.send(A, Call::of_operation(operation), tokened(reply))
+}
+
+#[test]
+fn a_new_size_limit_applies_at_once_and_deletes_nothing_early() {
+    for (earliest, is_valid) in [(0, false), (2, true), (4, false)] {
+        assert_eq!(patch(&mut Play::of_text(), None, Some(4), earliest).is_ok(), is_valid);
+    }
+}
+
+#[test]
+fn a_new_age_limit_uses_the_commit_times() {
+    for (age_s, earliest, is_valid) in [(3, 0, true), (3, 4, false), (1, 0, false), (1, 4, true), (2, 6, false)] {
+        let result = patch(&mut Play::of_messages(), Some(age_s), None, earliest);
+        assert_eq!(result.is_ok(), is_valid, "{age_s} {earliest}");
+    }
+    assert_eq!(
+        patch(&mut Play::of_text(), Some(1), None, 0),
+        Ok(()),
+        "they may be untimed"
+    );
+}
+
+#[test]
+fn a_removed_limit_deletes_nothing_more() {
+    for (earliest, is_valid) in [(0, true), (2, false)] {
+        let mut play = Play::of_text();
+        patch(&mut play, Some(10), None, 0).unwrap();
+        patch(&mut play, None, None, 0).unwrap();
+        play.now_ms += 20_000;
+        let reply = changed(page(4, 6, "cc"), |it| it.base.earliest = Some(earliest));
+        assert_eq!(
+            play.send(A, Call::of(read_by(None, "4", None)), reply).is_ok(),
+            is_valid
+        );
+    }
+}
+
+#[test]
+fn a_suffixed_type_holds_messages_only_in_json_mode() {
+    const TYPE: &str = "application/ld+json";
+    let in_mode = |reply, json_mode| changed(reply, |it| it.details.json_mode = json_mode);
+    for (json_mode, body, tail) in [(true, "[1]", 2), (false, "[ 1 ]", 5)] {
+        let put = |json_mode| with(create_as(TYPE), |it| it.json_mode = json_mode);
+        let mut play = Play::new();
+        play.send(A, put(json_mode), in_mode(tokened(status(201, 0)), json_mode))
+            .unwrap();
+        play.call(A, Action::Append(typed(TYPE, "[ 1 ]", "1\n")), status(204, tail))
+            .unwrap();
+        play.send(A, Call::of(read()), in_mode(page(0, tail, body), json_mode))
+            .unwrap();
+        let exists = changed(tokened(refused(409, "stream_exists")), |it| it.base.next = Some(tail));
+        play.send(A, put(!json_mode), exists).unwrap();
+        let other_mode = play.send(A, Call::of(read()), in_mode(page(0, tail, body), !json_mode));
+        assert_eq!(other_mode, Err(Mismatch::JsonMode(json_mode)));
+    }
+}
+
+fn creating_append() -> Call {
+    with(append("d"), |it| it.create = Some(Creation::default()))
+}
+
+#[test]
+fn an_append_creates_only_a_missing_stream() {
+    assert_eq!(Play::new().send(A, creating_append(), tokened(status(204, 1))), Ok(()));
+    assert_eq!(
+        Play::of_text().send(A, creating_append(), tokened(status(204, 7))),
+        Ok(())
+    );
+    assert!(
+        Play::of_text()
+            .send(A, creating_append(), tokened(status(204, 1)))
+            .is_err()
+    );
+    let not_found = Reply::unpack(&refused(404, "stream_not_found"));
+    assert!(Play::new().send(A, creating_append(), not_found).is_err());
+}
+
+#[test]
+fn a_failed_append_may_leave_an_empty_stream() {
+    let code = "backpressure".into();
+    for (ending, valid) in [
+        (Ending::Refused(Refusal::NotSent), [false, false]),
+        (Ending::Refused(Refusal::Unavailable { code }), [true, false]),
+        (Ending::Unknown("timeout".into()), [true, true]),
+    ] {
+        let is_valid = |body: &str| {
+            let mut play = Play::new();
+            play.observe(A, &creating_append().pack(), &ending).unwrap();
+            play.call(A, read(), shows(body.len() as u64, body)).is_ok()
+        };
+        assert_eq!(["", "d"].map(is_valid), valid);
+    }
+}
