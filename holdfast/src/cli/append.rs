@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     AppendArgs, IoStreams,
-    client::{Server, header},
+    client::{Server, header, is_json},
     failure::Failure,
     input::{Split, chunks},
     manage, media_type,
@@ -26,11 +26,10 @@ const SLOW_INPUT: Duration = Duration::from_millis(500);
 
 pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams) -> Result<(), Failure> {
     let target = target::stream(&server.url, &args.stream)?;
-    let content_type = match &args.content_type {
-        Some(name) => media_type(name).to_owned(),
+    let (content_type, split) = match &args.content_type {
+        Some(name) => with_split(media_type(name)),
         None => content_type(server, &target, io).await?,
     };
-    let split = Split::of(&content_type);
     let producer = Producer {
         server,
         target: &target,
@@ -86,12 +85,17 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
     manage::report(server, &done, &last, &target.to_string(), io)
 }
 
-/// The stream's content type, also for a token that may append but not read.
-async fn content_type(server: &Server, target: &Uri, io: &mut IoStreams) -> Result<String, Failure> {
+fn with_split(content_type: &str) -> (String, Split) {
+    (content_type.to_owned(), Split::of(content_type))
+}
+
+/// The stream's content type and how its input is split, also for a token that may append but not read.
+async fn content_type(server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(String, Split), Failure> {
     match retry::call(server, || Request::head(target), io).await {
         Ok(head) => {
             let stored = header(head.headers(), "content-type");
-            return Ok(stored.unwrap_or("application/octet-stream").to_owned());
+            let (stored, split) = with_split(stored.unwrap_or("application/octet-stream"));
+            return Ok((stored, if is_json(head.headers()) { Split::Json } else { split }));
         }
         // HEAD needs read permission, its errors have no body, and a lagging node may not know a new stream.
         Err(failure) if failure.is_client_error() => {}
@@ -107,7 +111,7 @@ async fn content_type(server: &Server, target: &Uri, io: &mut IoStreams) -> Resu
             return Err(Failure::invalid_response(advice));
         };
         match (failure.code(), failure.field("expected").as_str()) {
-            ("content_type_mismatch", Some(expected)) => return Ok(expected.to_owned()),
+            ("content_type_mismatch", Some(expected)) => return Ok(with_split(expected)),
             _ if failure.status() == Some(409) && failure.code() != "stream_closed" => {
                 return Err(failure.with_hint(advice));
             }

@@ -1,13 +1,14 @@
-//! `holdfast bucket …`: lists, creates and deletes buckets.
+//! `holdfast bucket …`: lists, creates, updates and deletes buckets.
 
 use clap::{Args, Subcommand};
 use http::Request;
 
 use super::{
-    IoStreams, RetentionArgs, ServerArgs, Variables,
+    IoStreams, ServerArgs, Variables,
     client::Server,
     failure::Failure,
     manage::{self, Listing},
+    retention::{RetentionArgs, RetentionChange},
     target,
 };
 
@@ -25,12 +26,19 @@ enum BucketCommand {
     /// List the buckets that the token may read.
     #[command(visible_alias = "ls")]
     List(Listing),
-    /// Create a bucket. Its retention policy is the default for its streams, and cannot be changed later.
+    /// Create a bucket. Its retention policy is the default for its streams.
     Create {
         /// Bucket name: 4 to 64 characters from a-z, 0-9, _ and -.
         bucket: String,
         #[command(flatten)]
         retention: RetentionArgs,
+    },
+    /// Change the retention policy for streams that are created from now on.
+    Update {
+        /// Bucket name.
+        bucket: String,
+        #[command(flatten)]
+        retention: RetentionChange,
     },
     /// Delete an empty bucket.
     #[command(visible_alias = "rm")]
@@ -59,6 +67,10 @@ impl BucketCommand {
             Self::Create { bucket, retention } => {
                 let target = target::bucket(&server.url, &bucket, "")?;
                 manage::change(&server, || retention.add_to(Request::put(&target)), "created", io).await
+            }
+            Self::Update { bucket, retention } => {
+                let target = target::bucket(&server.url, &bucket, "")?;
+                retention.send(&server, &target, io).await
             }
             Self::Delete { bucket } => {
                 let target = target::bucket(&server.url, &bucket, "")?;

@@ -263,8 +263,9 @@ pub(super) fn is_true(headers: &HeaderMap, name: &str) -> bool {
     header(headers, name) == Some("true")
 }
 
+/// Whether a response is about a stream of JSON messages.
 pub(super) fn is_json(headers: &HeaderMap) -> bool {
-    header(headers, "content-type").is_some_and(node::stream::is_json)
+    header(headers, "content-type").is_some_and(node::stream::is_json) || header(headers, "stream-mode") == Some("json")
 }
 
 /// Where the stream continues after this response.

@@ -10,11 +10,7 @@ pub(super) fn json_messages(array: &[u8]) -> Option<Vec<&[u8]>> {
     let mut rest = array.trim_ascii().strip_prefix(b"[")?.strip_suffix(b"]")?.trim_ascii();
     let mut messages = Vec::new();
     while !rest.is_empty() {
-        let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        let (message, more) = rest.split_at(values.byte_offset());
-        messages.push(message);
-        rest = more.trim_ascii_start();
+        messages.push(take_value(&mut rest)?);
         if !rest.is_empty() {
             rest = rest.strip_prefix(b",")?.trim_ascii_start();
         }
@@ -22,9 +18,33 @@ pub(super) fn json_messages(array: &[u8]) -> Option<Vec<&[u8]>> {
     Some(messages)
 }
 
+/// A member of a JSON object, with the server's spelling. `None` if it is missing, or if this is no object.
+pub(super) fn json_member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let mut rest = object.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")?.trim_ascii();
+    loop {
+        let key: String = serde_json::from_slice(take_value(&mut rest)?).ok()?;
+        rest = rest.strip_prefix(b":")?.trim_ascii_start();
+        let value = take_value(&mut rest)?;
+        if key == name {
+            return Some(value);
+        }
+        rest = rest.strip_prefix(b",")?.trim_ascii_start();
+    }
+}
+
+/// Removes the first JSON value, and the whitespace after it.
+fn take_value<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    let (value, rest) = text.split_at(values.byte_offset());
+    *text = rest.trim_ascii_start();
+    Some(value)
+}
+
 /// One server-sent event.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Event {
+    pub(super) id: Vec<u8>,
     pub(super) name: Vec<u8>,
     /// Its lines, joined by line feeds.
     pub(super) data: Vec<u8>,
@@ -54,10 +74,7 @@ impl EventParser {
             };
             let text: Vec<u8> = self.rest.drain(..from + end + 2).collect();
             self.searched = 0;
-            let mut event = Event {
-                name: Vec::new(),
-                data: Vec::new(),
-            };
+            let mut event = Event::default();
             let mut lines = 0;
             for line in text[..text.len() - 2].split(|byte| *byte == b'\n') {
                 let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -65,6 +82,7 @@ impl EventParser {
                 let value = line.get(colon + 1..).unwrap_or_default();
                 let value = value.strip_prefix(b" ").unwrap_or(value);
                 match &line[..colon] {
+                    b"id" => event.id = value.to_vec(),
                     b"event" => event.name = value.to_vec(),
                     b"data" => {
                         if lines > 0 {
@@ -112,6 +130,22 @@ mod tests {
             let found = json_messages(array.as_bytes());
             let expected = expected.map(|texts| texts.iter().map(|text| text.as_bytes()).collect::<Vec<_>>());
             assert_eq!(found, expected, "{array}");
+        }
+    }
+
+    #[test]
+    fn a_member_keeps_its_spelling() {
+        let object = br#"{"a":{"value":1}, "time" : null,"value":1.10e400}"#;
+        for (name, expected) in [
+            ("a", Some(r#"{"value":1}"#)),
+            ("time", Some("null")),
+            ("value", Some("1.10e400")),
+            ("b", None),
+        ] {
+            assert_eq!(json_member(object, name), expected.map(str::as_bytes), "{name}");
+        }
+        for invalid in ["", "{}", "[1]", r#"{"a"}"#, r#"{"a":}"#, "{1:2}"] {
+            assert_eq!(json_member(invalid.as_bytes(), "a"), None, "{invalid}");
         }
     }
 

@@ -86,6 +86,12 @@ impl Failure {
         Self::new(Outcome::Refused, code, message)
     }
 
+    /// The server lacks an extension of the protocol.
+    pub(super) fn unsupported(feature: &str) -> Self {
+        let message = format!("this server does not support {feature}: it must run a newer version of Holdfast");
+        Self::refused("unsupported", message)
+    }
+
     /// A response that does not follow the protocol.
     pub(super) fn invalid_response(message: &str) -> Self {
         Self::refused("odd_answer", message)

@@ -15,7 +15,8 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
         "bad_bucket" => "invalid bucket name: use 4 to 64 characters from a-z, 0-9, _ and -".into(),
         "method_not_allowed" => "this path is reserved, and cannot name a stream or a bucket: use another name".into(),
         "not_a_stream" => "this path names a bucket: omit the leading slash of the stream name".into(),
-        "bucket_exists" => "the bucket already exists, and its retention policy cannot be changed".into(),
+        "bucket_exists" => "the bucket already exists: change its retention policy with `holdfast bucket update`".into(),
+        "incarnation_mismatch" => "the stream was deleted and created again, or restored: its offsets are no longer valid".into(),
         "bucket_not_empty" => {
             "the bucket is not empty: list its streams with `holdfast stream ls`, and delete them with `holdfast stream rm`. \
              Expired streams, and deleted streams with forks, count until they are collected"
@@ -46,6 +47,10 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
         }
         "too_many_producers" => "the stream has too many producers: reuse one with --producer and a higher --epoch".into(),
         "outcome_unknown" => "the outcome is unknown: the write may or may not have been applied".into(),
+        "bad_query" if original.contains("envelope") => "--timestamps and --offsets need a JSON stream".into(),
+        "bad_query" if original.starts_with("since") => {
+            "invalid --since: use a duration such as 1h, or an RFC 3339 timestamp such as 2026-07-01T12:00:00Z".into()
+        }
         _ => original.replace("consistency=local", "--consistency local"),
     }
 }

@@ -15,8 +15,9 @@ use super::{
 };
 
 /// The properties of a stream: header, label, key in JSON.
-const PROPERTIES: [(&str, &str, &str); 12] = [
+const PROPERTIES: [(&str, &str, &str); 14] = [
     ("content-type", "content type", "content_type"),
+    ("stream-mode", "mode", "mode"),
     ("stream-next-offset", "tail", "next_offset"),
     ("stream-closed", "closed", "closed"),
     ("stream-ttl", "ttl", "ttl_seconds"),
@@ -25,6 +26,7 @@ const PROPERTIES: [(&str, &str, &str); 12] = [
     ("stream-retention-bytes", "retention bytes", "retention_bytes"),
     ("stream-earliest-offset", "earliest offset", "earliest_offset"),
     ("stream-snapshot-offset", "snapshot offset", "snapshot_offset"),
+    ("stream-incarnation", "incarnation", "incarnation"),
     ("etag", "etag", "etag"),
     ("producer-epoch", "producer epoch", "producer_epoch"),
     ("producer-seq", "producer seq", "producer_seq"),

@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `append`, `input`, `producer` | appends of standard input; how it is split; how it is sent exactly once |
 //! | `read`, `tail` | catch-up and live reads, resumed after a lost connection |
-//! | `manage`, `bucket` | create, close, delete, list and inspect streams and buckets |
+//! | `follow` | live reads of several streams on one connection |
+//! | `source`, `printer` | the position of a read; its output |
+//! | `manage`, `bucket`, `retention` | create, update, close, delete, list and inspect streams and buckets |
 //! | `cluster` | nodes of a cluster, and operations on it |
 //! | `bench` | measures a server |
 //! | `health` | whether a node can serve clients |
@@ -23,13 +25,17 @@ mod client;
 mod cluster;
 mod decode;
 mod failure;
+mod follow;
 mod health;
 mod hints;
 mod input;
 mod manage;
+mod printer;
 mod producer;
 mod read;
+mod retention;
 mod retry;
+mod source;
 mod tail;
 mod target;
 #[cfg(test)]
@@ -53,6 +59,9 @@ use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
 use manage::Listing;
+use printer::{Columns, Printer};
+use retention::{RetentionArgs, RetentionChange};
+use source::{Position, WindowArgs};
 pub(crate) use token::TokenCommand;
 
 /// Variables that every command takes.
@@ -128,6 +137,8 @@ enum StreamCommand {
         /// Start offset: -1 for the beginning, or an offset that the server returned.
         #[arg(long, default_value = "-1", allow_hyphen_values = true)]
         offset: String,
+        #[command(flatten)]
+        view: ViewArgs,
     },
     /// Print new data until the stream is closed. Reconnects after a lost connection.
     Tail {
@@ -139,6 +150,17 @@ enum StreamCommand {
         /// Live read mode. long-poll preserves every byte; sse needs fewer requests, but normalizes the line breaks of text to LF.
         #[arg(long, value_enum, default_value_t = Live::LongPoll)]
         live: Live,
+        #[command(flatten)]
+        view: ViewArgs,
+    },
+    /// Print new data of several streams, or of all streams with a prefix, over one connection.
+    Follow(follow::FollowArgs),
+    /// Change the retention of a stream.
+    Update {
+        #[arg(help = STREAM_HELP)]
+        stream: String,
+        #[command(flatten)]
+        retention: RetentionChange,
     },
     /// Close a stream, so that it accepts no more appends.
     Close {
@@ -171,6 +193,9 @@ struct CreateArgs {
     /// Content type: text, json, bytes, or a media type such as text/csv.
     #[arg(long, short = 't', value_name = "TYPE", default_value = "bytes")]
     content_type: String,
+    /// With a media type that ends in +json: store JSON messages, as for application/json.
+    #[arg(long, value_parser = ["json"])]
+    mode: Option<String>,
     /// Delete the stream when it has not been read or written for this long: seconds, or 15m, 1h, 7d.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds, conflicts_with = "expires_at")]
     ttl: Option<u64>,
@@ -187,6 +212,9 @@ struct CreateArgs {
 impl CreateArgs {
     fn request(&self, target: &Uri) -> Builder {
         let mut request = Request::put(target).header("content-type", media_type(&self.content_type));
+        if let Some(mode) = &self.mode {
+            request = request.header("stream-mode", mode);
+        }
         if let Some(seconds) = self.ttl {
             request = request.header("stream-ttl", seconds);
         }
@@ -197,29 +225,6 @@ impl CreateArgs {
             request = request.header("stream-closed", "true");
         }
         self.retention.add_to(request)
-    }
-}
-
-/// The retention of a stream, or the policy of a bucket.
-#[derive(Args, Debug)]
-struct RetentionArgs {
-    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d.
-    #[arg(long, value_name = "DURATION", value_parser = units::positive_seconds)]
-    retention_age: Option<u64>,
-    /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB.
-    #[arg(long, value_name = "SIZE", value_parser = units::positive_bytes)]
-    retention_bytes: Option<u64>,
-}
-
-impl RetentionArgs {
-    fn add_to(&self, mut request: Builder) -> Builder {
-        if let Some(seconds) = self.retention_age {
-            request = request.header("stream-retention-age", seconds);
-        }
-        if let Some(bytes) = self.retention_bytes {
-            request = request.header("stream-retention-bytes", bytes);
-        }
-        request
     }
 }
 
@@ -240,6 +245,29 @@ impl SourceArgs {
             .as_deref()
             .map(|consistency| ("consistency", consistency));
         target::with_query(&target::stream(&server.url, &self.stream)?, query.as_slice())
+    }
+}
+
+/// Which records `read` and `tail` print, and how.
+#[derive(Args, Debug)]
+struct ViewArgs {
+    #[command(flatten)]
+    window: WindowArgs,
+    #[command(flatten)]
+    columns: Columns,
+}
+
+impl ViewArgs {
+    async fn open<'a>(
+        &self,
+        server: &Server,
+        source: &SourceArgs,
+        offset: String,
+        io: &'a mut IoStreams,
+    ) -> Result<(Position, Printer<'a>), Failure> {
+        let target = self.columns.add_to(&source.url(server)?)?;
+        let position = Position::locate(server, target, offset, &self.window, io).await?;
+        Ok((position, Printer::new(io, self.columns, server.json)))
     }
 }
 
@@ -330,8 +358,21 @@ impl StreamCommand {
                 manage::change(&server, || args.request(&target), "created", io).await
             }
             Self::Append(args) => append::append(&server, args, io).await,
-            Self::Read { source, offset } => read::read(&server, &source.url(&server)?, offset, io).await,
-            Self::Tail { source, offset, live } => tail::tail(&server, &source.url(&server)?, offset, live, io).await,
+            Self::Read { source, offset, view } => {
+                let (mut position, mut printer) = view.open(&server, &source, offset, io).await?;
+                read::catch_up(&server, &mut position, &mut printer).await.map(drop)
+            }
+            Self::Tail {
+                source,
+                offset,
+                live,
+                view,
+            } => {
+                let (mut position, mut printer) = view.open(&server, &source, offset, io).await?;
+                tail::tail(&server, &mut position, live, &mut printer).await
+            }
+            Self::Follow(args) => follow::follow(&server, args, io).await,
+            Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
             Self::Close { stream } => {
                 let target = target(&stream)?;
                 let request = || {

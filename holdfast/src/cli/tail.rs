@@ -1,51 +1,40 @@
 //! Live reads: by long-poll or server-sent events until the stream is closed, over lost connections.
 
-use http::{Request, Uri};
 use serde_json::Value;
 
 use super::{
-    IoStreams, Live,
-    client::{Server, header, is_json, is_true, next_chunk, next_offset},
+    Live,
+    client::{Server, header, is_json, is_true, next_chunk},
     decode::{EventParser, base64},
     failure::Failure,
     manage,
-    read::{Printer, catch_up},
-    retry::{self, Retry},
-    target,
+    printer::Printer,
+    read::catch_up,
+    retry::Retry,
+    source::Position,
 };
 
 pub(super) async fn tail(
     server: &Server,
-    target: &Uri,
-    offset: String,
+    position: &mut Position,
     live: Live,
-    io: &mut IoStreams,
+    printer: &mut Printer<'_>,
 ) -> Result<(), Failure> {
-    let mut printer = Printer::new(io);
-    // `now` becomes an offset first, so that a reconnect goes on from there.
-    let (mut offset, mut closed) = if offset == "now" {
-        let now = target::with_query(target, &[("offset", "now")])?;
-        let response = retry::call(server, || Request::get(&now), printer.io).await?;
-        (
-            next_offset(response.headers())?,
-            is_true(response.headers(), "stream-closed"),
-        )
-    } else {
-        catch_up(server, target, offset, &mut printer).await?
-    };
+    // This also turns `now` into an offset, so that a reconnect continues from there.
+    let mut closed = catch_up(server, position, printer).await?;
     // Events don't say the content type of the stream.
     let json = match live {
         Live::LongPoll => false,
-        Live::Sse => is_json(manage::head(server, target, printer.io).await?.headers()),
+        Live::Sse => is_json(manage::head(server, position.target(), printer.io).await?.headers()),
     };
     let mut retry = Retry::unlimited(server);
     while !closed {
-        let before = offset.clone();
+        let before = position.offset.clone();
         let result = match live {
-            Live::LongPoll => long_poll(server, target, &mut offset, &mut printer).await,
-            Live::Sse => follow_events(server, target, &mut offset, json, &mut printer).await,
+            Live::LongPoll => long_poll(server, position, printer).await,
+            Live::Sse => follow_events(server, position, json, printer).await,
         };
-        if offset != before || result.is_ok() {
+        if position.offset != before || result.is_ok() {
             retry = Retry::unlimited(server);
         }
         match result {
@@ -59,20 +48,13 @@ pub(super) async fn tail(
 }
 
 /// Waits for one response and prints it, whole or not at all. Returns whether the stream is closed.
-async fn long_poll(
-    server: &Server,
-    target: &Uri,
-    offset: &mut String,
-    printer: &mut Printer<'_>,
-) -> Result<bool, Failure> {
-    let target = target::with_query(target, &[("offset", offset.as_str()), ("live", "long-poll")])?;
-    let response = server.call(Request::get(target), "").await?;
-    let next = next_offset(response.headers())?;
+async fn long_poll(server: &Server, position: &mut Position, printer: &mut Printer<'_>) -> Result<bool, Failure> {
+    let response = server.call(position.request(Some("long-poll"))?, "").await?;
+    position.advance(response.headers())?;
     if !response.body().is_empty() {
         printer.print_body(is_json(response.headers()), response.body())?;
         printer.flush()?;
     }
-    *offset = next;
     Ok(is_true(response.headers(), "stream-closed"))
 }
 
@@ -81,13 +63,11 @@ async fn long_poll(
 /// Data is printed when the control event with its end offset has arrived, so that a reconnect neither repeats nor skips any.
 async fn follow_events(
     server: &Server,
-    target: &Uri,
-    offset: &mut String,
+    position: &mut Position,
     json: bool,
     printer: &mut Printer<'_>,
 ) -> Result<bool, Failure> {
-    let target = target::with_query(target, &[("offset", offset.as_str()), ("live", "sse")])?;
-    let (head, mut body) = server.open(Request::get(target), "").await?.into_parts();
+    let (head, mut body) = server.open(position.request(Some("sse"))?, "").await?.into_parts();
     let is_base64 = header(&head.headers, "stream-sse-data-encoding") == Some("base64");
     let (mut events, mut pending) = (EventParser::default(), Vec::new());
     // Servers end such a connection about once a minute.
@@ -108,7 +88,7 @@ async fn follow_events(
                     }
                     printer.flush()?;
                     if let Some(next) = control["streamNextOffset"].as_str() {
-                        next.clone_into(offset);
+                        next.clone_into(&mut position.offset);
                     }
                     if control["streamClosed"] == true {
                         return Ok(true);

@@ -1,4 +1,8 @@
-//! Durations and sizes on the command line.
+//! Durations, times and sizes on the command line.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use net::clock::{Clock, SystemClock};
 
 /// The largest number that the protocol's headers carry.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -12,6 +16,10 @@ pub(super) enum UnitError {
     Size,
     #[error("must be greater than 0; omit the flag for no limit")]
     Zero,
+    #[error("must be greater than 0; use none to remove the limit")]
+    ZeroForNone,
+    #[error("expected a duration such as 90s, 15m, 1h or 7d, or an RFC 3339 timestamp such as 2026-07-01T12:00:00Z")]
+    Time,
 }
 
 /// Parses whole seconds: `90`, `90s`, `1h30m`, `7d`.
@@ -26,6 +34,16 @@ pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
         .or_else(with_unit)
         .filter(|seconds| *seconds <= NUMBER_MAX);
     seconds.ok_or(UnitError::Duration)
+}
+
+/// Turns a duration before now into an RFC 3339 timestamp. A timestamp is passed on for the server to validate.
+pub(super) fn past_time(text: &str) -> Result<String, UnitError> {
+    if text.contains(':') {
+        return Ok(text.to_owned());
+    }
+    let ago_ms = seconds(text).map_err(|_| UnitError::Time)?.saturating_mul(1000);
+    let time = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms().saturating_sub(ago_ms));
+    Ok(humantime::format_rfc3339_millis(time).to_string())
 }
 
 /// Parses a retention age.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod limits;
+mod reads;
 mod reference;
 mod tls;
 mod transport;

@@ -1,0 +1,148 @@
+//! `holdfast stream follow`: prints several streams from one connection, which resumes by its last event id.
+
+use std::io::Write;
+
+use clap::Args;
+use http::{Request, Uri};
+use serde::Deserialize;
+
+use super::{
+    IoStreams,
+    client::{Server, next_chunk},
+    decode::{EventParser, json_member, json_messages},
+    failure::Failure,
+    printer::{Columns, Printer},
+    retry::Retry,
+    source::WindowArgs,
+    target,
+};
+
+/// Arguments of `holdfast stream follow`.
+#[derive(Args, Debug)]
+pub(super) struct FollowArgs {
+    /// Stream names below /v1/stream/, such as chat/1.
+    #[arg(value_name = "STREAM", required_unless_present = "prefix", conflicts_with = "prefix")]
+    streams: Vec<String>,
+    /// Follow all streams whose names begin with this, such as chat/ or chat/room-, including those created later.
+    #[arg(long, value_name = "BUCKET/PREFIX")]
+    prefix: Option<String>,
+    /// Start offset of every stream: now, or -1 for the beginning.
+    #[arg(long, default_value = "now", allow_hyphen_values = true)]
+    offset: String,
+    #[command(flatten)]
+    window: WindowArgs,
+    #[command(flatten)]
+    columns: Columns,
+    /// Read consistency. local works without a quorum, but may be stale. Default: the server's `http.read_consistency`.
+    #[arg(long, value_parser = ["linearizable", "local"])]
+    consistency: Option<String>,
+}
+
+impl FollowArgs {
+    fn url(&self, server: &Server) -> Result<Uri, Failure> {
+        // A bucket name alone means all of its streams.
+        let prefix = self.prefix.as_ref();
+        let prefix = prefix.map(|prefix| format!("{prefix}{}", if prefix.contains('/') { "" } else { "/" }));
+        let mut query = vec![("offset", if self.window.is_set() { "-1" } else { &self.offset })];
+        query.extend(self.streams.iter().map(|stream| ("stream", stream.as_str())));
+        query.extend(prefix.as_deref().map(|prefix| ("prefix", prefix)));
+        query.extend(self.consistency.as_deref().map(|level| ("consistency", level)));
+        let target = target::with_query(&target::stream(&server.url, "/v1/follow")?, &query)?;
+        self.columns.add_to(&self.window.add_to(&target)?)
+    }
+}
+
+/// The metadata of one stream in an event.
+#[derive(Deserialize)]
+struct Item {
+    stream: Option<String>,
+    error: Option<String>,
+}
+
+/// Prints until a failure is permanent.
+pub(super) async fn follow(server: &Server, args: FollowArgs, io: &mut IoStreams) -> Result<(), Failure> {
+    let target = args.url(server)?;
+    let mut printer = Printer::new(io, args.columns, server.json);
+    let mut last_id = Vec::new();
+    let mut retry = Retry::new(server);
+    loop {
+        let before = last_id.clone();
+        let result = print_events(server, &target, &mut last_id, &mut printer).await;
+        if last_id != before || (result.is_ok() && !last_id.is_empty()) {
+            retry = Retry::unlimited(server);
+        }
+        match result {
+            Ok(()) => {}
+            Err(failure) if failure.is_timeout() => {}
+            Err(failure) => retry.after(failure.of_new_route("follow"), printer.io).await?,
+        }
+    }
+}
+
+/// Prints the events of one connection until it ends.
+async fn print_events(
+    server: &Server,
+    target: &Uri,
+    last_id: &mut Vec<u8>,
+    printer: &mut Printer<'_>,
+) -> Result<(), Failure> {
+    let mut request = Request::get(target);
+    if !last_id.is_empty() {
+        request = request.header("last-event-id", &last_id[..]);
+    }
+    let mut body = server.open(request, "").await?.into_body();
+    let mut events = EventParser::default();
+    while let Some(chunk) = next_chunk(&mut body).await? {
+        events.push(&chunk);
+        while let Some(event) = events.next() {
+            match &event.name[..] {
+                b"data" => {
+                    for item in json_messages(&event.data).ok_or_else(invalid_event)? {
+                        print_item(item, server.json, printer)?;
+                    }
+                    printer.flush()?;
+                    *last_id = event.id;
+                }
+                b"overflow" => {
+                    let message = "more streams match than http.follow_streams allows: use a longer --prefix";
+                    return Err(Failure::refused("too_many_streams", message));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+fn invalid_event() -> Failure {
+    Failure::invalid_response("the server sent an event that is not a list of streams")
+}
+
+/// Prints an item whole if `json`; otherwise each message or line after the name of its stream.
+fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), Failure> {
+    if json {
+        printer.print(item)?;
+        return printer.print(b"\n");
+    }
+    let Item { stream, error } = serde_json::from_slice(item).map_err(|_| invalid_event())?;
+    let name = stream.as_deref().unwrap_or("a stream").escape_debug();
+    if let Some(error) = error {
+        let what = match error.as_str() {
+            "stream_deleted" => "was deleted",
+            "offset_trimmed" => "was trimmed; some data is skipped",
+            other => other,
+        };
+        // The command does not depend on standard error.
+        let _ = writeln!(printer.io.stderr, "holdfast: {name} {what}");
+    }
+    let label = format!("{name} ");
+    match json_member(item, "data") {
+        None => Ok(()),
+        Some(array) if array.starts_with(b"[") => printer.print_messages(&label, array),
+        Some(text) => {
+            let text: String = serde_json::from_slice(text).map_err(|_| invalid_event())?;
+            text.lines()
+                .try_for_each(|line| printer.print(format!("{label}{line}\n").as_bytes()))
+        }
+    }
+}

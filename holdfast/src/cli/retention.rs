@@ -1,0 +1,74 @@
+//! Retention flags of streams and buckets.
+
+use clap::Args;
+use http::{Request, Uri, request::Builder};
+
+use super::{IoStreams, client::Server, failure::Failure, manage, units};
+
+/// The retention of a new stream, or the policy of a new bucket.
+#[derive(Args, Debug)]
+pub(super) struct RetentionArgs {
+    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d.
+    #[arg(long, value_name = "DURATION", value_parser = units::positive_seconds)]
+    retention_age: Option<u64>,
+    /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB.
+    #[arg(long, value_name = "SIZE", value_parser = units::positive_bytes)]
+    retention_bytes: Option<u64>,
+}
+
+impl RetentionArgs {
+    pub(super) fn add_to(&self, request: Builder) -> Builder {
+        let text = |limit: Option<u64>| limit.map(|limit| limit.to_string());
+        with_limits(
+            request,
+            text(self.retention_age).as_deref(),
+            text(self.retention_bytes).as_deref(),
+        )
+    }
+}
+
+/// A change of retention. A limit that is not named stays as it is.
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+pub(super) struct RetentionChange {
+    /// Trim appends that are older than this: seconds, or 15m, 1h, 7d; none removes the limit.
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| or_none(text, units::positive_seconds))]
+    retention_age: Option<String>,
+    /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB; none removes the limit.
+    #[arg(long, value_name = "SIZE", value_parser = |text: &str| or_none(text, units::positive_bytes))]
+    retention_bytes: Option<String>,
+}
+
+impl RetentionChange {
+    /// Changes the retention of the stream or bucket at `target`.
+    pub(super) async fn send(&self, server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
+        let (age, bytes) = (self.retention_age.as_deref(), self.retention_bytes.as_deref());
+        let request = || with_limits(Request::patch(target), age, bytes);
+        let changed = manage::change(server, request, "updated", io).await;
+        changed.map_err(|failure| match failure.status() {
+            Some(405) => Failure::unsupported("changes of retention"),
+            _ => failure,
+        })
+    }
+}
+
+/// The header value for a limit or for `none`.
+fn or_none(text: &str, parse: fn(&str) -> Result<u64, units::UnitError>) -> Result<String, units::UnitError> {
+    if text.eq_ignore_ascii_case("none") {
+        return Ok("none".to_owned());
+    }
+    match parse(text) {
+        Err(units::UnitError::Zero) => Err(units::UnitError::ZeroForNone),
+        limit => limit.map(|limit| limit.to_string()),
+    }
+}
+
+fn with_limits(mut request: Builder, age: Option<&str>, bytes: Option<&str>) -> Builder {
+    if let Some(age) = age {
+        request = request.header("stream-retention-age", age);
+    }
+    if let Some(bytes) = bytes {
+        request = request.header("stream-retention-bytes", bytes);
+    }
+    request
+}
