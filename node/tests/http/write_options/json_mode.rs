@@ -3,6 +3,7 @@
 use super::{JSON_MODE, LD, summary};
 use crate::{
     cluster::{end, three},
+    pages::fixture::with_fixture,
     server::{TEXT, header, with_server, within},
 };
 
@@ -54,6 +55,20 @@ fn a_suffixed_type_holds_messages_only_in_json_mode() {
             );
         }
     });
+}
+
+#[test]
+fn the_mode_survives_tiering_and_a_restart() {
+    with_fixture(
+        |_| {},
+        async |fixture| {
+            fixture.server.call("PUT", "log", &[LD, JSON_MODE], b"[1, 2]").await;
+            fixture.tier().await;
+            fixture.restart(|_| {}).await;
+            fixture.server.call("POST", "log", &[LD], b"[3, 4]").await;
+            assert_eq!(fixture.server.read("log?tail=3").await, "[2,3,4]");
+        },
+    );
 }
 
 #[test]

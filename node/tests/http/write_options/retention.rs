@@ -11,6 +11,7 @@ use super::summary;
 use crate::{
     cluster::{end, three},
     expiry::with_clock,
+    pages::fixture::with_fixture,
     server::{TEXT, header, with_server, within},
 };
 
@@ -92,6 +93,38 @@ fn a_new_age_limit_uses_the_commit_times_of_existing_appends() {
         }
         assert_eq!(server.read("log").await, "d");
     });
+}
+
+#[test]
+fn limits_apply_to_cold_data_and_to_data_from_before_the_upgrade() {
+    with_fixture(
+        |config| config.raft.log_format = 5,
+        async |fixture| {
+            fixture.server.call("PUT", "log", &TEXT, b"old").await;
+            fixture.advance_clock(10_000);
+            fixture.restart(|config| config.raft.log_format = 6).await;
+            let upgraded_ms = fixture.now_ms();
+            for body in ["aa", "bb", "cc", "dd"] {
+                fixture.advance_clock(10_000);
+                fixture.server.append("log", body.as_bytes()).await;
+            }
+            fixture.tier().await;
+            fixture.restart(|_| {}).await;
+            let age = (fixture.now_ms() - upgraded_ms) / 1000;
+            let table = [
+                (AGE, age + 1, "oldaabbccdd"),
+                (AGE, age, "aabbccdd"),
+                (AGE, age - 19, "bbccdd"),
+                (BYTES, 3, "ccdd"),
+            ];
+            for (name, limit, expected) in table {
+                let limit = limit.to_string();
+                let patched = fixture.server.call("PATCH", "log", &[(name, &limit)], b"").await;
+                assert_eq!(summary(&patched), "204");
+                assert_eq!(fixture.server.read("log").await, expected, "{name}: {limit}");
+            }
+        },
+    );
 }
 
 #[test]
