@@ -38,6 +38,8 @@ impl<'a> Input<'a> {
 pub(super) enum ValueError {
     #[error("expected a non-negative integer")]
     NotAnInteger,
+    #[error("expected true or false")]
+    NotABoolean,
     #[error("expected a size with a unit, such as \"32MiB\"")]
     NotASize,
     #[error("expected a duration with a unit, such as \"20s\"")]
@@ -92,6 +94,27 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> Format<T> for Number {
 
     fn describe(&self) -> String {
         format!("integer, {} to {}", self.0.start(), self.0.end())
+    }
+}
+
+/// `true` or `false`, also in quotes.
+pub(super) struct Boolean;
+
+impl Format<bool> for Boolean {
+    fn parse(&self, input: Input<'_>) -> Result<bool, ValueError> {
+        let value = match input {
+            Input::Toml(DeValue::Boolean(value)) => Some(*value),
+            _ => input.text().and_then(|text| text.trim().parse().ok()),
+        };
+        value.ok_or(ValueError::NotABoolean)
+    }
+
+    fn to_toml(&self, value: &bool) -> Option<Value> {
+        Some(Value::Boolean(*value))
+    }
+
+    fn describe(&self) -> String {
+        "boolean".to_owned()
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
         CacheScope, ClientCaExempt, ColdBackend, LogFormat, OnSnapshot, PlainConnections, ReadConsistency,
         S3Addressing, S3Encryption, WriteRouting,
     },
-    format::{List, Number, OneOf, Optional, Secret, Size, Text, Time},
+    format::{Boolean, List, Number, OneOf, Optional, Secret, Size, Text, Time},
     setting::{Field, Section, Setting},
     unit::{GIB, KIB, MIB, TIB, days, hours, mins, ms, secs},
 };
@@ -175,6 +175,12 @@ settings! {
         sse_heartbeat: Duration = secs(15), Time(ms(100)..=mins(5));
         /// Maximum number of concurrent long-polls and SSE responses. Additional ones are rejected with 503 `backpressure`.
         max_waiters: u64 = 100_000, Number(1..=10_000_000);
+        /// Maximum number of streams in one `/v1/follow` response, closed ones included. The default keeps an event id below
+        /// 6 KiB, which proxies accept as a request header.
+        follow_streams: u64 = 256, Number(1..=1024);
+        /// Whether cursors and SSE responses carry the incarnation token, so that unmodified clients get 412 after a stream is
+        /// recreated. Disable it for clients that parse cursors as 64-bit integers, or reject an SSE block without data.
+        identity_in_cursors: bool = true, Boolean;
         /// Maximum body size of an append. Every replica holds the body in memory until it is on disk, and receives it in one
         /// message, so large bodies delay small ones.
         // A journal record and a peer message hold up to 1 GiB, with the header and the rest of the command.

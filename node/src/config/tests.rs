@@ -97,6 +97,23 @@ fn the_file_of_a_cluster_member_is_valid() {
 }
 
 #[test]
+fn a_boolean_is_true_or_false() {
+    let found = |config: Result<Config, _>| config.ok().map(|config| config.http.identity_in_cursors);
+    let table = [
+        ("false", Some(false)),
+        ("true", Some(true)),
+        ("0", None),
+        ("\"off\"", None),
+    ];
+    for (text, expected) in table {
+        let file = format!("version = 1\nhttp.identity_in_cursors = {text}");
+        assert_eq!(found(check(&file)), expected, "{text}");
+        let env = [("HOLDFAST_HTTP_IDENTITY_IN_CURSORS", text)];
+        assert_eq!(found(check_env("version = 1", &env)), expected, "{text}");
+    }
+}
+
+#[test]
 fn variables_override_the_file_and_flags_override_both() {
     let env = [
         ("HOLDFAST_SERVER_LISTEN", "10.0.0.9:1"),

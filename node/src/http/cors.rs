@@ -11,20 +11,20 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
 use super::errors::{ApiError, ErrorCode};
 
-const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, DELETE, OPTIONS");
+const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS");
 /// Headers that the API understands: the answer to a preflight that asks for none.
 const ALLOWED_HEADERS: HeaderValue = HeaderValue::from_static(
     "content-type, authorization, if-match, if-none-match, stream-seq, stream-ttl, stream-expires-at, stream-closed, \
      stream-retention-age, stream-retention-bytes, stream-forked-from, stream-fork-offset, stream-fork-sub-offset, \
-     producer-id, producer-epoch, producer-seq, last-event-id",
+     stream-incarnation, stream-mode, stream-create, producer-id, producer-epoch, producer-seq, last-event-id",
 );
 /// Most bytes of header names in the answer to a preflight. Browsers do not let pages send the headers beyond.
 const ALLOWED_BYTES_MAX: usize = 4096;
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
     "etag, location, retry-after, stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-ttl, \
      stream-expires-at, stream-retention-age, stream-retention-bytes, stream-earliest-offset, stream-snapshot-offset, \
-     stream-sse-data-encoding, x-accel-buffering, producer-epoch, producer-seq, producer-expected-seq, \
-     producer-received-seq, www-authenticate",
+     stream-offset, stream-incarnation, stream-mode, stream-sse-data-encoding, x-accel-buffering, producer-epoch, \
+     producer-seq, producer-expected-seq, producer-received-seq, www-authenticate",
 );
 pub(super) const CORP: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 

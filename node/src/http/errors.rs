@@ -46,10 +46,12 @@ error_codes! {
     BadOffset = 400 "bad_offset",
     /// the offset is beyond the tail, which is in `Stream-Next-Offset`
     OffsetBeyondTail = 400 "offset_beyond_tail",
-    /// a live read has no `offset`
+    /// a live read has none of `offset`, `tail` and `since`
     MissingOffset = 400 "missing_offset",
-    /// `live` is neither `long-poll` nor `sse`
+    /// `live` is neither `long-poll` nor `sse`, or is combined with `offset=snapshot`
     BadLive = 400 "bad_live",
+    /// the request lists or matches more streams than `http.follow_streams`
+    TooManyStreams = 400 "too_many_streams",
     /// a header is repeated, or has an invalid value
     BadHeader = 400 "bad_header",
     /// `If-Match` or `If-None-Match` is not a list of at most 16 entity tags
@@ -162,6 +164,8 @@ error_codes! {
     StreamGone = 410 "stream_gone",
     /// `If-Match` failed, or `If-None-Match` failed on a write
     PreconditionFailed = 412 "precondition_failed",
+    /// the stream was recreated or restored, so earlier offsets are invalid: read it again from the start. The current token is in `Stream-Incarnation`
+    IncarnationMismatch = 412 "incarnation_mismatch",
     /// the body is larger than the field `max_bytes`: split it
     BodyTooLarge = 413 "body_too_large",
     /// the body has more messages than the field `max_messages`: split it
@@ -194,7 +198,7 @@ error_codes! {
     BucketBusy = 503 "bucket_busy",
     /// the source was deleted and recreated during the request; no fork was created
     ForkSourceChanged = 503 "fork_source_changed",
-    /// a `PUT` has a body with producer headers or `Stream-Seq`, and not all nodes are upgraded yet: create the stream without a body, then append
+    /// the request needs a feature that is available only when all nodes are upgraded; nothing was stored
     UpgradeUnfinished = 503 "upgrade_unfinished",
     /// the snapshot upload was abandoned; nothing was stored: repeat it
     UploadLost = 503 "upload_lost",
@@ -239,6 +243,12 @@ impl ApiError {
     pub(crate) fn with_field(mut self, name: &'static str, value: impl Into<Value>) -> Self {
         self.fields.push((name, value.into()));
         self
+    }
+
+    /// The value of a field beside code and message.
+    pub(super) fn field_mut(&mut self, name: &str) -> Option<&mut Value> {
+        let field = self.fields.iter_mut().find(|(known, _)| *known == name);
+        field.map(|(_, value)| value)
     }
 
     /// The same error with another status and code.

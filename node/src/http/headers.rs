@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::errors::{ApiError, ErrorCode};
-use crate::stream::{CONTENT_TYPE_BYTES_MAX, Condition, PRODUCER_NUMBER_MAX};
+use crate::stream::{CONTENT_TYPE_BYTES_MAX, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
 
 pub(super) const STREAM_CLOSED: HeaderName = HeaderName::from_static("stream-closed");
 pub(super) const STREAM_SEQ: HeaderName = HeaderName::from_static("stream-seq");
@@ -19,11 +19,20 @@ pub(super) const STREAM_SNAPSHOT_OFFSET: HeaderName = HeaderName::from_static("s
 pub(super) const STREAM_EARLIEST_OFFSET: HeaderName = HeaderName::from_static("stream-earliest-offset");
 pub(super) const STREAM_NEXT_OFFSET: HeaderName = HeaderName::from_static("stream-next-offset");
 pub(super) const STREAM_UP_TO_DATE: HeaderName = HeaderName::from_static("stream-up-to-date");
+pub(super) const STREAM_OFFSET: HeaderName = HeaderName::from_static("stream-offset");
+pub(super) const STREAM_CURSOR: HeaderName = HeaderName::from_static("stream-cursor");
+pub(super) const STREAM_INCARNATION: HeaderName = HeaderName::from_static("stream-incarnation");
+pub(super) const STREAM_MODE: HeaderName = HeaderName::from_static("stream-mode");
+pub(super) const STREAM_CREATE: HeaderName = HeaderName::from_static("stream-create");
+/// The `id` of the last event that a browser's event source received, when it reconnects.
+pub(super) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(super) const FORKED_FROM: HeaderName = HeaderName::from_static("stream-forked-from");
 pub(super) const FORK_OFFSET: HeaderName = HeaderName::from_static("stream-fork-offset");
 pub(super) const FORK_SUB_OFFSET: HeaderName = HeaderName::from_static("stream-fork-sub-offset");
 
 pub(super) const TRUE: HeaderValue = HeaderValue::from_static("true");
+/// The value of `Stream-Mode`.
+pub(super) const JSON_MODE: HeaderValue = HeaderValue::from_static("json");
 pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// The default content type of a stream.
@@ -114,6 +123,17 @@ pub(super) fn condition(headers: &HeaderMap, name: &HeaderName) -> Result<Option
     Condition::parse(&values.join(","))
         .map(Some)
         .map_err(|e| bad(e.to_string()))
+}
+
+/// `Stream-Incarnation` of a request.
+pub(super) fn incarnation(headers: &HeaderMap) -> Result<Option<IncarnationToken>, ApiError> {
+    let parse = |value: &HeaderValue| {
+        let token = value.to_str().ok().and_then(|text| text.parse().ok());
+        token.ok_or_else(|| {
+            ErrorCode::BadHeader.with_message("Stream-Incarnation must be a token returned by this server (16 digits)")
+        })
+    };
+    single(headers, &STREAM_INCARNATION)?.map(parse).transpose()
 }
 
 /// A header value from visible ASCII. (Content types are checked in requests.)

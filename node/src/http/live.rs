@@ -4,8 +4,12 @@
 //! |---|---|
 //! | `cursor` | cursors, which keep caches from repeating old responses |
 //! | `event` | the encoding of server-sent events |
+//! | `format` | the options of an event stream, and its control events |
+//! | `enveloped` | data events with `envelope=true` |
 //! | `sse` | the response body that sends them |
 
 pub(super) mod cursor;
+mod enveloped;
 pub(super) mod event;
+pub(super) mod format;
 pub(super) mod sse;

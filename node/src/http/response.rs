@@ -9,15 +9,15 @@ use super::{
     cors,
     errors::{ApiError, ErrorCode},
     headers::{
-        NO_STORE, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET,
-        STREAM_UP_TO_DATE, TRUE, value,
+        JSON_MODE, NO_STORE, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION,
+        STREAM_MODE, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, value,
     },
     refusal,
     response_body::ResponseBody,
 };
 use crate::{
     service::read::Reading,
-    stream::{LastAccepted, Outcome, ReadPlan, ReadPosition, StreamPosition, StreamRow, is_json},
+    stream::{IncarnationToken, LastAccepted, Outcome, StreamPosition, StreamRow},
 };
 
 /// The result of a handler.
@@ -25,6 +25,9 @@ pub(super) type HttpResult = Result<Response<ResponseBody>, ApiError>;
 
 /// Most responses have at most this many headers, so that their map need not grow.
 const HEADERS: usize = 12;
+
+/// The same for the response to a read.
+const READ_HEADERS: usize = 20;
 
 /// A response without a body.
 pub(super) fn empty(status: StatusCode) -> Response<ResponseBody> {
@@ -112,35 +115,33 @@ pub(super) fn at_position(status: StatusCode, position: &StreamPosition) -> Resp
     response
 }
 
-/// The response to a read.
-pub(super) fn read(reading: Reading, read_from: ReadPosition, caching: &HeaderValue) -> Response<ResponseBody> {
-    let plan = *reading.plan();
-    let json = is_json(reading.content_type());
-    let content_type = value(reading.content_type());
-    let mut response = Response::new(ResponseBody::read(reading, json));
-    response.headers_mut().insert(header::CONTENT_TYPE, content_type);
-    put_plan(response.headers_mut(), &plan, read_from, caching);
-    response
-}
-
-/// The response to a read of bytes that the client has already.
-pub(super) fn not_modified(plan: &ReadPlan, caching: &HeaderValue) -> Response<ResponseBody> {
-    let mut response = empty(StatusCode::NOT_MODIFIED);
-    put_plan(response.headers_mut(), plan, ReadPosition::Start, caching);
+/// A response with the headers that describe a read, and no body yet.
+pub(super) fn of_reading(status: StatusCode, reading: &Reading) -> Response<ResponseBody> {
+    let mut response = empty(status);
+    let headers = response.headers_mut();
+    headers.reserve(READ_HEADERS);
+    put_start(headers, reading);
+    headers.insert(STREAM_NEXT_OFFSET, value(reading.plan().end));
+    if reading.reaches_end() {
+        headers.insert(STREAM_UP_TO_DATE, TRUE);
+    }
+    if reading.plan().closed {
+        headers.insert(STREAM_CLOSED, TRUE);
+    }
     response
 }
 
 /// The response to a live read without new bytes.
-pub(super) fn nothing_yet(plan: &ReadPlan) -> Response<ResponseBody> {
-    let mut response = empty(StatusCode::NO_CONTENT);
-    let headers = response.headers_mut();
-    headers.insert(STREAM_NEXT_OFFSET, value(plan.end));
-    headers.insert(STREAM_UP_TO_DATE, TRUE);
-    headers.insert(header::CACHE_CONTROL, NO_STORE);
-    if plan.closed {
-        headers.insert(STREAM_CLOSED, TRUE);
-    }
+pub(super) fn nothing_yet(reading: &Reading) -> Response<ResponseBody> {
+    let mut response = of_reading(StatusCode::NO_CONTENT, reading);
+    response.headers_mut().insert(header::CACHE_CONTROL, NO_STORE);
     response
+}
+
+/// Adds the headers that are known when a read starts.
+pub(super) fn put_start(headers: &mut HeaderMap, reading: &Reading) {
+    headers.insert(STREAM_OFFSET, value(reading.plan().start));
+    put_stream(headers, reading.row(), reading.token());
 }
 
 /// Removes `Stream-Up-To-Date` from a response of a stale replica. The end of a closed stream is final, and keeps it.
@@ -151,7 +152,7 @@ pub(super) fn withhold_up_to_date(headers: &mut HeaderMap) {
 }
 
 /// The response to a HEAD.
-pub(super) fn head(row: &StreamRow, unchanged: bool) -> Response<ResponseBody> {
+pub(super) fn head(row: &StreamRow, token: IncarnationToken, unchanged: bool) -> Response<ResponseBody> {
     let mut response = empty(if unchanged {
         StatusCode::NOT_MODIFIED
     } else {
@@ -161,6 +162,7 @@ pub(super) fn head(row: &StreamRow, unchanged: bool) -> Response<ResponseBody> {
     headers.insert(header::CONTENT_TYPE, value(&row.content_type));
     headers.insert(header::CACHE_CONTROL, NO_STORE);
     put_position(headers, &row.position());
+    put_stream(headers, row, token);
     if let Some(newest) = &row.snapshot {
         headers.insert(STREAM_SNAPSHOT_OFFSET, value(newest.offset));
     }
@@ -170,24 +172,19 @@ pub(super) fn head(row: &StreamRow, unchanged: bool) -> Response<ResponseBody> {
 fn put_position(headers: &mut HeaderMap, position: &StreamPosition) {
     headers.insert(STREAM_NEXT_OFFSET, value(position.tail));
     headers.insert(header::ETAG, value(position.etag()));
+    if let Some(token) = position.token {
+        headers.insert(STREAM_INCARNATION, u64::from(token).into());
+    }
     if position.closed {
         headers.insert(STREAM_CLOSED, TRUE);
     }
 }
 
-fn put_plan(headers: &mut HeaderMap, plan: &ReadPlan, read_from: ReadPosition, caching: &HeaderValue) {
-    headers.insert(STREAM_NEXT_OFFSET, value(plan.end));
-    if read_from == ReadPosition::Now {
-        headers.insert(header::CACHE_CONTROL, NO_STORE);
-    } else {
-        headers.insert(header::CACHE_CONTROL, caching.clone());
-        headers.insert(header::ETAG, value(plan.etag()));
-    }
-    if plan.at_tail {
-        headers.insert(STREAM_UP_TO_DATE, TRUE);
-    }
-    if plan.closed {
-        headers.insert(STREAM_CLOSED, TRUE);
+fn put_stream(headers: &mut HeaderMap, row: &StreamRow, token: IncarnationToken) {
+    headers.insert(STREAM_INCARNATION, u64::from(token).into());
+    headers.insert(STREAM_EARLIEST_OFFSET, value(row.earliest));
+    if row.json_mode {
+        headers.insert(STREAM_MODE, JSON_MODE);
     }
 }
 

@@ -41,6 +41,10 @@ pub(crate) async fn read_events(mut answer: Pieces) -> Result<Events, String> {
         rest.extend_from_slice(&piece);
         while let Some(end) = rest.windows(2).position(|two| two == b"\n\n") {
             let event: Vec<u8> = rest.drain(..end + 2).collect();
+            // A block with only an id is no event.
+            if event.starts_with(b"id:") && !event[..end].contains(&b'\n') {
+                continue;
+            }
             if closed {
                 return Err(format!(
                     "an event after the last: {:?}",

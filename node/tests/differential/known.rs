@@ -195,6 +195,13 @@ pub(crate) const KNOWN: &[KnownDifference] = &[
         },
     },
     KnownDifference {
+        request: "a catch-up read",
+        ours: "200 with `Stream-Cursor`",
+        theirs: "without",
+        reason: "the cursor carries the [incarnation token](stream-identity.md) to the client's next request",
+        explains: |case| case.only_ours("stream-cursor") && case.ours.status == 200 && case.step.live.is_none(),
+    },
+    KnownDifference {
         request: "a long-poll at the tail of a closed stream",
         ours: "204 with `Stream-Cursor`",
         theirs: "without",
@@ -288,7 +295,8 @@ These are implementation-specific, and are not compared:
 - error bodies (Holdfast's are JSON with a stable code), and caching headers,
 - the format of offsets, tags and cursors, which are opaque,
 - whitespace and number literals in JSON: Holdfast preserves them, the reference server reformats them,
-- how data is divided into events.
+- how data is divided into events, and their ids,
+- the headers of extensions, such as `Stream-Incarnation` and `Stream-Offset`.
 
 The reference server does not support `If-Match`, so those rejections are compared with the state machine only.
 

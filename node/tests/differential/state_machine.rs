@@ -10,7 +10,7 @@ use bytes::Bytes;
 use node::stream::{
     Append, Command, Condition, Create, Delete, ForkChange, ForkIntent, Lifetime, LogPosition, Offset, Op, Outcome,
     PRODUCER_NUMBER_MAX, ProducerState, ProducerTuple, ReadPlan, ReadPosition, ReadRefusal, Reference, Refusal,
-    Retention, RowChange, StateRead, StreamName, StreamPosition, StreamRow, Token, apply, is_json, plan,
+    Retention, RowChange, StateRead, StreamName, StreamPosition, StreamRow, Token, WriteOptions, apply, is_json, plan,
 };
 use serde_json::Value;
 
@@ -75,6 +75,7 @@ impl StateMachine {
             now_ms: 1,
             stream: name(stream),
             op,
+            options: WriteOptions::default(),
             external_body: None,
             body: Bytes::from(body),
         };
@@ -224,9 +225,7 @@ impl StreamState {
             Ok(plan) if step.live == Some("sse") => self.add_events(&mut answer, &row, plan),
             Ok(plan) => {
                 let waits = step.live == Some("long-poll");
-                if waits {
-                    answer.headers.insert("stream-cursor", "some".to_owned());
-                }
+                answer.headers.insert("stream-cursor", "some".to_owned());
                 if waits && plan.is_empty() {
                     answer.status = 204;
                     answer.headers.remove("content-type");

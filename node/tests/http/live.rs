@@ -28,6 +28,8 @@ pub(crate) struct Events {
     unread: Vec<u8>,
     /// The `id` of the last event.
     id: String,
+    /// What an event source would send as `Last-Event-ID`.
+    pub(crate) last_event_id: String,
 }
 
 #[derive(Debug, PartialEq)]
@@ -60,15 +62,22 @@ impl Events {
             answer,
             unread: Vec::new(),
             id: String::new(),
+            last_event_id: String::new(),
         }
     }
 
     pub(crate) async fn next(&mut self) -> Event {
         loop {
-            if let Some(end) = self.unread.windows(2).position(|two| two == b"\n\n") {
-                let rest = self.unread.split_off(end + 2);
-                let event = std::mem::replace(&mut self.unread, rest);
-                let (id, received) = parse_event(std::str::from_utf8(&event[..end]).expect("text"));
+            if let Some(block) = self.take_block(|_| true) {
+                if is_id_only(&block) {
+                    self.last_event_id = block["id: ".len()..].to_owned();
+                    continue;
+                }
+                let (id, received) = parse_event(&block);
+                if received != Event::Beat {
+                    let extra = self.take_block(is_id_only);
+                    self.last_event_id = extra.map_or_else(|| id.clone(), |block| block["id: ".len()..].to_owned());
+                }
                 self.id = id;
                 return received;
             }
@@ -77,6 +86,16 @@ impl Events {
                 None => return Event::End,
             }
         }
+    }
+
+    /// Removes the next block of lines, if it is complete and `wanted`.
+    fn take_block(&mut self, wanted: fn(&str) -> bool) -> Option<String> {
+        let end = self.unread.windows(2).position(|two| two == b"\n\n")?;
+        let block = String::from_utf8(self.unread[..end].to_vec()).expect("text");
+        wanted(&block).then(|| {
+            self.unread.drain(..end + 2);
+            block
+        })
     }
 
     /// A data event and the control event that must follow it, both with the same id.
@@ -101,6 +120,11 @@ impl Events {
             other => panic!("{other:?}"),
         }
     }
+}
+
+/// Whether a block dispatches no event, and only sets `Last-Event-ID`.
+fn is_id_only(block: &str) -> bool {
+    block.starts_with("id: ") && !block.contains('\n')
 }
 
 /// Splits an event into its id and content.
@@ -212,7 +236,7 @@ fn a_cursor_is_greater_than_the_one_sent() {
         for _ in 0..5 {
             let path = format!("s?offset=-1&live=long-poll&cursor={last}");
             let answer = server.call("GET", &path, &[], b"").await;
-            let cursor: u64 = header(answer.headers(), "stream-cursor").parse().expect("digits");
+            let cursor: u128 = header(answer.headers(), "stream-cursor").parse().expect("digits");
             assert!(cursor > last);
             last = cursor;
         }
@@ -222,7 +246,7 @@ fn a_cursor_is_greater_than_the_one_sent() {
         for word in ["one", "two", "three"] {
             let (data, control) = events.data_and_control().await;
             assert_eq!(data, word);
-            let cursor: u64 = control["streamCursor"].as_str().expect("text").parse().expect("digits");
+            let cursor: u128 = control["streamCursor"].as_str().expect("text").parse().expect("digits");
             assert!(cursor > last);
             assert_eq!(control["upToDate"], true);
             if word != "three" {
@@ -521,7 +545,7 @@ fn live_readers_on_every_node_get_every_append() {
 fn all_events(answer: &Response<Bytes>) -> (String, Vec<String>) {
     let (mut gathered, mut ids) = (String::new(), Vec::new());
     let body = std::str::from_utf8(answer.body()).expect("text");
-    for event in body.split_terminator("\n\n") {
+    for event in body.split_terminator("\n\n").filter(|block| !is_id_only(block)) {
         let (id, received) = parse_event(event);
         match received {
             // Arrays are joined; text is concatenated.
@@ -555,10 +579,15 @@ fn an_event_source_resumes_after_its_last_event_id_and_stops_at_the_end() {
                     .expect("text")
                     .split_terminator("\n\n")
                 {
-                    let (id, received) = parse_event(event);
-                    if let Event::Data(data) = received {
-                        before += data.len();
-                    }
+                    let id = if is_id_only(event) {
+                        event["id: ".len()..].to_owned()
+                    } else {
+                        let (id, received) = parse_event(event);
+                        if let Event::Data(data) = received {
+                            before += data.len();
+                        }
+                        id
+                    };
                     let back = [("last-event-id", id.as_str())];
                     let rest = server.call("GET", "s?offset=-1&live=sse", &back, b"").await;
                     if before == all.len() {

@@ -12,10 +12,17 @@ use net::{
 use crate::{
     admin::ProcessSource,
     config::{CacheScope, WriteRouting},
-    http::{body::Bodies, counts::Counts, errors::ApiError, json, live::cursor::Cursors, refusal},
+    http::{
+        body::Bodies,
+        counts::Counts,
+        errors::ApiError,
+        json,
+        live::cursor::{Cursors, StreamIdentity},
+        refusal,
+    },
     operations::Operations,
     service::Service,
-    stream::{StreamName, StreamRow},
+    stream::{IncarnationToken, StreamName, StreamRow},
 };
 
 /// The node that handlers serve, and the limits and counters of its HTTP API.
@@ -72,6 +79,16 @@ impl Context {
     /// Whether a read is `local`, and this node knows that its replica may lack committed writes.
     pub(super) fn is_stale(&self, stream: &StreamName, local: bool) -> bool {
         local && self.node.leaders.is_stale(stream)
+    }
+
+    /// What cursors are bound to. Nothing before the stream's group `has_history`: an older node rejects an event id with a token.
+    pub(super) fn cursor_identity(
+        &self,
+        stream: &StreamName,
+        token: IncarnationToken,
+        has_history: bool,
+    ) -> Option<StreamIdentity> {
+        (has_history && self.node.config.http.identity_in_cursors).then(|| StreamIdentity::new(stream, token))
     }
 
     /// The state of a stream, without its bytes.

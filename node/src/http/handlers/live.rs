@@ -4,7 +4,7 @@
 
 use std::future::pending;
 
-use http::{HeaderName, request::Parts};
+use http::request::Parts;
 use net::{
     rt::{self, Either},
     serve::InputEnd,
@@ -15,9 +15,14 @@ use crate::{
     http::{
         authorization::Lease,
         errors::ApiError,
-        headers::value,
+        headers::{STREAM_CURSOR, value},
         lifetime,
-        live::sse::{self, Subscriber},
+        live::{
+            cursor::Cursor,
+            event::EventEncoding,
+            format::EventFormat,
+            sse::{self, Subscriber},
+        },
         refusal,
         request::{LiveOptions, Mode, ReadRequest},
         response::{self, HttpResult},
@@ -30,8 +35,6 @@ use crate::{
     stream::{StreamName, group_of},
 };
 
-const STREAM_CURSOR: HeaderName = HeaderName::from_static("stream-cursor");
-
 /// Handles a live read, which ends with its `lease`.
 pub(super) async fn live_read(
     cx: &Context,
@@ -43,11 +46,9 @@ pub(super) async fn live_read(
 ) -> HttpResult {
     let input_end = head.extensions.get::<InputEnd>();
     match (options.mode, lease) {
-        (Mode::LongPoll, None) => long_poll(cx, stream, read, options.cursor, input_end).await,
-        (Mode::LongPoll, Some(lease)) => {
-            Box::pin(lease.guard(long_poll(cx, stream, read, options.cursor, input_end))).await
-        }
-        (Mode::Sse, lease) => events(cx, stream, read, options.cursor, input_end.cloned(), lease).await,
+        (Mode::LongPoll, None) => long_poll(cx, stream, read, input_end).await,
+        (Mode::LongPoll, Some(lease)) => Box::pin(lease.guard(long_poll(cx, stream, read, input_end))).await,
+        (Mode::Sse, lease) => events(cx, stream, read, options.reconnects, input_end.cloned(), lease).await,
     }
 }
 
@@ -56,18 +57,24 @@ async fn events(
     cx: &Context,
     stream: StreamName,
     read: ReadRequest,
-    cursor: Option<u64>,
+    reconnects: bool,
     input_end: Option<InputEnd>,
     lease: Option<Lease>,
 ) -> HttpResult {
     let reading = read::begin(cx, &stream, &read, cx.node.config.cache.read_piece).await?;
-    if read.reconnects && reading.plan().is_empty() && reading.plan().closed {
+    if reconnects && reading.plan().is_empty() && reading.plan().closed {
         // 204 is the only response after which a browser's event source does not reconnect.
-        return Ok(response::nothing_yet(reading.plan()));
+        return Ok(response::nothing_yet(&reading));
     }
     let subscriber = Subscriber {
         waiter: wait(&cx.node, &stream)?,
-        cursor,
+        cursor: read.cursor,
+        format: EventFormat {
+            encoding: EventEncoding::of(&reading),
+            envelope: read.envelope,
+            qualifier: read.qualifier(reading.token()),
+            identity: cx.cursor_identity(&stream, reading.token(), reading.has_history()),
+        },
         input_end,
         lease,
         local: read.local.then(|| cx.node.leaders.clone()),
@@ -82,21 +89,17 @@ async fn events(
 }
 
 /// Responds as soon as there is data or the stream is closed, or with an empty response after a timeout.
-async fn long_poll(
-    cx: &Context,
-    stream: StreamName,
-    read: ReadRequest,
-    cursor: Option<u64>,
-    input_end: Option<&InputEnd>,
-) -> HttpResult {
+async fn long_poll(cx: &Context, stream: StreamName, read: ReadRequest, input_end: Option<&InputEnd>) -> HttpResult {
     let want_bytes = read::want_bytes(cx, &read);
     let mut reading = read::begin(cx, &stream, &read, want_bytes).await?;
     if !says_something(&reading) {
         until_something(cx, &stream, &mut reading, input_end).await?;
         read::limit(&mut reading, want_bytes).await?;
     }
+    let identity = cx.cursor_identity(&stream, reading.token(), reading.has_history());
+    let cursor = Cursor::new(cx.cursors.after(read.cursor), identity, reading.plan().end);
     let mut response = if reading.plan().is_empty() {
-        let mut nothing = response::nothing_yet(reading.plan());
+        let mut nothing = response::nothing_yet(&reading);
         lifetime::put_lifetime(nothing.headers_mut(), reading.lifetime());
         if cx.is_stale(&stream, read.local) {
             response::withhold_up_to_date(nothing.headers_mut());
@@ -105,7 +108,6 @@ async fn long_poll(
     } else {
         read::read_response(cx, &stream, &read, reading)
     };
-    let cursor = cx.cursors.after(cursor);
     response.headers_mut().insert(STREAM_CURSOR, value(cursor));
     Ok(response)
 }

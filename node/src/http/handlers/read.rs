@@ -2,38 +2,70 @@
 
 use std::time::Duration;
 
-use http::Response;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 use net::rt;
 
 use super::context::Context;
 use crate::{
     http::{
-        errors::ApiError,
+        errors::{ApiError, ErrorCode},
+        headers::{NO_STORE, STREAM_CURSOR, STREAM_OFFSET, value},
         json, lifetime,
-        live::event,
-        refusal,
-        request::{HeadRequest, ReadRequest},
+        live::{
+            cursor::{CATCH_UP_INTERVAL, Cursor, StreamIdentity},
+            event,
+        },
+        query, refusal,
+        request::{ApiRequest, HeadRequest, ReadRequest},
         response::{self, HttpResult},
         response_body::ResponseBody,
     },
-    service::{Broken, Query, ReadError, read::Reading, reader::Framing},
-    stream::{Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamRow, is_json},
+    service::{Broken, Query, ReadError, Window, log_format, read::Reading, reader::Framing},
+    stream::{
+        LOG_FORMAT_HISTORY, Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
+    },
 };
 
 /// Delays an empty response from a stale replica: without `Stream-Up-To-Date`, clients repeat the request at once.
 const STALE_PAUSE: Duration = Duration::from_millis(500);
 
+/// Whether a request about one stream has `offsets=qualified`. That fails during an upgrade, because older nodes reject such offsets.
+pub(in crate::http) async fn wants_qualified(cx: &Context, uri: &Uri, request: &ApiRequest) -> Result<bool, ApiError> {
+    if request.stream().is_none() || !query::is_qualified(uri)? {
+        return Ok(false);
+    }
+    let upgraded = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_HISTORY)).await;
+    upgraded.map(|()| true).map_err(|_| refusal::upgrade_unfinished())
+}
+
 /// A read that does not wait for new data.
 pub(super) async fn catch_up(cx: &Context, stream: &StreamName, read: &ReadRequest) -> HttpResult {
-    let reading = begin(cx, stream, read, want_bytes(cx, read)).await?;
+    let mut reading = begin(cx, stream, read, want_bytes(cx, read)).await?;
     let plan = reading.plan();
     let makes_no_progress = read.read_from == ReadPosition::At(plan.end) && !plan.closed;
-    if makes_no_progress && cx.is_stale(stream, read.local) {
+    if makes_no_progress && may_lack_data(cx, stream, read) {
         rt::sleep(STALE_PAUSE).await;
-        let reading = Box::pin(begin(cx, stream, read, want_bytes(cx, read))).await?;
-        return Ok(read_response(cx, stream, read, reading));
+        reading = Box::pin(begin(cx, stream, read, want_bytes(cx, read))).await?;
     }
-    Ok(read_response(cx, stream, read, reading))
+    let identity = cx.cursor_identity(stream, reading.token(), reading.has_history());
+    let next = reading.plan().end;
+    let mut response = read_response(cx, stream, read, reading);
+    put_cursor(response.headers_mut(), read, identity, next);
+    Ok(response)
+}
+
+/// Adds the cursor of a catch-up response, which only carries the token. It does not depend on the time, so the next URL is cacheable.
+pub(super) fn put_cursor(headers: &mut HeaderMap, read: &ReadRequest, identity: Option<StreamIdentity>, next: Offset) {
+    if identity.is_some() {
+        let interval = read.cursor.map_or(CATCH_UP_INTERVAL, |cursor| cursor.interval);
+        let cursor = Cursor::new(interval.max(CATCH_UP_INTERVAL), identity, next);
+        headers.insert(STREAM_CURSOR, value(cursor));
+    }
+}
+
+/// Whether this replica may lack committed data that the read asks for. It has all data up to a valid `before`.
+fn may_lack_data(cx: &Context, stream: &StreamName, read: &ReadRequest) -> bool {
+    read.window.before.is_none() && cx.is_stale(stream, read.local)
 }
 
 /// The response to a read that has bytes, or has reached the end.
@@ -44,24 +76,31 @@ pub(super) fn read_response(
     reading: Reading,
 ) -> Response<ResponseBody> {
     let lifetime = reading.lifetime();
-    let caching = if stays_true(read, reading.plan(), lifetime) {
-        &cx.cache_for_a_minute
-    } else {
-        &cx.cache_and_revalidate
-    };
-    let is_stale = cx.is_stale(stream, read.local);
-    // A 304 would confirm the `Stream-Up-To-Date` of the cached response.
-    let mut response = if !is_stale && read.has(reading.plan()) {
-        response::not_modified(reading.plan(), caching)
-    } else {
-        let is_long = reading.left() > cx.node.config.cache.read_piece;
-        let kept = is_long.then(|| cx.node.reader.keep_alive(stream, lifetime)).flatten();
-        response::read(reading.keeping(kept), read.read_from, caching)
-    };
-    lifetime::put_lifetime(response.headers_mut(), lifetime);
-    if is_stale {
-        response::withhold_up_to_date(response.headers_mut());
+    let is_stale = may_lack_data(cx, stream, read);
+    let mut response = response::of_reading(StatusCode::OK, &reading);
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, caching(cx, read, reading.plan(), lifetime));
+    if let Some(tag) = read.tag(reading.plan()) {
+        headers.insert(header::ETAG, value(tag));
     }
+    lifetime::put_lifetime(headers, lifetime);
+    if is_stale {
+        response::withhold_up_to_date(headers);
+    }
+    // A 304 would confirm the `Stream-Up-To-Date` of the cached response.
+    if !is_stale && read.has(reading.plan()) {
+        *response.status_mut() = StatusCode::NOT_MODIFIED;
+        return response;
+    }
+    headers.insert(header::CONTENT_TYPE, value(reading.content_type()));
+    let is_long = reading.left() > cx.node.config.cache.read_piece;
+    let kept = is_long.then(|| cx.node.reader.keep_alive(stream, lifetime)).flatten();
+    let (is_json, qualifier) = (reading.is_json(), read.qualifier(reading.token()));
+    *response.body_mut() = if read.envelope {
+        ResponseBody::enveloped(reading.keeping(kept), qualifier)
+    } else {
+        ResponseBody::read(reading.keeping(kept), is_json)
+    };
     response
 }
 
@@ -78,24 +117,34 @@ pub(super) async fn begin(
     read: &ReadRequest,
     want_bytes: u64,
 ) -> Result<Reading, ApiError> {
-    let query = Query {
-        stream: stream.clone(),
-        read_from: read.read_from,
-        local: read.local,
-        deadline: cx.deadline(),
+    // A token in the request takes precedence over that of the cursor, which the client cannot see.
+    let cursor_token = || match read.read_from {
+        ReadPosition::At(offset) => read.cursor?.token_for(stream, offset),
+        ReadPosition::Start | ReadPosition::Now => None,
     };
-    let begun = cx
-        .node
-        .reader
-        .begin(&query, &ResponseFraming { read, want_bytes })
-        .await;
-    let reading = begun
-        .map_err(refusal::read_failed)?
-        .ok_or_else(refusal::not_a_boundary)?;
-    if !read.allows(reading.plan()) {
-        return Err(refusal::refused(&Refusal::IfMatch { position: None }));
+    let query = Query {
+        window: read.window,
+        incarnation: read.incarnation.token().or_else(cursor_token),
+        ..Query::new(stream.clone(), read.read_from, read.local, cx.deadline())
+    };
+    let framing = ResponseFraming { read, want_bytes };
+    let begun = cx.node.reader.begin(&query, &framing).await;
+    if read.incarnation.is_contradictory
+        && let Some(current) = begun
+            .as_ref()
+            .map_or_else(ReadError::token, |reading| Some(reading.token()))
+    {
+        return Err(refusal::incarnation_mismatch(current));
     }
-    Ok(reading)
+    let reading = begun.map_err(refusal::read_failed)?;
+    let error = if read.envelope && !reading.is_json() {
+        ErrorCode::BadQuery.with_message("envelope requires a JSON stream")
+    } else if !read.allows(reading.plan()) {
+        refusal::refused(&Refusal::IfMatch { position: None })
+    } else {
+        return Ok(reading);
+    };
+    Err(error.with_token(Some(reading.token())))
 }
 
 /// Refuses an offset inside a message of a JSON stream. An offset outside the stream is left to the state machine.
@@ -105,32 +154,41 @@ pub(super) async fn check_boundary(
     row: &StreamRow,
     offset: Offset,
 ) -> Result<(), ApiError> {
-    if !is_json(&row.content_type) || offset <= row.earliest || offset >= row.tail {
+    if !row.is_json() || offset <= row.earliest || offset >= row.tail {
         return Ok(());
     }
-    let query = Query {
-        stream: stream.clone(),
-        read_from: ReadPosition::At(offset),
-        local: true,
-        deadline: cx.deadline(),
-    };
+    let query = Query::new(stream.clone(), ReadPosition::At(offset), true, cx.deadline());
     let failed = |broken| refusal::read_failed(ReadError::Broken(broken));
     // This node has applied at least `row`, so its own state suffices.
     let mut reading: Reading = match cx.node.reader.read(query).await {
         Ok(reading) => reading,
-        Err(ReadError::Refused(_) | ReadError::NotFound) => return Ok(()),
+        Err(ReadError::Refused { .. } | ReadError::NotFound) => return Ok(()),
         Err(error) => return Err(refusal::read_failed(error)),
     };
     if reading.align(json::END).await.map_err(failed)? {
         Ok(())
     } else {
-        Err(refusal::not_a_boundary())
+        Err(refusal::not_a_boundary().with_token(Some(reading.token())))
     }
 }
 
 pub(super) async fn head(cx: &Context, stream: StreamName, request: HeadRequest) -> HttpResult {
-    let row = cx.row(&stream, request.local).await?;
-    let position = row.position();
+    let query = Query {
+        window: Window {
+            since_ms: request.since_ms,
+            ..Window::default()
+        },
+        incarnation: request.incarnation,
+        ..Query::new(stream, ReadPosition::Start, request.local, cx.deadline())
+    };
+    // Boxed to keep the future of other requests small.
+    let head = Box::pin(cx.node.reader.head(&query)).await;
+    let head = head.map_err(refusal::read_failed)?;
+    let row = head.row;
+    let position = StreamPosition {
+        token: Some(head.token),
+        ..row.position()
+    };
     let HeadRequest {
         if_match,
         if_none_match,
@@ -141,10 +199,26 @@ pub(super) async fn head(cx: &Context, stream: StreamName, request: HeadRequest)
         return Err(refusal::refused(&Refusal::IfMatch { position }));
     }
     let unchanged = if_none_match.is_some_and(|condition| condition.has(&position.etag()));
-    let mut response = response::head(&row, unchanged);
+    let mut response = response::head(&row, head.token, unchanged);
+    if let Some(start) = head.start {
+        response.headers_mut().insert(STREAM_OFFSET, value(start));
+    }
     lifetime::put_lifetime(response.headers_mut(), row.lifetime);
     lifetime::put_retention(response.headers_mut(), row.retention);
     Ok(response)
+}
+
+/// The `Cache-Control` of the response to a read.
+fn caching(cx: &Context, read: &ReadRequest, plan: &ReadPlan, lifetime: Lifetime) -> HeaderValue {
+    let window = read.window;
+    let start_may_move = window.since_ms.is_some() || (window.tail.is_some() && window.before.is_none());
+    if read.read_from == ReadPosition::Now || read.from_snapshot {
+        NO_STORE
+    } else if !start_may_move && stays_true(read, plan, lifetime) {
+        cx.cache_for_a_minute.clone()
+    } else {
+        cx.cache_and_revalidate.clone()
+    }
 }
 
 /// Whether this response will still be true in a minute, so that a cache may reuse it without asking.
@@ -161,7 +235,7 @@ fn stays_true(read: &ReadRequest, plan: &ReadPlan, lifetime: Lifetime) -> bool {
 async fn limited(reading: &mut Reading, want_bytes: u64) -> Result<bool, Broken> {
     let least = event::first_character(reading, want_bytes).await?;
     reading.limit(want_bytes.max(least));
-    if is_json(reading.content_type()) {
+    if reading.is_json() {
         reading.align(json::END).await
     } else {
         event::end_between_characters(reading).await.map(|()| true)
@@ -175,7 +249,7 @@ async fn limited(reading: &mut Reading, want_bytes: u64) -> Result<bool, Broken>
 pub(super) async fn limit(reading: &mut Reading, want_bytes: u64) -> Result<(), ApiError> {
     match limited(reading, want_bytes).await {
         Ok(true) => Ok(()),
-        Ok(false) => Err(refusal::not_a_boundary()),
+        Ok(false) => Err(refusal::not_a_boundary().with_token(Some(reading.token()))),
         Err(broken) => Err(refusal::read_failed(ReadError::Broken(broken))),
     }
 }
@@ -187,8 +261,12 @@ struct ResponseFraming<'a> {
 }
 
 impl Framing for ResponseFraming<'_> {
-    fn limit(&self, reading: &mut Reading) -> impl Future<Output = Result<bool, Broken>> + Send {
-        limited(reading, self.want_bytes)
+    async fn limit(&self, reading: &mut Reading) -> Result<bool, Broken> {
+        // A page is within its limit already. Only events divide it further.
+        if reading.is_page() && !self.read.is_sse() {
+            return Ok(true);
+        }
+        limited(reading, self.want_bytes).await
     }
 
     fn sends_data(&self, plan: &ReadPlan) -> bool {

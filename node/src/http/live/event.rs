@@ -12,13 +12,15 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use super::super::json;
-use crate::service::{Broken, read::Reading};
-use crate::stream::{Offset, is_json};
+use crate::{
+    http::{json, offsets::PrintedOffset},
+    service::{Broken, read::Reading},
+    stream::Offset,
+};
 
 /// The encoding of a stream's bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EventEncoding {
+pub(in crate::http) enum EventEncoding {
     Text,
     Json,
     Base64,
@@ -30,13 +32,20 @@ const CHARACTER_BYTES_MAX: u64 = 4;
 /// Begins a line of data. Readers remove one blank after it, so one is added if the line itself begins with a blank.
 const LINE: &[u8] = b"data:";
 
+/// Ends the last line of an event, and the event.
+pub(super) const EVENT_END: &[u8] = b"\n\n";
+
 impl EventEncoding {
-    /// The encoding for a content type.
-    pub(super) fn of(content_type: &str) -> Self {
+    /// The encoding of the stream that is being read.
+    pub(in crate::http) fn of(reading: &Reading) -> Self {
+        Self::for_type(reading.content_type(), reading.is_json())
+    }
+
+    fn for_type(content_type: &str, is_json: bool) -> Self {
         let text = content_type
             .get(..5)
             .is_some_and(|kind| kind.eq_ignore_ascii_case("text/"));
-        match (is_json(content_type), text) {
+        match (is_json, text) {
             (true, _) => Self::Json,
             (_, true) => Self::Text,
             _ => Self::Base64,
@@ -45,7 +54,7 @@ impl EventEncoding {
 
     /// Removes the last bytes if they must wait for the next: an incomplete character, which no event can hold, or a carriage
     /// return, which would become two line ends if a line feed follows. Returns their number; it may be all bytes.
-    pub(super) fn leave_unfinished(self, pieces: &mut Vec<Bytes>) -> u64 {
+    pub(in crate::http) fn leave_unfinished(self, pieces: &mut Vec<Bytes>) -> u64 {
         let unfinished = match self {
             Self::Text => unfinished(pieces.iter().rev().flat_map(|piece| piece.iter().rev().copied())),
             Self::Json | Self::Base64 => 0,
@@ -65,11 +74,10 @@ impl EventEncoding {
     }
 
     /// Writes a data event, or a part of one (JSON only). The first part has the `next` offset, that after the whole event.
-    pub(super) fn write(self, out: &mut Vec<u8>, pieces: &[Bytes], next: Option<Offset>, last: bool) {
+    pub(super) fn write(self, out: &mut Vec<u8>, pieces: &[Bytes], next: Option<PrintedOffset>, last: bool) {
         let first = next.is_some();
         if let Some(next) = next {
-            out.extend_from_slice(format!("id: {next}\nevent: data\n").as_bytes());
-            out.extend_from_slice(LINE);
+            begin_data(out, next);
         }
         match self {
             Self::Json => {
@@ -82,21 +90,21 @@ impl EventEncoding {
             Self::Base64 => base64(out, pieces),
         }
         if last {
-            out.extend_from_slice(b"\n\n");
+            out.extend_from_slice(EVENT_END);
         }
     }
 
     /// About the length of an event with this many bytes.
     pub(super) fn event_len(self, len: usize) -> usize {
         let data = if self == Self::Base64 { len / 3 * 4 } else { len };
-        data + 192
+        data + 320
     }
 }
 
 /// Ends a response that does not reach the tail before an incomplete character or line end: a reader that goes on with events
 /// begins there, and no event can hold the rest of a character.
 pub(in super::super) async fn end_between_characters(reading: &mut Reading) -> Result<(), Broken> {
-    let encoding = EventEncoding::of(reading.content_type());
+    let encoding = EventEncoding::of(reading);
     if encoding == EventEncoding::Text {
         let mut last = reading.last_before_more(4).await?;
         reading.end_earlier(encoding.leave_unfinished(&mut last));
@@ -108,10 +116,7 @@ pub(in super::super) async fn end_between_characters(reading: &mut Reading) -> R
 pub(in super::super) async fn first_character(reading: &Reading, want_bytes: u64) -> Result<u64, Broken> {
     let plan = reading.plan();
     let to = Offset(plan.start.0 + CHARACTER_BYTES_MAX).min(plan.end);
-    if want_bytes >= CHARACTER_BYTES_MAX
-        || plan.is_empty()
-        || EventEncoding::of(reading.content_type()) != EventEncoding::Text
-    {
+    if want_bytes >= CHARACTER_BYTES_MAX || plan.is_empty() || EventEncoding::of(reading) != EventEncoding::Text {
         return Ok(1);
     }
     let mut first = Vec::new();
@@ -140,15 +145,10 @@ fn unfinished(backwards: impl Iterator<Item = u8>) -> usize {
     0
 }
 
-/// Writes a control event: the position of the reader. The end of a closed stream has no cursor, because nothing follows.
-pub(super) fn write_control(out: &mut Vec<u8>, next: Offset, cursor: Option<u64>, up_to_date: bool) {
-    let state = match (cursor, up_to_date) {
-        (None, _) => "\"streamClosed\":true".to_owned(),
-        (Some(cursor), true) => format!("\"streamCursor\":\"{cursor}\",\"upToDate\":true"),
-        (Some(cursor), false) => format!("\"streamCursor\":\"{cursor}\""),
-    };
-    let text = format!("id: {next}\nevent: control\ndata:{{\"streamNextOffset\":\"{next}\",{state}}}\n\n");
-    out.extend_from_slice(text.as_bytes());
+/// Writes a data event up to its first byte of data.
+pub(super) fn begin_data(out: &mut Vec<u8>, next: PrintedOffset) {
+    out.extend_from_slice(format!("id: {next}\nevent: data\n").as_bytes());
+    out.extend_from_slice(LINE);
 }
 
 /// Writes a text whose first line has begun. Events are UTF-8: invalid bytes become U+FFFD, as readers would show them.
@@ -191,7 +191,7 @@ fn lines(out: &mut Vec<u8>, pieces: &[Bytes]) {
 }
 
 /// Writes base64 with padding (RFC 4648, 4).
-fn base64(out: &mut Vec<u8>, pieces: &[Bytes]) {
+pub(in crate::http) fn base64(out: &mut Vec<u8>, pieces: &[Bytes]) {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let digit = |bits: u32| DIGITS[(bits & 63) as usize];
     let four = |out: &mut Vec<u8>, three: [u8; 3]| {

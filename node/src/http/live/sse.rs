@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderName, HeaderValue, Response, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body::{Body, Frame};
 use net::{
     rt::{self, Instant},
@@ -24,15 +24,19 @@ use net::{
 };
 
 use super::{
-    cursor::Cursors,
-    event::{EventEncoding, write_control},
+    cursor::{Cursor, Cursors},
+    enveloped::{self, Part},
+    event::EventEncoding,
+    format::EventFormat,
 };
 use crate::{
     config::Config,
     http::{
         authorization::Lease,
+        envelope::Encoder,
         headers::{STREAM_NEXT_OFFSET, value},
         json,
+        response::put_start,
         response_body::ResponseBody,
     },
     service::{
@@ -45,22 +49,23 @@ use crate::{
 };
 
 /// With `no`, a proxy such as nginx forwards each event at once instead of buffering.
-const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+pub(in crate::http) const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 const STREAM_SSE_DATA_ENCODING: HeaderName = HeaderName::from_static("stream-sse-data-encoding");
 
 /// A comment, which readers ignore.
-const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
+pub(in crate::http) const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 
 /// The first pause between heartbeats to a reader that has closed its sending side; each is twice as long as the one before.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+pub(in crate::http) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
 /// The client of an event stream.
 pub(in crate::http) struct Subscriber {
     /// Registered before the stream is read again, so that no change is missed.
     pub(in crate::http) waiter: Waiter,
     /// The cursor that the client sent.
-    pub(in crate::http) cursor: Option<u64>,
+    pub(in crate::http) cursor: Option<Cursor>,
+    pub(in crate::http) format: EventFormat,
     pub(in crate::http) input_end: Option<InputEnd>,
     pub(in crate::http) lease: Option<Lease>,
     /// Set for a local read.
@@ -71,13 +76,13 @@ pub(in crate::http) struct Subscriber {
 struct EventStream {
     state: State,
     waiter: Waiter,
-    encoding: EventEncoding,
+    format: EventFormat,
     /// Whether the reader has received its position.
     sent_position: bool,
     /// The end of what was read of the stream. The reader's position is before that if the last bytes wait for the next.
     seen: Offset,
     cursors: Arc<Cursors>,
-    /// The least cursor of the next control event.
+    /// The least interval in the cursor of the next control event.
     cursor: u64,
     /// About how many bytes go into one event.
     event_bytes: u64,
@@ -101,6 +106,8 @@ enum State {
     Between(Box<Reading>),
     /// The bytes of an event are being fetched, and whether they are its first.
     Fetching(BoxFuture<'static, Fetched>, bool),
+    /// A part of an event with envelopes is being encoded.
+    Enveloping(BoxFuture<'static, (Box<Reading>, Result<Part, Broken>)>),
     /// The data of an event is sent; this is its control event.
     PendingControl(Box<Reading>, Bytes),
     /// Nothing follows.
@@ -128,20 +135,22 @@ pub(in crate::http) fn response(
     let Subscriber {
         waiter,
         cursor,
+        format,
         input_end,
         lease,
         local,
     } = subscriber;
-    let encoding = EventEncoding::of(reading.content_type());
     let next = reading.plan().start;
     let now = Instant::now();
     let heartbeat = config.http.sse_heartbeat;
     let ends = now + cursors.jittered(config.http.sse_lifetime);
+    let mut headers = HeaderMap::new();
+    put_start(&mut headers, &reading);
     let events = EventStream {
         seen: next,
         state: State::Between(Box::new(reading)),
         waiter,
-        encoding,
+        format,
         sent_position: false,
         cursor: cursors.after(cursor),
         cursors: cursors.clone(),
@@ -155,15 +164,15 @@ pub(in crate::http) fn response(
         local,
         owes_up_to_date: false,
     };
-    let mut response = Response::new(ResponseBody::Boxed(Box::pin(events)));
-    let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
     headers.insert(STREAM_NEXT_OFFSET, value(next));
-    if encoding == EventEncoding::Base64 {
+    if format.encoding == EventEncoding::Base64 {
         headers.insert(STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
+    let mut response = Response::new(ResponseBody::Boxed(Box::pin(events)));
+    *response.headers_mut() = headers;
     response
 }
 
@@ -200,9 +209,15 @@ impl EventStream {
                             return Poll::Ready(Some(bytes));
                         }
                     }
-                    Poll::Ready((_, Err(broken))) => {
-                        tracing::debug!(stream = ?self.waiter.stream(), %broken, "SSE response ended by a read error");
+                    Poll::Ready((_, Err(broken))) => self.log_error(&broken),
+                },
+                State::Enveloping(mut encoding) => match encoding.as_mut().poll(cx) {
+                    Poll::Pending => {
+                        self.state = State::Enveloping(encoding);
+                        return Poll::Pending;
                     }
+                    Poll::Ready((reading, Ok(part))) => return Poll::Ready(Some(self.enveloped(reading, part))),
+                    Poll::Ready((_, Err(broken))) => self.log_error(&broken),
                 },
                 State::Between(reading) => match self.next(reading, cx) {
                     Next::Send(bytes) => return Poll::Ready(Some(bytes)),
@@ -211,6 +226,10 @@ impl EventStream {
                 },
             }
         }
+    }
+
+    fn log_error(&self, broken: &Broken) {
+        tracing::debug!(stream = ?self.waiter.stream(), %broken, "SSE response ended by a read error");
     }
 
     /// The step after an event. The response ends unless this sets a state.
@@ -239,7 +258,11 @@ impl EventStream {
             return Next::Send(HEARTBEAT);
         }
         if reading.left() > 0 {
-            self.state = self.fetch(reading, true);
+            self.state = if self.format.envelope {
+                self.envelop(reading, None)
+            } else {
+                self.fetch(reading, true)
+            };
             return Next::Continue;
         }
         if !self.sent_position {
@@ -317,8 +340,8 @@ impl EventStream {
             self.state = State::Between(reading);
             return Next::Send(event.whole);
         }
-        let mut own = Vec::with_capacity(self.encoding.event_len(0));
-        write_control(&mut own, event.next, Some(self.cursor), true);
+        let mut own = Vec::with_capacity(self.format.encoding.event_len(0));
+        self.format.write_control(&mut own, event.next, Some(self.cursor), true);
         self.state = State::PendingControl(reading, own.into());
         Next::Send(event.whole.slice(..event.data_len))
     }
@@ -328,25 +351,31 @@ impl EventStream {
         let place = EventPlace {
             incarnation: position.incarnation,
             from: reading.at(),
-            encoding: self.encoding as u8,
+            encoding: self.format.key(),
         };
         self.waiter.shared(place, || {
             let mut pieces = reading.recent(position.tail)?;
             let later = if position.closed {
                 0
             } else {
-                self.encoding.leave_unfinished(&mut pieces)
+                self.format.encoding.leave_unfinished(&mut pieces)
             };
             let next = Offset(position.tail.0 - later);
             let len = (next.0 - place.from.0) as usize;
             if len == 0 {
                 return None;
             }
-            let mut whole = Vec::with_capacity(self.encoding.event_len(len));
-            self.encoding.write(&mut whole, &pieces, Some(next), true);
+            let mut whole = Vec::with_capacity(self.format.encoding.event_len(len));
+            if self.format.envelope {
+                enveloped::whole(&mut whole, reading, &pieces, next, self.format, self.event_bytes)?;
+            } else {
+                let id = self.format.offset(next);
+                self.format.encoding.write(&mut whole, &pieces, Some(id), true);
+            }
             let data_len = whole.len();
             let cursor = self.cursors.now();
-            write_control(&mut whole, next, (!position.closed).then_some(cursor), true);
+            self.format
+                .write_control(&mut whole, next, (!position.closed).then_some(cursor), true);
             Some(Event {
                 whole: whole.into(),
                 data_len,
@@ -360,7 +389,7 @@ impl EventStream {
 
     /// Fetches the bytes of an event, or of JSON the next piece of one.
     fn fetch(&self, mut reading: Box<Reading>, first: bool) -> State {
-        let is_json = self.encoding == EventEncoding::Json;
+        let is_json = self.format.encoding == EventEncoding::Json;
         let fetching = Box::pin(async move {
             let pieces = async {
                 if first && is_json {
@@ -382,22 +411,26 @@ impl EventStream {
     fn fetched(&mut self, mut reading: Box<Reading>, mut pieces: Vec<Bytes>, first: bool) -> Option<Bytes> {
         let plan = *reading.plan();
         let len: usize = pieces.iter().map(Bytes::len).sum();
-        let mut out = Vec::with_capacity(self.encoding.event_len(len));
+        let mut out = Vec::with_capacity(self.format.encoding.event_len(len));
         if reading.left() > 0 {
-            self.encoding.write(&mut out, &pieces, first.then_some(plan.end), false);
+            self.format
+                .encoding
+                .write(&mut out, &pieces, first.then(|| self.format.offset(plan.end)), false);
             self.state = self.fetch(reading, false);
             return Some(out.into());
         }
         let later = if plan.closed {
             0
         } else {
-            self.encoding.leave_unfinished(&mut pieces)
+            self.format.encoding.leave_unfinished(&mut pieces)
         };
         let next = Offset(plan.end.0 - later);
         self.seen = plan.end;
         reading.stand_at(next);
         if !pieces.is_empty() {
-            self.encoding.write(&mut out, &pieces, first.then_some(next), true);
+            self.format
+                .encoding
+                .write(&mut out, &pieces, first.then(|| self.format.offset(next)), true);
         } else if self.sent_position {
             self.state = State::Between(reading);
             return None;
@@ -409,9 +442,34 @@ impl EventStream {
         Some(out.into())
     }
 
+    /// Encodes the next part of an event with envelopes.
+    fn envelop(&self, mut reading: Box<Reading>, encoder: Option<Encoder>) -> State {
+        let format = self.format;
+        State::Enveloping(Box::pin(async move {
+            let part = enveloped::part(&mut reading, encoder, format).await;
+            (reading, part)
+        }))
+    }
+
+    /// The bytes of a part, and after the last one the control event.
+    fn enveloped(&mut self, mut reading: Box<Reading>, Part { mut bytes, rest }: Part) -> Bytes {
+        if rest.is_some() {
+            self.state = self.envelop(reading, rest);
+            return bytes.into();
+        }
+        let plan = *reading.plan();
+        self.seen = plan.end;
+        reading.stand_at(plan.end);
+        self.write_position(&mut bytes, plan.end, plan.at_tail, plan.closed);
+        if !plan.closed {
+            self.state = State::Between(reading);
+        }
+        bytes.into()
+    }
+
     /// Sends a control event alone.
     fn send_position(&mut self, reading: Box<Reading>, next: Offset, up_to_date: bool, closed: bool) -> Next {
-        let mut out = Vec::with_capacity(self.encoding.event_len(0));
+        let mut out = Vec::with_capacity(self.format.encoding.event_len(0));
         self.write_position(&mut out, next, up_to_date, closed);
         if !closed {
             self.state = State::Between(reading);
@@ -424,7 +482,8 @@ impl EventStream {
         self.cursor = self.cursor.max(self.cursors.now());
         self.owes_up_to_date = up_to_date && !closed && self.is_stale();
         let up_to_date = up_to_date && !self.owes_up_to_date;
-        write_control(out, next, (!closed).then_some(self.cursor), up_to_date);
+        self.format
+            .write_control(out, next, (!closed).then_some(self.cursor), up_to_date);
     }
 }
 

@@ -1,18 +1,17 @@
 //! Parser of GET and HEAD of a stream.
 
-use http::{HeaderMap, HeaderName, Uri, header};
+use http::{HeaderMap, Uri, header};
 
 use crate::{
     http::{
         errors::{ApiError, ErrorCode},
-        headers::{condition, single},
-        query::Query,
+        headers::{LAST_EVENT_ID, condition, incarnation, single},
+        live::cursor::Cursor,
+        query::{self, Query},
     },
-    stream::{Condition, ETag, Offset, ReadPlan, ReadPosition},
+    service::Window,
+    stream::{Condition, ETag, IncarnationToken, Offset, ReadPlan, ReadPosition},
 };
-
-/// The `id` of the last event that a browser's event source received, when it reconnects.
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
 /// The kind of a live read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,14 +26,50 @@ pub(in crate::http) enum Mode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::http) struct LiveOptions {
     pub(in crate::http) mode: Mode,
-    /// The cursor of the response before.
-    pub(in crate::http) cursor: Option<u64>,
+    /// Whether an event source reconnects, with `Last-Event-ID`.
+    pub(in crate::http) reconnects: bool,
+}
+
+/// The incarnation that a request requires, in `Stream-Incarnation` and in qualified offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) struct Expected {
+    token: Option<IncarnationToken>,
+    /// The request names different tokens, so it fails for every incarnation.
+    pub(in crate::http) is_contradictory: bool,
+}
+
+impl Expected {
+    pub(super) fn of(tokens: [Option<IncarnationToken>; 4]) -> Self {
+        let mut tokens = tokens.into_iter().flatten();
+        let token = tokens.next();
+        let is_contradictory = tokens.any(|other| Some(other) != token);
+        Self {
+            token,
+            is_contradictory,
+        }
+    }
+
+    pub(in crate::http) fn token(self) -> Option<IncarnationToken> {
+        self.token
+    }
 }
 
 /// GET.
 #[derive(Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent query parameters")]
 pub(in crate::http) struct ReadRequest {
     pub(in crate::http) read_from: ReadPosition,
+    /// `?offset=snapshot`: the newest snapshot, or else the stream from `read_from`.
+    pub(in crate::http) from_snapshot: bool,
+    /// `before`, and `tail` and `since` if they apply.
+    pub(in crate::http) window: Window,
+    pub(in crate::http) incarnation: Expected,
+    /// The cursor of the previous response.
+    pub(in crate::http) cursor: Option<Cursor>,
+    /// `?envelope=true`
+    pub(in crate::http) envelope: bool,
+    /// `?offsets=qualified`
+    pub(in crate::http) qualified: bool,
     /// `?consistency=local`: this node answers from its own state.
     pub(in crate::http) local: bool,
     /// `?max_bytes=N`: about how many bytes the response may have.
@@ -43,11 +78,18 @@ pub(in crate::http) struct ReadRequest {
     pub(in crate::http) if_none_match: Option<Condition>,
     /// Whether and how the read goes on at the tail.
     pub(in crate::http) live: Option<LiveOptions>,
-    /// Whether an event source reconnects, with `Last-Event-ID`.
-    pub(in crate::http) reconnects: bool,
 }
 
 impl ReadRequest {
+    /// The token that qualifies the offsets in the body, which is `token` or none.
+    pub(in crate::http) fn qualifier(&self, token: IncarnationToken) -> Option<IncarnationToken> {
+        self.qualified.then_some(token)
+    }
+
+    pub(in crate::http) fn is_sse(&self) -> bool {
+        self.live.is_some_and(|options| options.mode == Mode::Sse)
+    }
+
     /// Whether the client has these bytes already.
     pub(in crate::http) fn has(&self, plan: &ReadPlan) -> bool {
         let condition = self.if_none_match.as_ref();
@@ -66,9 +108,11 @@ impl ReadRequest {
     }
 
     /// The tag of the response. Events, and reads from now on, have none: they do not name bytes.
-    fn tag(&self, plan: &ReadPlan) -> Option<ETag> {
-        let is_sse = self.live.is_some_and(|options| options.mode == Mode::Sse);
-        (self.read_from != ReadPosition::Now && !is_sse).then(|| plan.etag())
+    pub(in crate::http) fn tag(&self, plan: &ReadPlan) -> Option<ETag> {
+        (self.read_from != ReadPosition::Now && !self.is_sse()).then(|| ETag {
+            envelope: self.envelope,
+            ..plan.etag()
+        })
     }
 }
 
@@ -76,70 +120,112 @@ impl ReadRequest {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::http) struct HeadRequest {
     pub(in crate::http) local: bool,
+    /// `?since=TIME`, in Unix milliseconds.
+    pub(in crate::http) since_ms: Option<u64>,
+    pub(in crate::http) incarnation: Option<IncarnationToken>,
     pub(in crate::http) if_match: Option<Condition>,
     pub(in crate::http) if_none_match: Option<Condition>,
 }
 
 pub(super) fn read(uri: &Uri, headers: &HeaderMap) -> Result<ReadRequest, ApiError> {
     let query = Query::parse(uri)?;
+    let [tail, before, since, envelope] = query::parameters(uri, ["tail", "before", "since", "envelope"])?;
     let last_event = match query.live.as_deref() {
         Some("sse") => last_event_id(headers)?,
         _ => None,
     };
-    let read_from = match query.offset {
-        None if query.live.is_some() && last_event.is_none() => {
+    let from_snapshot = query.offset.as_deref() == Some("snapshot");
+    let (offset, offset_token) = match query.offset.as_deref() {
+        None if query.live.is_some() && last_event.is_none() && tail.is_none() && since.is_none() => {
             return Err(ErrorCode::MissingOffset.with_message(
-                "a live read requires the offset parameter: -1, now, or an offset returned by this server",
+                "a live read requires the offset parameter (-1, now, or an offset returned by this server), tail or \
+                 since",
             ));
         }
-        None => ReadPosition::Start,
-        Some(offset) => Offset::parse(&offset).map_err(|bad| ErrorCode::BadOffset.with_message(bad.to_string()))?,
+        None | Some("snapshot") => (ReadPosition::Start, None),
+        Some(offset) => query::offset("offset", offset)?,
     };
+    let read_from = last_event.map_or(offset, |(offset, _)| ReadPosition::At(offset));
     let mode = match query.live.as_deref() {
         None => None,
+        Some(_) if from_snapshot => {
+            return Err(ErrorCode::BadLive.with_message(
+                "live cannot be combined with offset=snapshot; read the snapshot, then continue at Stream-Next-Offset",
+            ));
+        }
         Some("long-poll") => Some(Mode::LongPoll),
         Some("sse") => Some(Mode::Sse),
         Some(_) => return Err(ErrorCode::BadLive.with_message("live must be long-poll or sse")),
     };
-    let max_bytes = query.max_bytes.as_deref().map(byte_count).transpose()?;
-    // Any other value than a cursor of this server is ignored.
-    let cursor = query.cursor.and_then(|cursor| cursor.parse().ok());
+    let max_bytes = query.max_bytes.as_deref().map(query::max_bytes).transpose()?;
+    let (before, before_token) = match before {
+        Some(_) if mode.is_some() => {
+            return Err(ErrorCode::BadQuery.with_message("before cannot be combined with live"));
+        }
+        Some(before) => end_of_read(&before, read_from)?,
+        None => (None, None),
+    };
+    // Clients repeat their parameters in every request, so these must not override a later offset.
+    let selects_start = read_from == ReadPosition::Start && !from_snapshot;
+    let tail = tail.as_deref().map(query::tail).transpose()?;
+    let since_ms = since.as_deref().map(query::since).transpose()?;
+    let event_token = last_event.and_then(|(_, token)| token);
+    let reconnects = last_event.is_some();
     Ok(ReadRequest {
-        read_from: last_event.map_or(read_from, ReadPosition::At),
+        read_from,
+        from_snapshot,
+        window: Window {
+            tail: tail.filter(|_| selects_start),
+            before,
+            since_ms: since_ms.filter(|_| selects_start),
+            max_bytes: max_bytes.filter(|_| mode != Some(Mode::Sse)),
+        },
+        incarnation: Expected::of([incarnation(headers)?, event_token, offset_token, before_token]),
+        // Any other value than a cursor of this server is ignored.
+        cursor: query.cursor.as_deref().and_then(Cursor::parse),
+        envelope: query::envelope(envelope.as_deref())?,
+        qualified: query::is_qualified(uri)?,
         local: query.local,
         max_bytes,
         if_match: condition(headers, &header::IF_MATCH)?,
         if_none_match: condition(headers, &header::IF_NONE_MATCH)?,
-        live: mode.map(|mode| LiveOptions { mode, cursor }),
-        reconnects: last_event.is_some(),
+        live: mode.map(|mode| LiveOptions { mode, reconnects }),
     })
 }
 
-/// `Last-Event-ID`: the offset after that event. An empty value says that there was none.
-fn last_event_id(headers: &HeaderMap) -> Result<Option<Offset>, ApiError> {
+/// `before`, and its token. `now` is the tail, where every read ends.
+fn end_of_read(text: &str, read_from: ReadPosition) -> Result<(Option<Offset>, Option<IncarnationToken>), ApiError> {
+    match (query::offset("before", text)?, read_from) {
+        ((ReadPosition::Start, _), _) => {
+            Err(ErrorCode::BadOffset.with_message("before must be now, or an offset returned by this server"))
+        }
+        ((ReadPosition::At(before), _), ReadPosition::At(offset)) if before < offset => {
+            Err(ErrorCode::BadQuery.with_message("before must not be less than offset"))
+        }
+        ((ReadPosition::At(before), token), _) => Ok((Some(before), token)),
+        ((ReadPosition::Now, token), _) => Ok((None, token)),
+    }
+}
+
+/// `Last-Event-ID`: the offset after that event, and its token. An empty value says that there was none.
+fn last_event_id(headers: &HeaderMap) -> Result<Option<(Offset, Option<IncarnationToken>)>, ApiError> {
     let id = single(headers, &LAST_EVENT_ID)?.filter(|id| !id.is_empty());
-    id.map(|id| match id.to_str().map(Offset::parse) {
-        Ok(Ok(ReadPosition::At(offset))) => Ok(offset),
+    id.map(|id| match id.to_str().map(Offset::parse_qualified) {
+        Ok(Ok((ReadPosition::At(offset), token))) => Ok((offset, token)),
         _ => Err(ErrorCode::BadHeader.with_message(
-            "Last-Event-ID must be the id of an event of this stream (20 digits); send it unchanged, or omit it to \
-             start at offset",
+            "Last-Event-ID must be an id from an event stream of this stream; send it unchanged, or omit it to start \
+             at offset",
         )),
     })
     .transpose()
 }
 
-/// `max_bytes`: digits, and not 0. A larger number than fits is no limit.
-fn byte_count(text: &str) -> Result<u64, ApiError> {
-    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    match is_number.then(|| text.parse().unwrap_or(u64::MAX)) {
-        Some(count @ 1..) => Ok(count),
-        _ => Err(ErrorCode::BadQuery.with_message("max_bytes must be a positive integer")),
-    }
-}
-
 pub(super) fn head(uri: &Uri, headers: &HeaderMap) -> Result<HeadRequest, ApiError> {
+    let [since] = query::parameters(uri, ["since"])?;
     Ok(HeadRequest {
-        local: Query::parse(uri)?.local,
+        local: query::is_local(uri)?,
+        since_ms: since.as_deref().map(query::since).transpose()?,
+        incarnation: incarnation(headers)?,
         if_match: condition(headers, &header::IF_MATCH)?,
         if_none_match: condition(headers, &header::IF_NONE_MATCH)?,
     })

@@ -3,14 +3,17 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::stream::is_json;
 
 fn written(encoding: EventEncoding, pieces: &[&[u8]]) -> String {
     let pieces: Vec<Bytes> = pieces.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
     let mut out = Vec::new();
-    encoding.write(&mut out, &pieces, Some(Offset(7)), true);
+    encoding.write(&mut out, &pieces, Some(NEXT), true);
     let event = String::from_utf8(out).expect("events are UTF-8");
     event.strip_prefix(ID).expect("an id").to_owned()
 }
+
+const NEXT: PrintedOffset = PrintedOffset(Offset(7), None);
 
 /// The first line of an event whose next offset is 7.
 const ID: &str = "id: 00000000000000000007\n";
@@ -56,8 +59,13 @@ fn the_content_type_decides_the_encoding() {
         ("é/è", EventEncoding::Base64),
     ];
     for (content_type, encoding) in table {
-        assert_eq!(EventEncoding::of(content_type), encoding, "{content_type}");
+        let found = EventEncoding::for_type(content_type, is_json(content_type));
+        assert_eq!(found, encoding, "{content_type}");
     }
+    assert_eq!(
+        EventEncoding::for_type("application/ld+json", true),
+        EventEncoding::Json
+    );
 }
 
 #[test]
@@ -91,7 +99,7 @@ fn json_is_one_array_however_it_is_cut() {
         "event: data\ndata:[1,{\"a\":2}]\n\n"
     );
     let mut out = Vec::new();
-    EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"1\n{\"a")], Some(Offset(7)), false);
+    EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"1\n{\"a")], Some(NEXT), false);
     EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"\":2}\n")], None, true);
     assert_eq!(out, format!("{ID}event: data\ndata:[1,{{\"a\":2}}]\n\n").as_bytes());
 }
@@ -121,28 +129,6 @@ fn everything_else_is_base64() {
     assert_eq!(
         written(EventEncoding::Base64, &[&[0xff, 0xfe, 0xfd]]),
         "event: data\ndata://79\n\n"
-    );
-}
-
-#[test]
-fn a_closed_stream_has_no_cursor() {
-    let control = |up_to_date, closed: bool| {
-        let mut out = Vec::new();
-        write_control(&mut out, Offset(7), (!closed).then_some(9), up_to_date);
-        String::from_utf8(out).unwrap()
-    };
-    let next = "\"streamNextOffset\":\"00000000000000000007\"";
-    assert_eq!(
-        control(true, true),
-        format!("{ID}event: control\ndata:{{{next},\"streamClosed\":true}}\n\n")
-    );
-    assert_eq!(
-        control(true, false),
-        format!("{ID}event: control\ndata:{{{next},\"streamCursor\":\"9\",\"upToDate\":true}}\n\n")
-    );
-    assert_eq!(
-        control(false, false),
-        format!("{ID}event: control\ndata:{{{next},\"streamCursor\":\"9\"}}\n\n")
     );
 }
 

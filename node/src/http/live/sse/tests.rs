@@ -97,9 +97,11 @@ fn an_event_at_the_tail_is_encoded_once_for_all_readers() {
             ("application/json", "/v1/stream/json", "{\"some\":\"json\"}"),
             ("application/octet-stream", "/v1/stream/octets", "some bytes"),
         ];
-        for (content_type, path, body) in kinds {
+        let kinds = kinds.map(|(content_type, path, body)| (content_type, path, body, ""));
+        let enveloped = ("application/json", "/v1/stream/enveloped", "[1,2]", "&envelope=true");
+        for (content_type, path, body, query) in kinds.into_iter().chain([enveloped]) {
             server.call(Method::PUT, content_type, path, "").await;
-            let target = format!("{path}?offset=now&live=sse");
+            let target = format!("{path}?offset=now&live=sse{query}");
             let mut readers = Vec::new();
             for _ in 0..5 {
                 readers.push(server.reader(&target).await);

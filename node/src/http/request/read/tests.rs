@@ -1,6 +1,8 @@
 //! Tables of queries and what they mean.
 
 use http::HeaderValue;
+use net::rng::RngSource;
+use rand::RngExt as _;
 
 use super::*;
 
@@ -75,7 +77,7 @@ fn an_event_source_resumes_after_its_last_event() {
         let mut headers = HeaderMap::new();
         headers.insert(LAST_EVENT_ID, HeaderValue::from_bytes(id.as_bytes()).unwrap());
         let found = read(&uri, &headers)
-            .map(|read| (read.read_from, read.reconnects))
+            .map(|read| (read.read_from, read.live.is_some_and(|live| live.reconnects)))
             .map_err(|error| error.code);
         assert_eq!(found, expected, "{query} {id}");
     }
@@ -112,11 +114,133 @@ fn an_invalid_cursor_is_ignored() {
         ("", None),
     ] {
         let uri: Uri = format!("/v1/stream/s?offset=-1&live=sse{given}").parse().unwrap();
-        let mode = Mode::Sse;
-        assert_eq!(
-            read(&uri, &HeaderMap::new()).unwrap().live,
-            Some(LiveOptions { mode, cursor }),
-            "{given}"
-        );
+        let found = read(&uri, &HeaderMap::new()).unwrap().cursor;
+        assert_eq!(found.map(|cursor| cursor.interval), cursor, "{given}");
     }
+}
+
+fn parse(query: &str, headers: &[(&'static str, &[u8])]) -> Result<ReadRequest, ApiError> {
+    let uri: Uri = format!("/v1/stream/s?{query}").parse().expect("a URI");
+    let mut map = HeaderMap::new();
+    for (name, value) in headers {
+        map.append(*name, HeaderValue::from_bytes(value).expect("a header value"));
+    }
+    read(&uri, &map)
+}
+
+#[test]
+fn tail_and_since_apply_only_at_the_start() {
+    let table = [
+        ("", true),
+        ("&offset=-1", true),
+        ("&live=sse", true),
+        ("&live=long-poll&offset=-1", true),
+        ("&offset=0", false),
+        ("&offset=now", false),
+        ("&offset=snapshot", false),
+    ];
+    let both = "tail=5&since=1970-01-01T01:00:02+01:00";
+    for (query, applies) in table {
+        let window = parse(&format!("{both}{query}"), &[]).expect(query).window;
+        let expected = if applies { (Some(5), Some(2000)) } else { (None, None) };
+        assert_eq!((window.tail, window.since_ms), expected, "{query}");
+    }
+    let resumed = parse(&format!("{both}&live=sse"), &[("last-event-id", b"7")]).expect("a request");
+    assert_eq!((resumed.window.tail, resumed.window.since_ms), (None, None));
+}
+
+#[test]
+fn an_invalid_parameter_is_named_in_the_error() {
+    let table = [
+        ("tail=0", "bad_query", "tail"),
+        ("tail=100001", "bad_query", "tail"),
+        ("tail=99999999999999999999999", "bad_query", "tail"),
+        ("tail=-1", "bad_query", "tail"),
+        ("tail=+1", "bad_query", "tail"),
+        ("tail", "bad_query", "tail"),
+        ("tail=1&tail=1", "bad_query", "tail"),
+        ("tail=x&offset=5", "bad_query", "tail"),
+        ("since=yesterday", "bad_query", "since"),
+        ("since=2026-12-01", "bad_query", "since"),
+        ("envelope=1", "bad_query", "envelope"),
+        ("offsets=long", "bad_query", "offsets"),
+        ("before=x", "bad_offset", "before"),
+        ("before=-1", "bad_offset", "before"),
+        ("before=5~1", "bad_offset", "before"),
+        ("before=5&offset=6", "bad_query", "before"),
+        ("before=5&offset=-1&live=sse", "bad_query", "before"),
+        ("before=now&tail=1&live=long-poll", "bad_query", "before"),
+        ("offset=now~7310482659104417", "bad_offset", "offset"),
+        ("offset=snapshot&live=sse", "bad_live", "offset=snapshot"),
+    ];
+    for (query, code, name) in table {
+        let error = parse(query, &[]).expect_err(query);
+        let body: serde_json::Value = serde_json::from_slice(&error.body()).expect("JSON");
+        let message = body["error"]["message"].as_str().expect("a message");
+        assert!(error.code == code && message.contains(name), "{query}: {body}");
+    }
+    for query in ["tail=100000", "before=5&offset=5", "before=now", "envelope=false"] {
+        parse(query, &[]).expect(query);
+    }
+}
+
+#[test]
+fn all_tokens_of_a_request_must_agree() {
+    let (one, other) = ("7310482659104417", "7310482659104418");
+    for (token, is_contradictory) in [(one, false), (other, true)] {
+        let id = format!("9~{token}");
+        let requests = [
+            parse(&format!("offset=5~{one}"), &[("stream-incarnation", token.as_bytes())]),
+            parse(&format!("offset=5~{one}&before=9~{token}"), &[]),
+            parse(&format!("offset=5~{one}&live=sse"), &[("last-event-id", id.as_bytes())]),
+        ];
+        for request in requests {
+            let expected = request.expect("a request").incarnation;
+            assert!(expected.token().is_some());
+            assert_eq!(expected.is_contradictory, is_contradictory);
+        }
+    }
+    let invalid = parse("", &[("stream-incarnation", b"5")]);
+    assert_eq!(invalid.expect_err("an error").code, "bad_header");
+}
+
+#[test]
+fn a_mutated_event_id_is_rejected_or_means_what_it_says() {
+    let mut rng = RngSource::from_seed(1).stream("event ids");
+    let alphabet = b"00112233445566778899~~+-_ n\t\xc3\xff";
+    let (mut accepted, mut rejected) = (0, 0);
+    for _ in 0..10_000 {
+        let offset = Offset(rng.random::<u64>() >> rng.random_range(0..64));
+        let mut id = format!("{offset}~{}", rng.random_range(1_u64 << 52..1 << 53)).into_bytes();
+        for _ in 0..rng.random_range(0..3) {
+            let start = rng.random_range(0..=id.len());
+            let end = id.len().min(start + [0, 1, 1, 17][rng.random_range(0..4)]);
+            let inserted = (0..rng.random_range(0..2)).map(|_| alphabet[rng.random_range(0..alphabet.len())]);
+            id.splice(start..end, inserted);
+        }
+        let text = String::from_utf8_lossy(&id);
+        match parse("offset=now&live=sse", &[("last-event-id", &id)]) {
+            Ok(request) => {
+                let (digits, token) = text
+                    .split_once('~')
+                    .map_or((&*text, None), |(digits, token)| (digits, Some(token)));
+                assert!(digits.bytes().all(|byte| byte.is_ascii_digit()), "{text}");
+                let offset = Offset(digits.parse().unwrap_or(u64::MAX));
+                assert_eq!(request.read_from, ReadPosition::At(offset), "{text}");
+                assert_eq!(
+                    request.incarnation.token().map(|token| token.to_string()).as_deref(),
+                    token
+                );
+                accepted += 1;
+            }
+            Err(error) => {
+                assert_eq!(error.code, "bad_header", "{text}");
+                rejected += 1;
+            }
+        }
+    }
+    assert!(
+        accepted > 1000 && rejected > 1000,
+        "{accepted} accepted, {rejected} rejected"
+    );
 }

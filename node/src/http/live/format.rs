@@ -1,0 +1,106 @@
+//! The options that determine the bytes of an event stream, and its control events.
+
+use super::{
+    cursor::{Cursor, StreamIdentity},
+    event::EventEncoding,
+};
+use crate::{
+    http::offsets::PrintedOffset,
+    stream::{IncarnationToken, Offset},
+};
+
+/// Readers of one incarnation get the same events if these are equal.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::http) struct EventFormat {
+    pub(in crate::http) encoding: EventEncoding,
+    /// `envelope=true`
+    pub(in crate::http) envelope: bool,
+    /// Set with `offsets=qualified`.
+    pub(in crate::http) qualifier: Option<IncarnationToken>,
+    /// Set with `http.identity_in_cursors`.
+    pub(in crate::http) identity: Option<StreamIdentity>,
+}
+
+impl EventFormat {
+    /// The key of this format among the shared events of an incarnation.
+    pub(super) fn key(&self) -> u8 {
+        let flags = [self.envelope, self.qualifier.is_some(), self.identity.is_some()];
+        let key = self.encoding as u8;
+        flags.into_iter().fold(key, |key, flag| key << 1 | u8::from(flag))
+    }
+
+    pub(super) fn offset(&self, offset: Offset) -> PrintedOffset {
+        PrintedOffset(offset, self.qualifier)
+    }
+
+    /// Writes a control event: the position of the reader. The end of a closed stream has no cursor, because nothing follows.
+    ///
+    /// The block after it has no data, so an event source dispatches no event, but returns its id in `Last-Event-ID`.
+    pub(super) fn write_control(&self, out: &mut Vec<u8>, next: Offset, interval: Option<u64>, up_to_date: bool) {
+        let cursor = interval.map(|interval| Cursor::new(interval, self.identity, next));
+        let state = match (cursor, up_to_date) {
+            (None, _) => "\"streamClosed\":true".to_owned(),
+            (Some(cursor), true) => format!("\"streamCursor\":\"{cursor}\",\"upToDate\":true"),
+            (Some(cursor), false) => format!("\"streamCursor\":\"{cursor}\""),
+        };
+        let id = self.offset(next);
+        let text = format!("id: {id}\nevent: control\ndata:{{\"streamNextOffset\":\"{id}\",{state}}}\n\n");
+        out.extend_from_slice(text.as_bytes());
+        if let Some(identity) = self.identity {
+            let id = PrintedOffset(next, Some(identity.token));
+            out.extend_from_slice(format!("id: {id}\n\n").as_bytes());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stream::StreamName;
+
+    const PLAIN: EventFormat = EventFormat {
+        encoding: EventEncoding::Json,
+        envelope: false,
+        qualifier: None,
+        identity: None,
+    };
+
+    const NEXT: &str = "00000000000000000007";
+
+    fn control(format: EventFormat, interval: Option<u64>, up_to_date: bool) -> String {
+        let mut out = Vec::new();
+        format.write_control(&mut out, Offset(7), interval, up_to_date);
+        String::from_utf8(out).expect("events are UTF-8")
+    }
+
+    fn event(id: &str, state: &str) -> String {
+        format!("id: {id}\nevent: control\ndata:{{\"streamNextOffset\":\"{id}\",{state}}}\n\n")
+    }
+
+    #[test]
+    fn a_closed_stream_has_no_cursor() {
+        assert_eq!(control(PLAIN, None, true), event(NEXT, r#""streamClosed":true"#));
+        assert_eq!(
+            control(PLAIN, Some(9), true),
+            event(NEXT, r#""streamCursor":"9","upToDate":true"#)
+        );
+        assert_eq!(control(PLAIN, Some(9), false), event(NEXT, r#""streamCursor":"9""#));
+    }
+
+    #[test]
+    fn the_token_is_in_the_cursor_in_an_extra_block_and_in_qualified_offsets() {
+        let token = "7310482659104417".parse().expect("a token");
+        let qualified = format!("{NEXT}~{token}");
+        let identity = Some(StreamIdentity::new(&StreamName::from_parts("chat", "a"), token));
+        let cursor = Cursor::new(9, identity, Offset(7));
+        assert_eq!(
+            control(EventFormat { identity, ..PLAIN }, Some(9), false),
+            event(NEXT, &format!(r#""streamCursor":"{cursor}""#)) + &format!("id: {qualified}\n\n")
+        );
+        let qualifier = Some(token);
+        assert_eq!(
+            control(EventFormat { qualifier, ..PLAIN }, None, true),
+            event(&qualified, r#""streamClosed":true"#)
+        );
+    }
+}

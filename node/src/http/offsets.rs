@@ -1,0 +1,82 @@
+//! Qualified offsets: with `offsets=qualified`, every offset in a response is `OFFSET~TOKEN`.
+//!
+//! Handlers return plain offsets and `Stream-Incarnation`, which [`qualify`] combines. Only bodies that contain offsets need
+//! [`PrintedOffset`].
+
+use std::fmt;
+
+use http::{HeaderName, HeaderValue};
+use serde_json::Value;
+
+use super::{
+    headers::{
+        STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, value,
+    },
+    response::HttpResult,
+};
+use crate::stream::{IncarnationToken, Offset};
+
+/// The response headers that hold an offset.
+const HEADERS: [HeaderName; 4] = [
+    STREAM_NEXT_OFFSET,
+    STREAM_OFFSET,
+    STREAM_EARLIEST_OFFSET,
+    STREAM_SNAPSHOT_OFFSET,
+];
+
+/// The `Stream-Snapshot-Offset` of a bootstrap response without a snapshot.
+const NO_SNAPSHOT: &str = "none";
+
+/// The fields of errors that hold an offset.
+const FIELDS: [&str; 2] = ["tail", "earliest"];
+
+/// An offset as a response shows it: qualified if there is a token.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PrintedOffset(pub(super) Offset, pub(super) Option<IncarnationToken>);
+
+impl fmt::Display for PrintedOffset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self(offset, Some(token)) => write!(f, "{offset}~{token}"),
+            Self(offset, None) => offset.fmt(f),
+        }
+    }
+}
+
+/// Qualifies the offsets in the headers of a response, and in the fields of an error, with its `Stream-Incarnation`.
+pub(super) fn qualify(result: &mut HttpResult) {
+    match result {
+        Ok(response) => qualify_headers(response.headers_mut().iter_mut()),
+        Err(error) => {
+            let token = error.headers.iter().find(|(name, _)| name == STREAM_INCARNATION);
+            let Some(token) = token.map(|(_, token)| text(token).to_owned()) else {
+                return;
+            };
+            for name in FIELDS {
+                if let Some(Value::String(offset)) = error.field_mut(name) {
+                    *offset = format!("{offset}~{token}");
+                }
+            }
+            qualify_headers(error.headers.iter_mut().map(|(name, value)| (&*name, value)));
+        }
+    }
+}
+
+fn qualify_headers<'a>(headers: impl Iterator<Item = (&'a HeaderName, &'a mut HeaderValue)>) {
+    let (mut token, mut offsets) = (None, Vec::new());
+    for (name, value) in headers {
+        if name == STREAM_INCARNATION {
+            token = Some(value);
+        } else if HEADERS.contains(name) && value != NO_SNAPSHOT {
+            offsets.push(value);
+        }
+    }
+    let Some(token) = token else { return };
+    for offset in offsets {
+        *offset = value(format!("{}~{}", text(offset), text(token)));
+    }
+}
+
+fn text(value: &HeaderValue) -> &str {
+    value.to_str().unwrap_or_default()
+}

@@ -1,0 +1,382 @@
+//! Incarnation tokens in reads: the header, bound cursors, event ids and qualified offsets; and the headers of pages.
+
+use bytes::Bytes;
+use http::Response;
+use node::config::Config;
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::{end, three},
+    live::{Event, Events},
+    server::{Server, TEXT, code, header, with_config, with_server, within},
+};
+
+const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
+
+fn offset(at: u64) -> String {
+    format!("{at:020}")
+}
+
+fn of(response: &Response<Bytes>, name: &str) -> String {
+    header(response.headers(), name).to_owned()
+}
+
+async fn get(server: &Server, path: &str) -> Response<Bytes> {
+    server.call("GET", path, &[], b"").await
+}
+
+/// Creates the text stream `s`, or recreates it, and returns its token.
+async fn recreate(server: &Server, body: &str) -> String {
+    server.call("DELETE", "s", &[], b"").await;
+    let created = server.call("PUT", "s", &TEXT, body.as_bytes()).await;
+    assert_eq!(created.status(), 201);
+    of(&created, "stream-incarnation")
+}
+
+#[track_caller]
+fn assert_mismatch(response: &Response<Bytes>, current: &str) {
+    assert_eq!(response.status(), 412, "{:?}", response.body());
+    assert_eq!(code(response), "incarnation_mismatch");
+    assert_eq!(of(response, "stream-incarnation"), current);
+    assert_eq!(of(response, "cache-control"), "no-store");
+}
+
+#[test]
+fn every_kind_of_read_returns_the_token_and_its_range() {
+    with_server(async |server: &Server| {
+        let token = recreate(server, "0123456789").await;
+        assert_eq!(token.len(), 16);
+        server.call("POST", "s", &[("stream-closed", "true")], b"").await;
+        let tag = of(&get(server, "s?offset=4").await, "etag");
+        let table = [
+            ("s?offset=4", None, 200, 4),
+            ("s?offset=4", Some(("if-none-match", tag.as_str())), 304, 4),
+            ("s?offset=now", None, 200, 10),
+            ("s?offset=4&live=long-poll", None, 200, 4),
+            ("s?offset=10&live=long-poll", None, 204, 10),
+            ("s?offset=4&live=sse", None, 200, 4),
+            ("s?live=sse", Some(("last-event-id", "10")), 204, 10),
+        ];
+        for (path, extra, status, start) in table {
+            let response = server.call("GET", path, extra.as_slice(), b"").await;
+            assert_eq!(response.status(), status, "{path}");
+            let found =
+                ["stream-incarnation", "stream-offset", "stream-earliest-offset"].map(|name| of(&response, name));
+            assert_eq!(found, [token.clone(), offset(start), offset(0)], "{path}");
+        }
+        let head = server.call("HEAD", "s", &[], b"").await;
+        assert_eq!(of(&head, "stream-incarnation"), token);
+        assert_eq!(of(&head, "stream-earliest-offset"), offset(0));
+        for (path, status) in [("s?offset=11", 400), ("s?envelope=true", 400), ("s", 412)] {
+            let error = server.call("GET", path, &[("if-match", "\"0:0:0\"")], b"").await;
+            assert_eq!(
+                (error.status().as_u16(), of(&error, "stream-incarnation")),
+                (status, token.clone())
+            );
+        }
+    });
+}
+
+#[test]
+fn the_header_is_checked_after_existence_and_before_offsets_and_tags() {
+    with_server(async |server: &Server| {
+        let old = recreate(server, "old").await;
+        let new = recreate(server, "the new one").await;
+        assert_ne!(old, new);
+        for path in [
+            "s",
+            "s?offset=3",
+            "s?offset=99",
+            "s?tail=1",
+            "s?offset=3&live=long-poll",
+            "s?offset=3&live=sse",
+        ] {
+            let headers = [("stream-incarnation", old.as_str()), ("if-match", "\"0:0:0\"")];
+            assert_mismatch(&server.call("GET", path, &headers, b"").await, &new);
+        }
+        for (token, status) in [(old.as_str(), 412), (new.as_str(), 200), ("17", 400)] {
+            for method in ["GET", "HEAD"] {
+                let response = server.call(method, "s", &[("stream-incarnation", token)], b"").await;
+                assert_eq!(response.status(), status, "{method} {token}");
+            }
+        }
+        for (in_header, in_offset) in [(&old, &new), (&new, &old)] {
+            for at in [3, 99] {
+                let headers = [("stream-incarnation", in_header.as_str())];
+                let path = format!("s?offset={}~{in_offset}", offset(at));
+                assert_mismatch(&server.call("GET", &path, &headers, b"").await, &new);
+            }
+        }
+        server.call("DELETE", "s", &[], b"").await;
+        let missing = server.call("GET", "s", &[("stream-incarnation", &old)], b"").await;
+        assert_eq!(code(&missing), "stream_not_found");
+    });
+}
+
+#[test]
+fn a_returned_cursor_detects_a_recreated_stream() {
+    with_server(async |server: &Server| {
+        recreate(server, "old").await;
+        let mut events = Events::open(server, "s?offset=-1&live=sse").await;
+        let (_, control) = events.data_and_control().await;
+        let cursors = [
+            of(&get(server, "s").await, "stream-cursor"),
+            of(&get(server, "s?offset=-1&live=long-poll").await, "stream-cursor"),
+            control["streamCursor"].as_str().expect("text").to_owned(),
+        ];
+        for cursor in &cursors {
+            assert_eq!(get(server, &format!("s?offset=3&cursor={cursor}")).await.status(), 200);
+        }
+        let new = recreate(server, "the new one").await;
+        server.call("PUT", "other", &TEXT, b"another stream").await;
+        for cursor in &cursors {
+            for live in ["", "&live=long-poll", "&live=sse"] {
+                assert_mismatch(&get(server, &format!("s?offset=3&cursor={cursor}{live}")).await, &new);
+            }
+            // An application may keep the cursor when it starts over, or use it for another stream.
+            for path in ["s?offset=-1", "s?offset=4", "s?offset=now", "other?offset=3"] {
+                assert_eq!(
+                    get(server, &format!("{path}&cursor={cursor}")).await.status(),
+                    200,
+                    "{path}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_reader_at_offset_0_continues_in_the_next_incarnation() {
+    with_server(async |server: &Server| {
+        recreate(server, "").await;
+        let cursor = of(&get(server, "s").await, "stream-cursor");
+        assert!(cursor.len() > 22, "{cursor}");
+        recreate(server, "new").await;
+        assert_eq!(get(server, &format!("s?offset=0&cursor={cursor}")).await.body(), "new");
+    });
+}
+
+#[test]
+fn catch_up_cursors_are_equal_on_all_nodes_and_independent_of_time() {
+    within(async {
+        let servers = three(|_| {}).await;
+        // A qualified write waits until the nodes have agreed on the log format.
+        let created = servers[0]
+            .call("PUT", "s?offsets=qualified", &TEXT, b"0123456789")
+            .await;
+        let token = of(&created, "stream-incarnation");
+        let mut cursors = Vec::new();
+        for server in &servers {
+            let first = of(&get(server, "s?max_bytes=4").await, "stream-cursor");
+            let second = of(
+                &get(server, &format!("s?offset=4&cursor={first}")).await,
+                "stream-cursor",
+            );
+            let kept = of(&get(server, "s?offset=4&cursor=77").await, "stream-cursor");
+            cursors.push([first, second, kept]);
+        }
+        assert!(cursors.iter().all(|found| *found == cursors[0]), "{cursors:?}");
+        for (cursor, interval) in cursors[0].iter().zip(["1", "1", "77"]) {
+            assert_eq!(&cursor[..cursor.len() - 22], interval);
+            assert!(cursor.ends_with(&token), "{cursor}");
+        }
+        end(servers).await;
+    });
+}
+
+#[test]
+fn an_event_source_detects_a_recreated_stream() {
+    with_server(async |server: &Server| {
+        let old = recreate(server, "old").await;
+        let mut events = Events::open(server, "s?offset=-1&live=sse").await;
+        events.data_and_control().await;
+        // This event is a shared one.
+        server.append("s", b"er").await;
+        events.data_and_control().await;
+        let id = events.last_event_id.clone();
+        assert_eq!(id, format!("{}~{old}", offset(5)));
+        server
+            .call("POST", "s", &[TEXT[0], ("stream-closed", "true")], b"!")
+            .await;
+        let headers = [("last-event-id", id.as_str())];
+        let resumed = server.call("GET", "s?tail=9&live=sse", &headers, b"").await;
+        let text = String::from_utf8_lossy(resumed.body());
+        assert!(text.contains("event: data\ndata:!\n\n"), "{text}");
+        assert!(text.ends_with(&format!("}}\n\nid: {}~{old}\n\n", offset(6))), "{text}");
+        let new = recreate(server, "the new one").await;
+        assert_mismatch(&server.call("GET", "s?offset=-1&live=sse", &headers, b"").await, &new);
+    });
+}
+
+#[test]
+fn cursors_and_events_have_no_token_if_disabled_or_before_the_upgrade() {
+    type Change = fn(&mut Config);
+    let table: [(Change, u16); 2] = [
+        (|config| config.http.identity_in_cursors = false, 204),
+        (|config| config.raft.log_format = 5, 503),
+    ];
+    for (change, qualified_status) in table {
+        with_config(change, async |server: &Server| {
+            let token = recreate(server, "text").await;
+            let catch_up = get(server, "s").await;
+            assert_eq!(of(&catch_up, "stream-incarnation"), token);
+            assert_eq!(of(&catch_up, "stream-cursor"), "");
+            let polled = get(server, "s?offset=-1&live=long-poll").await;
+            of(&polled, "stream-cursor").parse::<u64>().expect("a plain cursor");
+            let mut events = Events::open(server, "s?offset=-1&live=sse").await;
+            let (_, control) = events.data_and_control().await;
+            let cursor = control["streamCursor"].as_str().expect("text");
+            cursor.parse::<u64>().expect("a plain cursor");
+            assert_eq!(events.last_event_id, offset(4));
+            let appended = server.call("POST", "s?offsets=qualified", &TEXT, b"+").await;
+            assert_eq!(appended.status(), qualified_status);
+            let expected = if qualified_status == 204 { "text+" } else { "text" };
+            assert_eq!(server.read("s").await, expected);
+        });
+    }
+}
+
+#[test]
+fn qualified_offsets_are_returned_everywhere_and_accepted_back() {
+    with_server(async |server: &Server| {
+        let created = server.call("PUT", "chat/s?offsets=qualified", &JSON, b"[1,2]").await;
+        let token = of(&created, "stream-incarnation");
+        let qualified = |at| format!("{}~{token}", offset(at));
+        assert_eq!(of(&created, "stream-next-offset"), qualified(4));
+        let invalid = server.call("POST", "chat/s?offsets=yes", &JSON, b"0").await;
+        assert_eq!(code(&invalid), "bad_query");
+        let appended = server.call("POST", "chat/s?offsets=qualified", &JSON, b"3").await;
+        assert_eq!(of(&appended, "stream-next-offset"), qualified(6));
+        let bootstrap = server
+            .call_at("GET", "/chat/s/bootstrap?offsets=qualified", &[], b"")
+            .await;
+        assert_eq!(of(&bootstrap, "stream-next-offset"), qualified(6));
+        assert!(!of(&bootstrap, "stream-snapshot-offset").contains('~'));
+
+        let range = format!("chat/s?offset={}&before={}", qualified(2), qualified(4));
+        let page = get(server, &format!("{range}&offsets=qualified&envelope=true")).await;
+        let found = ["stream-earliest-offset", "stream-offset", "stream-next-offset"].map(|name| of(&page, name));
+        assert_eq!(found, [0, 2, 4].map(qualified));
+        let messages: Value = serde_json::from_slice(page.body()).expect("JSON");
+        assert_eq!(
+            [&messages[0]["offset"], &messages[0]["next"]],
+            [&qualified(2), &qualified(4)]
+        );
+
+        let beyond = get(server, "chat/s?offset=99&offsets=qualified").await;
+        let error: Value = serde_json::from_slice(beyond.body()).expect("JSON");
+        assert_eq!(of(&beyond, "stream-next-offset"), qualified(6));
+        assert_eq!(error["error"]["tail"], qualified(6));
+
+        let mut events = Events::open(server, "chat/s?offset=4&live=sse&offsets=qualified").await;
+        assert_eq!(events.data_and_control().await.1["streamNextOffset"], qualified(6));
+
+        server
+            .call("PUT", "chat/fork", &[("stream-forked-from", "/v1/stream/chat/s")], b"")
+            .await;
+        let in_fork = get(server, &format!("chat/fork?offset={}", qualified(2))).await;
+        assert_eq!(code(&in_fork), "incarnation_mismatch");
+        server.call("DELETE", "chat/fork", &[], b"").await;
+        let new = recreate(server, "the new one").await;
+        for path in [
+            format!("s?offset={}", qualified(2)),
+            format!("s?before={}", qualified(2)),
+        ] {
+            assert_mismatch(&get(server, &path).await, &new);
+        }
+    });
+}
+
+#[test]
+fn readers_with_different_options_do_not_share_events() {
+    with_server(async |server: &Server| {
+        let token = of(&server.call("PUT", "s", &JSON, b"").await, "stream-incarnation");
+        let mut readers = Vec::new();
+        for (envelope, offsets) in [false, true]
+            .into_iter()
+            .flat_map(|on| [(on, ""), (on, "&offsets=qualified")])
+        {
+            let path = format!("s?offset=now&live=sse&envelope={envelope}{offsets}");
+            let mut events = Events::open(server, &path).await;
+            events.control().await;
+            let suffix = if offsets.is_empty() {
+                String::new()
+            } else {
+                format!("~{token}")
+            };
+            readers.push((events, envelope, suffix));
+        }
+        server.call("POST", "s", &JSON, b"7").await;
+        for (mut events, envelope, suffix) in readers {
+            let (data, control) = events.data_and_control().await;
+            let [start, next] = [0, 2].map(|at| offset(at) + &suffix);
+            assert_eq!(control["streamNextOffset"], next);
+            let data: Value = serde_json::from_str(&data).expect("JSON");
+            let time = data[0]["time"].as_str();
+            assert_eq!(time.is_some(), envelope);
+            let enveloped = json!([{"offset": start, "next": next, "time": time, "value": 7}]);
+            assert_eq!(data, if envelope { enveloped } else { json!([7]) });
+        }
+    });
+}
+
+#[test]
+fn events_with_envelopes_equal_the_catch_up_read() {
+    let change = |config: &mut Config| config.cache.read_piece = 4096;
+    with_config(change, async |server: &Server| {
+        // The envelopes of an event take several parts, and one message is longer than an event.
+        let many = format!("[{}]", vec!["1"; 3000].join(","));
+        let long = format!("\"{}\"", "x".repeat(100_000));
+        server.call("PUT", "s", &JSON, many.as_bytes()).await;
+        server.call("POST", "s", &JSON, long.as_bytes()).await;
+        let mut events = Events::open(server, "s?tail=2500&live=sse&envelope=true").await;
+        let mut messages = Vec::new();
+        // The first append is short enough to be shared, but its envelopes are not.
+        let live = [format!("[{}]", vec!["2"; 1000].join(",")), "3".to_owned()];
+        let mut live = live.iter();
+        loop {
+            let (data, control) = events.data_and_control().await;
+            messages.extend(serde_json::from_str::<Vec<Value>>(&data).expect("an array"));
+            assert_eq!(messages.last().expect("a message")["next"], control["streamNextOffset"]);
+            if control["streamClosed"] == true {
+                break;
+            }
+            if control["upToDate"] == true {
+                let closing = [JSON[0], ("stream-closed", "true")];
+                match live.next() {
+                    Some(body) => server.call("POST", "s", &JSON, body.as_bytes()).await,
+                    None => server.call("POST", "s", &closing, b"4").await,
+                };
+            }
+        }
+        assert_eq!(events.next().await, Event::End);
+        let all: Vec<Value> = serde_json::from_slice(get(server, "s?envelope=true").await.body()).expect("an array");
+        assert_eq!(messages.len(), 3502);
+        assert!(all.ends_with(&messages));
+    });
+}
+
+#[test]
+fn only_a_read_with_a_fixed_start_is_cached() {
+    with_server(async |server: &Server| {
+        server.call("PUT", "s", &JSON, b"[1,2,3]").await;
+        let (minute, revalidate) = ("public, max-age=60, stale-while-revalidate=300", "public, no-cache");
+        let table = [
+            ("tail=1", revalidate),
+            ("tail=1&live=long-poll", revalidate),
+            ("tail=1&before=now", revalidate),
+            ("tail=1&before=4", minute),
+            ("tail=1&offset=2&live=long-poll", minute),
+            ("before=4", minute),
+            ("before=6", revalidate),
+            ("since=2000-01-01T00:00:00Z&before=4", revalidate),
+            ("since=2000-01-01T00:00:00Z&offset=2&before=4", minute),
+            ("offset=snapshot", "no-store"),
+        ];
+        for (query, caching) in table {
+            let response = get(server, &format!("s?{query}")).await;
+            assert_eq!(of(&response, "cache-control"), caching, "{query}");
+            assert_eq!(of(&response, "stream-up-to-date"), "true", "{query}");
+        }
+    });
+}
