@@ -17,7 +17,7 @@ use http_body::Body;
 use http_body_util::BodyExt as _;
 use net::rt;
 
-use super::response_body::ResponseBody;
+use super::{headers::STREAM_MODE, response_body::ResponseBody};
 use crate::{service::Broken, stream::is_json};
 
 /// Shorter responses are not compressed: they fit in one packet anyhow.
@@ -29,14 +29,14 @@ const STEP_BYTES: usize = 64 * 1024;
 /// Compresses the response to a GET if it is long JSON and the client `accepts` it.
 pub(super) fn compress(accepts: bool, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
     let status = response.status();
-    let json = (response.headers().get(header::CONTENT_TYPE)).is_some_and(|value| value.to_str().is_ok_and(is_json));
+    let json = (response.headers().get(header::CONTENT_TYPE)).is_some_and(|value| value.to_str().is_ok_and(is_json))
+        || response.headers().contains_key(STREAM_MODE);
     if !(status == StatusCode::NOT_MODIFIED || status == StatusCode::OK && json) {
         return response;
     }
     let headers = response.headers_mut();
     headers.append(header::VARY, HeaderValue::from_static("accept-encoding"));
-    let exact = response.body().size_hint().exact();
-    if !json || exact.is_none_or(|bytes| bytes < COMPRESS_FROM_BYTES) || !accepts {
+    if !json || response.body().size_hint().lower() < COMPRESS_FROM_BYTES || !accepts {
         return response;
     }
     let headers = response.headers_mut();

@@ -15,10 +15,10 @@ use super::{
     body::Reservation,
     errors::{ApiError, ErrorCode},
 };
-use crate::config;
+use crate::{config, service::read::MESSAGE_END};
 
 /// Ends every stored message.
-pub(super) const END: u8 = b'\n';
+pub(super) const END: u8 = MESSAGE_END;
 
 /// Longer bodies are parsed on a thread for blocking work.
 const BLOCKING_FROM_BYTES: usize = 256 * 1024;

@@ -15,8 +15,11 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use http_body::{Body, Frame, SizeHint};
 
-use super::json;
-use crate::service::{Broken, read::Reading};
+use super::{envelope::Encoder, json};
+use crate::{
+    service::{Broken, read::Reading},
+    stream::IncarnationToken,
+};
 
 /// What is sent after the head of a response.
 pub(crate) enum ResponseBody {
@@ -25,8 +28,10 @@ pub(crate) enum ResponseBody {
     /// Pieces that are fetched one after the other.
     Pieces {
         pieces: BoxStream<'static, Result<Bytes, Broken>>,
-        /// Bytes still to be sent, if their number is known.
-        left: Option<u64>,
+        /// Bytes still to be sent.
+        left: u64,
+        /// Whether `left` is exact, and not only a lower bound.
+        is_exact: bool,
     },
     /// A body that is defined in a higher layer: server-sent events, or a body under a rate limit.
     Boxed(Pin<Box<dyn Body<Data = Bytes, Error = Broken> + Send>>),
@@ -52,13 +57,34 @@ impl ResponseBody {
         Self::pieces(pieces, Some(if json { json::array_len(stored) } else { stored }))
     }
 
+    /// Everything that `reading` has, as a JSON array of envelopes. Their offsets have the `qualifier`.
+    pub(super) fn enveloped(reading: Reading, qualifier: Option<IncarnationToken>) -> Self {
+        let stored = reading.left();
+        let state = Some(Box::new((Encoder::new(qualifier), reading)));
+        let pieces = stream::try_unfold(state, |state| async move {
+            let Some(mut state) = state else { return Ok(None) };
+            let (encoder, reading) = &mut *state;
+            let mut out = Vec::new();
+            let is_complete = encoder.next(reading, &mut out).await?;
+            Ok(Some((out.into(), (!is_complete).then_some(state))))
+        });
+        Self::Pieces {
+            pieces: pieces.boxed(),
+            left: stored,
+            is_exact: false,
+        }
+    }
+
     /// Pieces with this many bytes together, if that is known.
     pub(super) fn pieces(
         pieces: impl Stream<Item = Result<Bytes, Broken>> + Send + 'static,
         left: Option<u64>,
     ) -> Self {
-        let pieces = pieces.boxed();
-        Self::Pieces { pieces, left }
+        Self::Pieces {
+            pieces: pieces.boxed(),
+            left: left.unwrap_or(0),
+            is_exact: left.is_some(),
+        }
     }
 }
 
@@ -82,8 +108,8 @@ impl Body for ResponseBody {
         let piece = match self.get_mut() {
             Self::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
             Self::Full(bytes) => Poll::Ready(Some(Ok(std::mem::take(bytes)))),
-            Self::Pieces { pieces, left } => pieces.as_mut().poll_next(cx).map_ok(|piece| {
-                *left = left.map(|left| left.saturating_sub(piece.len() as u64));
+            Self::Pieces { pieces, left, .. } => pieces.as_mut().poll_next(cx).map_ok(|piece| {
+                *left = left.saturating_sub(piece.len() as u64);
                 piece
             }),
             Self::Boxed(body) => return body.as_mut().poll_frame(cx),
@@ -94,7 +120,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Full(bytes) => bytes.is_empty(),
-            Self::Pieces { left, .. } => *left == Some(0),
+            Self::Pieces { left, is_exact, .. } => *is_exact && *left == 0,
             Self::Boxed(body) => body.is_end_stream(),
         }
     }
@@ -102,8 +128,12 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Self::Pieces { left: Some(left), .. } => SizeHint::with_exact(*left),
-            Self::Pieces { left: None, .. } => SizeHint::default(),
+            Self::Pieces { left, is_exact, .. } if *is_exact => SizeHint::with_exact(*left),
+            Self::Pieces { left, .. } => {
+                let mut hint = SizeHint::new();
+                hint.set_lower(*left);
+                hint
+            }
             Self::Boxed(body) => body.size_hint(),
         }
     }

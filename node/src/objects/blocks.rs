@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, Shared, WeakShared, join_all};
 use net::rt;
 
 use super::cache::BlockId;
-use super::store::{ColdReadError, State, Store, count};
+use super::store::{ColdReadError, ReadAhead, State, Store, count};
 
 /// A block, as a reader finds it.
 enum Block {
@@ -64,7 +64,12 @@ impl State {
 
 impl Store {
     /// A range of an object, shorter only at its end.
-    pub(super) async fn range(self: &Arc<Self>, key: &Arc<str>, range: Range<u64>) -> Result<Bytes, ColdReadError> {
+    pub(super) async fn range(
+        self: &Arc<Self>,
+        key: &Arc<str>,
+        range: Range<u64>,
+        read_ahead: ReadAhead,
+    ) -> Result<Bytes, ColdReadError> {
         let block = self.options.block_bytes.max(1);
         let first = range.start / block;
         let last = range.end.saturating_sub(1).max(range.start) / block;
@@ -79,7 +84,7 @@ impl Store {
         let goes_on = blocks
             .last()
             .is_some_and(|block_bytes| block_bytes.len() as u64 == block);
-        if goes_on && self.is_sequential(key, first) {
+        if read_ahead == ReadAhead::IfSequential && goes_on && self.is_sequential(key, first) {
             self.fetch_ahead(key, last);
         }
         let cut = |number: u64, bytes: &Bytes| {
@@ -306,7 +311,12 @@ mod tests {
                     let mut read = Vec::new();
                     while read.len() < object.len() {
                         let at = read.len() as u64;
-                        read.extend(store.range(&key, at..at + 300).await.expect("bytes"));
+                        read.extend(
+                            store
+                                .range(&key, at..at + 300, ReadAhead::IfSequential)
+                                .await
+                                .expect("bytes"),
+                        );
                         while !store.state().in_flight.is_empty() {
                             rt::sleep(Duration::from_millis(1)).await;
                         }
@@ -325,8 +335,14 @@ mod tests {
             let object = vec![7; 10 * BLOCK];
             let (store, key) = (store(&object, 0).await, Arc::from("a"));
             let block = BLOCK as u64;
-            store.range(&key, 4 * block..5 * block).await.expect("bytes");
-            let read = store.range(&key, block / 2..20 * block).await.expect("bytes");
+            store
+                .range(&key, 4 * block..5 * block, ReadAhead::IfSequential)
+                .await
+                .expect("bytes");
+            let read = store
+                .range(&key, block / 2..20 * block, ReadAhead::IfSequential)
+                .await
+                .expect("bytes");
             assert_eq!(read.len(), 10 * BLOCK - BLOCK / 2);
             assert_eq!(store.traffic().now().gets, 3);
         })

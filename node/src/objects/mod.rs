@@ -45,5 +45,5 @@ pub(crate) use owner::{
     HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, Owner, heartbeat_every, heartbeat_prefix, is_taken_over, packed,
     wait_for_new_owner,
 };
-pub(crate) use store::count;
 pub use store::{ColdReadError, Options, READS_MAX, Store, Traffic, TrafficNow};
+pub(crate) use store::{ReadAhead, count};

@@ -39,6 +39,13 @@ const MOST_AT_ONCE: u64 = 64;
 /// Calls that read at one time: each is a connection, and holds what has arrived. Others wait for a permit.
 pub const READS_MAX: usize = 256;
 
+/// Whether a read prefetches the blocks after its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadAhead {
+    IfSequential,
+    Never,
+}
+
 /// Settings of the client.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -332,12 +339,25 @@ impl Store {
         len: u32,
         crc32c: u32,
     ) -> Result<Bytes, ColdReadError> {
+        self.read_with(ReadAhead::IfSequential, group, location, len, crc32c)
+            .await
+    }
+
+    /// As [`Store::read`], with the choice whether to prefetch the next blocks.
+    pub(crate) async fn read_with(
+        self: &Arc<Self>,
+        read_ahead: ReadAhead,
+        group: GroupId,
+        location: ObjectLocation,
+        len: u32,
+        crc32c: u32,
+    ) -> Result<Bytes, ColdReadError> {
         let cluster = self.cluster().ok_or(ColdReadError::NoCluster)?;
         let key: Arc<str> = key_of(cluster, group, location.object).into();
         let range = location.offset..location.offset + u64::from(len);
         let mut refetch = Refetch::default();
         for attempt in 0.. {
-            let bytes = self.range(&key, range.clone()).await?;
+            let bytes = self.range(&key, range.clone(), read_ahead).await?;
             if bytes.len() == len as usize && crc32c::crc32c(&bytes) == crc32c {
                 return Ok(bytes);
             }

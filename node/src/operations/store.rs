@@ -127,12 +127,7 @@ impl RosterStore {
     }
 
     async fn last_line(&self, local: bool, deadline: Instant) -> Result<Option<Vec<u8>>, RosterError> {
-        let query = Query {
-            stream: self.stream.clone(),
-            read_from: ReadPosition::Start,
-            local,
-            deadline,
-        };
+        let query = Query::new(self.stream.clone(), ReadPosition::Start, local, deadline);
         let mut reading = match self.service.reader.read(query).await {
             Ok(reading) => reading,
             Err(ReadError::NotFound) => return Ok(None),
@@ -190,13 +185,7 @@ impl RosterStore {
     }
 
     async fn submit(&self, op: Op, body: Bytes, deadline: Instant) -> Result<Outcome, WriteError> {
-        let command = Command {
-            now_ms: 0,
-            stream: self.stream.clone(),
-            op,
-            external_body: None,
-            body,
-        };
+        let command = Command::new(self.stream.clone(), op, body);
         self.service.write(command, Missing::Made, deadline).await
     }
 }

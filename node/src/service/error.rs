@@ -1,9 +1,11 @@
 //! Why a request has no result.
 
+use std::fmt;
+
 use crate::{
     objects::ColdReadError,
     replication,
-    stream::{ReadRefusal, StreamRow},
+    stream::{IncarnationToken, ReadRefusal, StreamRow},
 };
 
 /// Why a write has no outcome.
@@ -51,8 +53,38 @@ pub enum ReadError {
     #[error("stream is deleted, and retained only for its forks")]
     Gone,
     /// The stream has no bytes at that offset.
-    #[error("offset out of range: {0:?}")]
-    Refused(ReadRefusal),
+    #[error("{bound} out of range: {refusal:?}")]
+    Refused {
+        /// On which side of the stream the offset lies.
+        refusal: ReadRefusal,
+        /// Which offset of the query it is.
+        bound: Bound,
+        /// The stream's token.
+        token: IncarnationToken,
+    },
+    /// An offset is inside a message of a JSON stream.
+    #[error("{bound} is inside a JSON message")]
+    InsideMessage {
+        /// Which offset of the query it is.
+        bound: Bound,
+        /// The stream's token.
+        token: IncarnationToken,
+    },
+    /// The read would end before it starts.
+    #[error("before is below offset")]
+    BeforeBelowOffset {
+        /// The stream's token.
+        token: IncarnationToken,
+    },
+    /// The query has the token of another incarnation.
+    #[error("incarnation mismatch: the current token is {current}")]
+    IncarnationMismatch {
+        /// The stream's token.
+        current: IncarnationToken,
+    },
+    /// The read needs commit times, which the group does not store yet.
+    #[error("not all nodes of the cluster are upgraded")]
+    UpgradeUnfinished,
     /// No majority confirmed the newest state before the deadline.
     #[error("linearizable read failed: {because}")]
     Unavailable {
@@ -64,7 +96,43 @@ pub enum ReadError {
     Broken(#[from] Broken),
 }
 
+/// One of the two offsets that delimit a read. Displays as the name of its parameter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bound {
+    /// The start.
+    Offset,
+    /// The exclusive end.
+    Before,
+}
+
+impl fmt::Display for Bound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Offset => "offset",
+            Self::Before => "before",
+        })
+    }
+}
+
 impl ReadError {
+    /// The token of the stream, if the error is about one that exists.
+    #[must_use]
+    pub fn token(&self) -> Option<IncarnationToken> {
+        match self {
+            Self::Refused { token, .. }
+            | Self::InsideMessage { token, .. }
+            | Self::BeforeBelowOffset { token }
+            | Self::IncarnationMismatch { current: token } => Some(*token),
+            Self::NotFound | Self::Gone | Self::UpgradeUnfinished | Self::Unavailable { .. } | Self::Broken(_) => None,
+        }
+    }
+
+    /// For a read that starts outside its stream.
+    pub(super) fn of_offset(refusal: ReadRefusal, token: IncarnationToken) -> Self {
+        let bound = Bound::Offset;
+        Self::Refused { refusal, bound, token }
+    }
+
     /// For a stream whose time is over, though that isn't in the log yet.
     pub(super) fn of_expired(row: &StreamRow) -> Self {
         if row.refs > 0 { Self::Gone } else { Self::NotFound }

@@ -24,11 +24,44 @@ pub(super) struct ForkChain(Vec<Link>);
 
 /// One stream of the chain, with the bytes that are read from it.
 #[derive(Clone)]
-struct Link {
-    view: GroupView,
-    incarnation: u64,
+pub(super) struct Link {
+    pub(super) view: GroupView,
+    pub(super) incarnation: u64,
     /// One past the last byte that is read from it: where the next younger one begins.
-    until: Offset,
+    pub(super) until: Offset,
+    /// When it was last written.
+    pub(super) written_ms: u64,
+    /// Its source, if it is a fork.
+    base: Option<Box<ForkBase>>,
+}
+
+/// Consecutive bytes with the same commit time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TimedRun {
+    /// One past the last byte.
+    pub(crate) end: Offset,
+    /// `None` for bytes from before the group stored times.
+    pub(crate) time_ms: Option<u64>,
+}
+
+/// Runs that [`ForkChain::times`] returns at once.
+const RUNS_MAX: usize = 4096;
+
+impl Link {
+    fn new(view: GroupView, row: &StreamRow, until: Offset) -> Self {
+        Self {
+            view,
+            incarnation: row.incarnation,
+            until,
+            written_ms: row.written_ms,
+            base: row.base.clone(),
+        }
+    }
+
+    /// The first byte that is read from it. Equal to `until` if a fork inherits none of its own bytes.
+    pub(super) fn start(&self) -> Offset {
+        self.base.as_ref().map_or(Offset(0), |base| base.offset.min(self.until))
+    }
 }
 
 impl Reader {
@@ -44,30 +77,32 @@ impl Reader {
         from: Offset,
         deadline: Instant,
     ) -> Result<ForkChain, ReadError> {
-        let own = Link {
-            view: view.clone(),
-            incarnation: row.incarnation,
-            until: Offset(u64::MAX),
-        };
-        let mut links = vec![own];
-        let mut base = row.base.clone();
-        let mut until = Offset(u64::MAX);
-        while let Some(younger) = base {
-            until = until.min(younger.offset);
-            if from >= until {
-                break;
-            }
-            let Some((view, source)) = self.source(&younger, deadline).await? else {
-                return Err(lost(view, stream, row));
+        let mut chain = ForkChain::own(view.clone(), row);
+        self.extend_chain(&mut chain, stream, from, deadline).await?;
+        Ok(chain)
+    }
+
+    /// Extends the chain of a stream back to the source that has the byte at `from`.
+    ///
+    /// # Errors
+    /// When this node has not caught up in time, or the stream was deleted.
+    pub(super) async fn extend_chain(
+        &self,
+        chain: &mut ForkChain,
+        stream: &StreamName,
+        from: Offset,
+        deadline: Instant,
+    ) -> Result<(), ReadError> {
+        while let Some(oldest) = chain.0.last().filter(|oldest| from < oldest.start())
+            && let Some(base) = &oldest.base
+        {
+            let until = oldest.start();
+            let Some((view, source)) = self.source(base, deadline).await? else {
+                return Err(lost(&chain.0[0], stream));
             };
-            links.push(Link {
-                view,
-                incarnation: younger.incarnation,
-                until,
-            });
-            base = source.base.clone();
+            chain.0.push(Link::new(view, &source, until));
         }
-        Ok(ForkChain(links))
+        Ok(())
     }
 
     /// What a fork is based on, with all bytes it may need.
@@ -93,9 +128,9 @@ impl Reader {
 }
 
 /// A source stays as long as its fork does: if it is missing, the fork was deleted since it was looked up, or the index is wrong.
-fn lost(view: &GroupView, stream: &StreamName, row: &StreamRow) -> ReadError {
-    match view.row(stream) {
-        Ok(Some(now)) if now.incarnation == row.incarnation => {
+fn lost(fork: &Link, stream: &StreamName) -> ReadError {
+    match fork.view.row(stream) {
+        Ok(Some(now)) if now.incarnation == fork.incarnation => {
             tracing::error!(%stream, "fork source is missing from the index");
             Broken::of("the source of this fork is missing from the index").into()
         }
@@ -106,9 +141,19 @@ fn lost(view: &GroupView, stream: &StreamName, row: &StreamRow) -> ReadError {
 
 impl ForkChain {
     /// The link that has this byte.
-    fn of(&self, at: Offset) -> &Link {
+    pub(super) fn of(&self, at: Offset) -> &Link {
         let oldest = self.0.iter().rev().find(|link| at < link.until);
         oldest.unwrap_or(&self.0[0])
+    }
+
+    /// The links, from the oldest source to the stream itself.
+    pub(super) fn oldest_first(&self) -> impl Iterator<Item = &Link> {
+        self.0.iter().rev()
+    }
+
+    /// The chain of a stream without its sources.
+    pub(super) fn own(view: GroupView, row: &StreamRow) -> Self {
+        Self(vec![Link::new(view, row, Offset(u64::MAX))])
     }
 
     /// A chain of one incarnation.
@@ -117,6 +162,8 @@ impl ForkChain {
             view,
             incarnation,
             until: Offset(u64::MAX),
+            written_ms: 0,
+            base: None,
         }])
     }
 
@@ -131,6 +178,28 @@ impl ForkChain {
             ends.push(link.until);
         }
         Ok((ends, known.min(link.until)))
+    }
+
+    /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
+    pub(super) fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+        let link = self.of(from);
+        let to = to.min(link.until);
+        let (appends, known) = link.view.append_times(link.incarnation, from, to)?;
+        let mut runs: Vec<TimedRun> = Vec::new();
+        for (end, time_ms) in appends {
+            let (end, is_full) = (end.min(to), runs.len() == RUNS_MAX);
+            match runs.last_mut() {
+                Some(last) if last.end == to || is_full => break,
+                Some(last) if last.time_ms == time_ms => last.end = end,
+                _ => runs.push(TimedRun { end, time_ms }),
+            }
+        }
+        if runs.is_empty() {
+            // All of these bytes are inside one long append.
+            let (end, time_ms) = (known.min(to), link.view.time_at(link.incarnation, from)?);
+            runs.push(TimedRun { end, time_ms });
+        }
+        Ok(runs)
     }
 
     /// The stream itself.
@@ -154,8 +223,20 @@ impl ForkChain {
         Ok(pieces.await?)
     }
 
+    /// Whether a message ends at `at`, which is past the beginning. Messages end with the byte `end`.
+    pub(super) async fn ends_message(&self, at: Offset, end: u8) -> Result<bool, Broken> {
+        let last = Offset(at.0 - 1);
+        let pieces = match self.recent(last, at) {
+            Some(pieces) => pieces,
+            // Where an append ends, a message does, too: the byte itself may be in the object store.
+            None if self.ends_append(at)? => return Ok(true),
+            None => self.read(last, at).await?,
+        };
+        Ok(pieces.first().and_then(|piece| piece.first()) == Some(&end))
+    }
+
     /// Whether an append ends at `at`, which is past the beginning.
-    pub(super) fn ends_append(&self, at: Offset) -> Result<bool, Broken> {
+    fn ends_append(&self, at: Offset) -> Result<bool, Broken> {
         let last = Offset(at.0 - 1);
         let link = self.of(last);
         let end = link.view.append_end(link.incarnation, last);

@@ -6,20 +6,47 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 
+pub(crate) use super::fork_chain::TimedRun;
 use super::{error::Broken, fork_chain::ForkChain, keep_alive::KeepAlive};
 use crate::{
-    replication::RetentionGuard,
-    stream::{Lifetime, Offset, ReadPlan, StreamRow},
+    replication::{GroupView, RetentionGuard},
+    stream::{IncarnationToken, Lifetime, Offset, ReadPlan, StreamName, StreamRow},
 };
+
+/// Ends every stored message of a JSON stream.
+pub(crate) const MESSAGE_END: u8 = b'\n';
+
+/// How clients tell a stream from others of the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) token: IncarnationToken,
+    /// Whether the stream's group stores commit times, which shows that all nodes know tokens.
+    pub(crate) has_history: bool,
+}
+
+impl Identity {
+    /// The identity of a row of this group.
+    pub(crate) fn of(view: &GroupView, stream: &StreamName, row: &StreamRow) -> Self {
+        Self {
+            token: IncarnationToken::of(stream, row, view.restores()),
+            has_history: view.history().is_some(),
+        }
+    }
+}
 
 /// The bytes of a planned read, to be fetched in order.
 pub struct Reading {
     chain: ForkChain,
     row: Arc<StreamRow>,
+    identity: Identity,
     plan: ReadPlan,
+    /// The offset that the read must not pass. In a JSON stream it lies between two messages.
+    before: Option<Offset>,
+    /// Whether the plan is the last records before its end.
+    is_page: bool,
     /// The next byte to hand out.
     at: Offset,
-    /// Bytes fetched and not yet handed out: the ones from `at` on.
+    /// Bytes fetched and not yet handed out: the ones from `at` on. They may extend past the end of the plan.
     fetched: VecDeque<Bytes>,
     /// About how many bytes are fetched at once, and at most held.
     piece: u64,
@@ -37,7 +64,7 @@ const TOGETHER_BYTES: usize = 64 * 1024;
 
 impl Reading {
     /// The bytes of a plan, fetched about `piece` bytes at once.
-    pub(super) fn of(chain: ForkChain, row: Arc<StreamRow>, plan: ReadPlan, piece: u64) -> Self {
+    pub(super) fn of(chain: ForkChain, row: Arc<StreamRow>, plan: ReadPlan, piece: u64, identity: Identity) -> Self {
         debug_assert!(
             plan.incarnation == row.incarnation && plan.start <= plan.end && plan.end <= row.tail,
             "{plan:?} is outside of its stream at {:?}",
@@ -46,12 +73,30 @@ impl Reading {
         Self {
             chain,
             row,
+            identity,
+            before: None,
+            is_page: false,
             at: plan.start,
             fetched: VecDeque::new(),
             plan,
             piece,
             _hold: None,
             _keep_alive: None,
+        }
+    }
+
+    /// The same, with the offset that it must not pass.
+    pub(super) fn ending_before(self, before: Option<Offset>) -> Self {
+        debug_assert!(before.is_none_or(|before| self.plan.end <= before));
+        Self { before, ..self }
+    }
+
+    /// The same as a page of records, of which a scan has fetched the first bytes.
+    pub(super) fn into_page(self, fetched: Vec<Bytes>) -> Self {
+        Self {
+            is_page: true,
+            fetched: detached(fetched),
+            ..self
         }
     }
 
@@ -79,6 +124,61 @@ impl Reading {
     /// When this is no longer known.
     pub(crate) async fn ends(&self, from: Offset) -> Result<(Vec<Offset>, Offset), Broken> {
         self.chain.ends(from, self.plan.end)
+    }
+
+    /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
+    ///
+    /// # Errors
+    /// When they are no longer known.
+    pub(crate) fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+        self.chain.times(from, to)
+    }
+
+    /// The stream, as of the plan.
+    #[must_use]
+    pub fn row(&self) -> &StreamRow {
+        &self.row
+    }
+
+    /// The token of the incarnation that is read.
+    #[must_use]
+    pub fn token(&self) -> IncarnationToken {
+        self.identity.token
+    }
+
+    /// Whether the stream's group stored commit times when the read began.
+    #[must_use]
+    pub fn has_history(&self) -> bool {
+        self.identity.has_history
+    }
+
+    /// The stream's first byte that is not trimmed.
+    #[must_use]
+    pub fn earliest(&self) -> Offset {
+        self.row.earliest
+    }
+
+    /// Whether the stream is in JSON mode.
+    #[must_use]
+    pub fn is_json(&self) -> bool {
+        self.row.is_json()
+    }
+
+    /// Whether `tail` selected the plan. It then has whole records, and exceeds the byte limit only if a single record does.
+    #[must_use]
+    pub fn is_page(&self) -> bool {
+        self.is_page
+    }
+
+    /// Whether the plan ends at `before` or at the tail.
+    #[must_use]
+    pub fn reaches_end(&self) -> bool {
+        self.plan.end == self.last_end()
+    }
+
+    /// The furthest offset at which the plan may end.
+    fn last_end(&self) -> Offset {
+        self.before.unwrap_or(self.plan.tail)
     }
 
     /// Which bytes are read.
@@ -126,7 +226,10 @@ impl Reading {
         if self.fetched.is_empty() {
             self.fetched = detached(self.fetch(self.at, self.plan.end).await?);
         }
-        let bytes = self.fetched.pop_front().unwrap_or_default();
+        let mut bytes = self.fetched.pop_front().unwrap_or_default();
+        if bytes.len() as u64 > self.left() {
+            self.fetched.push_front(bytes.split_off(self.left() as usize));
+        }
         debug_assert!(
             !bytes.is_empty() && bytes.len() as u64 <= self.left(),
             "{} bytes at {:?} do not fit {:?}",
@@ -139,27 +242,21 @@ impl Reading {
     }
 
     /// Aligns the answer to messages that each end with the byte `end`: moves its end on to the end of a message, and says whether its
-    /// start lies between two. Nothing may have been fetched yet.
+    /// start lies between two. Nothing may have been handed out yet.
     ///
     /// # Errors
     /// When the bytes around the ends cannot be had.
     pub(crate) async fn align(&mut self, end: u8) -> Result<bool, Broken> {
         let ReadPlan { start, tail, .. } = self.plan;
-        if start > self.row.earliest && start < tail {
-            let before = Offset(start.0 - 1);
-            // Where an append ends, a message does, too: the byte itself may be in the object store.
-            if self.chain.recent(before, start).is_some() || !self.chain.ends_append(start)? {
-                let before = self.fetch(before, start).await?;
-                if before.first().and_then(|piece| piece.first()) != Some(&end) {
-                    return Ok(false);
-                }
-            }
+        let is_inner = start > self.row.earliest && start < tail;
+        if is_inner && !self.is_page && !self.chain.ends_message(start, end).await? {
+            return Ok(false);
         }
         self.align_end(end).await?;
         Ok(true)
     }
 
-    /// Moves the end of the answer on to the end of its last message. Nothing may have been fetched yet.
+    /// Moves the end of the answer on to the end of its last message. Nothing may have been handed out yet.
     ///
     /// # Errors
     /// When the bytes around the end cannot be had.
@@ -167,12 +264,13 @@ impl Reading {
         let ReadPlan {
             start, end: stop, tail, ..
         } = self.plan;
-        if stop == start || stop == tail {
+        let last_end = self.last_end();
+        if stop == start || stop == last_end {
             return Ok(());
         }
         let mut at = Offset(stop.0 - 1);
-        'message: while at < tail {
-            for piece in self.fetch(at, tail).await? {
+        'message: while at < last_end {
+            for piece in self.fetch(at, last_end).await? {
                 if let Some(found) = piece.iter().position(|byte| *byte == end) {
                     at = Offset(at.0 + found as u64 + 1);
                     break 'message;
@@ -186,14 +284,14 @@ impl Reading {
         Ok(())
     }
 
-    /// The last bytes of an answer that ends before its stream does, at most so many; none at the tail.
+    /// The last bytes of an answer that ends before its stream does, at most so many; none if it [reaches its end](Self::reaches_end).
     ///
     /// # Errors
     /// When they cannot be had.
     pub(crate) async fn last_before_more(&self, count: u64) -> Result<Vec<Bytes>, Broken> {
-        let ReadPlan { start, end, tail, .. } = self.plan;
+        let ReadPlan { start, end, .. } = self.plan;
         let (mut at, mut last) = (Offset(end.0.saturating_sub(count)).max(start), Vec::new());
-        while at < end && end < tail {
+        while at < end && !self.reaches_end() {
             let pieces = self.fetch(at, end).await?;
             at = Offset(at.0 + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>());
             last.extend(pieces);
@@ -201,7 +299,7 @@ impl Reading {
         Ok(last)
     }
 
-    /// Leaves the last bytes of the answer to the next one, unless it has no others. Nothing may have been fetched yet.
+    /// Leaves the last bytes of the answer to the next one, unless it has no others. Nothing may have been handed out yet.
     pub(crate) fn end_earlier(&mut self, by: u64) {
         if by < self.left() {
             self.plan.end = Offset(self.plan.end.0 - by);

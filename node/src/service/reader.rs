@@ -6,21 +6,22 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use net::rt::Instant;
 
 use super::{
-    error::{Broken, ReadError},
+    error::{Bound, Broken, ReadError},
     keep_alive::KeepAlives,
     leaders::Leaders,
-    read::Reading,
+    read::{Identity, Reading},
     write::Writer,
 };
 use crate::{
     replication::GroupView,
-    stream::{Offset, ReadPlan, ReadPosition, StreamName, StreamRow, group_of, plan},
+    stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamName, StreamRow, group_of, plan},
 };
 
-/// How often a read is planned if its data is trimmed or deleted while it is fetched from the object store.
+/// How often a read is planned if its data is trimmed or deleted meanwhile.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A read.
@@ -30,10 +31,84 @@ pub struct Query {
     pub stream: StreamName,
     /// From where on.
     pub read_from: ReadPosition,
+    /// Which part of the stream is read.
+    pub window: Window,
+    /// The incarnation that the client expects.
+    pub incarnation: Option<IncarnationToken>,
     /// Whether this node's own state will do, which is a true prefix but may be old.
     pub local: bool,
     /// Until when the answer must begin.
     pub deadline: Instant,
+}
+
+/// Narrows a read. `tail` and `since_ms` apply only to a read from [`ReadPosition::Start`]; with both, the later start wins.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Window {
+    /// The read starts this many records before its end.
+    pub tail: Option<u64>,
+    /// The exclusive end of the read.
+    pub before: Option<Offset>,
+    /// The read starts at the first record that was committed at this time or later, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    /// The oldest records of `tail` are omitted beyond this size, and beyond `http.max_read`.
+    pub max_bytes: Option<u64>,
+}
+
+impl Query {
+    /// A read without a window, of any incarnation.
+    #[must_use]
+    pub fn new(stream: StreamName, read_from: ReadPosition, local: bool, deadline: Instant) -> Self {
+        Self {
+            stream,
+            read_from,
+            window: Window::default(),
+            incarnation: None,
+            local,
+            deadline,
+        }
+    }
+
+    /// Whether the window selects the start of the read.
+    pub(super) fn selects_start(&self) -> bool {
+        self.read_from == ReadPosition::Start && (self.window.tail.is_some() || self.window.since_ms.is_some())
+    }
+
+    /// Whether the query names an offset or an incarnation that a replica with this state may not have applied yet.
+    fn may_be_ahead_of(&self, found: &Result<Found, ReadError>) -> bool {
+        let offset = match self.read_from {
+            ReadPosition::At(offset) => offset,
+            ReadPosition::Start | ReadPosition::Now => Offset(0),
+        };
+        let furthest = offset.max(self.window.before.unwrap_or_default());
+        match found {
+            Ok((_, row, _)) => furthest > row.tail,
+            Err(ReadError::NotFound) => furthest > Offset(0) || self.incarnation.is_some(),
+            Err(ReadError::Gone | ReadError::IncarnationMismatch { .. }) => self.incarnation.is_some(),
+            Err(_) => false,
+        }
+    }
+}
+
+/// A stream that was looked up, and its group.
+pub(super) type Found = (GroupView, Arc<StreamRow>, Identity);
+
+/// The state of a stream, without its bytes.
+pub(crate) struct Head {
+    pub(crate) row: Arc<StreamRow>,
+    pub(crate) token: IncarnationToken,
+    /// The start that `tail` or `since` selects.
+    pub(crate) start: Option<Offset>,
+}
+
+/// Repeats an attempt whose data was trimmed or deleted meanwhile. The next lookup reports which.
+async fn retrying<T, F: Future<Output = Result<T, ReadError>>>(attempt: impl Fn() -> F) -> Result<T, ReadError> {
+    let mut attempts = 1;
+    loop {
+        match attempt().await {
+            Err(ReadError::Broken(broken)) if broken.gone && attempts < ATTEMPTS_MAX => attempts += 1,
+            result => return result,
+        }
+    }
 }
 
 /// Decides which part of a planned read a response contains.
@@ -43,6 +118,19 @@ pub(crate) trait Framing: Sync {
 
     /// Whether the response contains the data. That to a conditional request may not.
     fn sends_data(&self, plan: &ReadPlan) -> bool;
+}
+
+/// Leaves the plan as it is, and prefetches nothing.
+struct Unframed;
+
+impl Framing for Unframed {
+    fn limit(&self, _: &mut Reading) -> impl Future<Output = Result<bool, Broken>> + Send {
+        std::future::ready(Ok(true))
+    }
+
+    fn sends_data(&self, _: &ReadPlan) -> bool {
+        false
+    }
 }
 
 /// Looks up and reads streams.
@@ -72,54 +160,86 @@ impl Reader {
     ///
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
-    pub(crate) async fn read(self: &Arc<Self>, query: Query) -> Result<Reading, ReadError> {
-        self.lookup_and_plan(&query).await
+    pub(crate) fn read(self: &Arc<Self>, query: Query) -> BoxFuture<'_, Result<Reading, ReadError>> {
+        // Boxed: the futures of its callers would be nested deeper than the compiler's recursion limit.
+        Box::pin(async move { self.begin(&query, &Unframed).await })
     }
 
     /// Plans a read, limits it by `framing`, and prefetches its first data if that may be in the object store: once a response has
-    /// begun, an error can only abort it. Returns `None` if the read does not start at a boundary.
+    /// begun, an error can only abort it.
     ///
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
-    pub(crate) async fn begin(
-        self: &Arc<Self>,
-        query: &Query,
-        framing: &impl Framing,
-    ) -> Result<Option<Reading>, ReadError> {
-        let mut attempts = 1;
-        loop {
-            let mut reading = self.lookup_and_plan(query).await?;
-            let begun = match framing.limit(&mut reading).await {
-                Ok(true) if self.has_object_store && framing.sends_data(reading.plan()) => {
-                    reading.begin().await.map(|()| true)
-                }
-                limited => limited,
-            };
-            match begun {
-                // The next attempt reports whether the data was trimmed or the stream was deleted.
-                Err(broken) if broken.gone && attempts < ATTEMPTS_MAX => attempts += 1,
-                begun => return Ok(begun?.then_some(reading)),
-            }
-        }
+    pub(crate) async fn begin(self: &Arc<Self>, query: &Query, framing: &impl Framing) -> Result<Reading, ReadError> {
+        retrying(|| self.attempt(query, framing)).await
     }
 
-    async fn lookup_and_plan(self: &Arc<Self>, query: &Query) -> Result<Reading, ReadError> {
-        let mut used = self.used(&query.stream, query.local, query.deadline).await;
-        if let ReadPosition::At(offset) = query.read_from
-            && query.local
-        {
-            let is_behind = match &used {
-                Ok((_, row)) => offset > row.tail,
-                Err(error) => offset > Offset(0) && *error == ReadError::NotFound,
-            };
-            if is_behind {
-                // The client has this offset from another node that was ahead. This one catches up first, or it would say that nothing
-                // was ever written there.
-                used = self.used(&query.stream, false, query.deadline).await;
-            }
+    async fn attempt(self: &Arc<Self>, query: &Query, framing: &impl Framing) -> Result<Reading, ReadError> {
+        let (view, row, identity) = self.lookup(query).await?;
+        let mut reading = self.plan_as(query, view, row, identity).await?;
+        if !framing.limit(&mut reading).await? {
+            let (bound, token) = (Bound::Offset, identity.token);
+            return Err(ReadError::InsideMessage { bound, token });
         }
-        let (view, row) = used?;
-        self.plan(query, view, row).await
+        if self.has_object_store && framing.sends_data(reading.plan()) {
+            reading.begin().await?;
+        }
+        Ok(reading)
+    }
+
+    /// The state of a stream as of now, and where the query's window starts. It does not prolong the stream's lifetime.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub(crate) async fn head(self: &Arc<Self>, query: &Query) -> Result<Head, ReadError> {
+        retrying(|| async {
+            let (view, mut row, identity) = self.find(query, false).await?;
+            let mut start = None;
+            if query.selects_start() {
+                let reading = self.plan_as(query, view, row, identity).await?;
+                (row, start) = (Arc::new(reading.row().clone()), Some(reading.plan().start));
+            }
+            Ok(Head {
+                row,
+                token: identity.token,
+                start,
+            })
+        })
+        .await
+    }
+
+    /// Looks up the stream of a query and checks its token; it may prolong the stream's lifetime.
+    ///
+    /// # Errors
+    /// When there is no such stream or incarnation; see [`ReadError`].
+    pub(super) async fn lookup(self: &Arc<Self>, query: &Query) -> Result<Found, ReadError> {
+        self.find(query, true).await
+    }
+
+    async fn find(self: &Arc<Self>, query: &Query, renews: bool) -> Result<Found, ReadError> {
+        let mut local = query.local;
+        loop {
+            let found = if renews {
+                self.used(&query.stream, local, query.deadline).await
+            } else {
+                let found = self.row(&query.stream, local, query.deadline).await;
+                found.map(|(view, row, _)| (view, row))
+            };
+            let found = found.and_then(|(view, row)| {
+                let identity = Identity::of(&view, &query.stream, &row);
+                let current = identity.token;
+                if query.incarnation.is_some_and(|expected| expected != current) {
+                    return Err(ReadError::IncarnationMismatch { current });
+                }
+                Ok((view, row, identity))
+            });
+            if !local || !query.may_be_ahead_of(&found) {
+                return found;
+            }
+            // The client may have its offset or token from a node that was ahead. This one catches up first, or it would deny what was
+            // committed.
+            local = false;
+        }
     }
 
     /// Plans a read of a row that was looked up.
@@ -127,14 +247,30 @@ impl Reader {
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
     pub(super) async fn plan(&self, query: &Query, view: GroupView, row: Arc<StreamRow>) -> Result<Reading, ReadError> {
+        let identity = Identity::of(&view, &query.stream, &row);
+        self.plan_as(query, view, row, identity).await
+    }
+
+    async fn plan_as(
+        &self,
+        query: &Query,
+        view: GroupView,
+        row: Arc<StreamRow>,
+        identity: Identity,
+    ) -> Result<Reading, ReadError> {
+        if query.window.before.is_some() || query.selects_start() {
+            // Boxed to keep the future of every read small.
+            return Box::pin(self.plan_window(query, view, row, identity)).await;
+        }
         let config = &self.leaders.config;
-        let plan = plan(&row, query.read_from, config.http.max_read).map_err(ReadError::Refused)?;
+        let plan = plan(&row, query.read_from, config.http.max_read);
+        let plan = plan.map_err(|refusal| ReadError::of_offset(refusal, identity.token))?;
         // One byte more: a read of whole messages looks at what stands before the first.
         let from = Offset(plan.start.0.saturating_sub(1));
         let chain = self
             .fork_chain(&view, &query.stream, &row, from, query.deadline)
             .await?;
-        Ok(Reading::of(chain, row, plan, config.cache.read_piece))
+        Ok(Reading::of(chain, row, plan, config.cache.read_piece, identity))
     }
 
     /// Looks up a stream to read it, which may prolong its lifetime.

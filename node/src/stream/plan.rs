@@ -37,6 +37,20 @@ pub enum ReadRefusal {
 }
 
 impl ReadPlan {
+    /// The bytes `start..end` of a stream.
+    #[must_use]
+    pub fn of(row: &StreamRow, start: Offset, end: Offset) -> Self {
+        let at_tail = end == row.tail;
+        Self {
+            incarnation: row.incarnation,
+            start,
+            end,
+            tail: row.tail,
+            at_tail,
+            closed: at_tail && row.closed.is_some(),
+        }
+    }
+
     /// Length in bytes.
     #[must_use]
     pub fn len(&self) -> u64 {
@@ -58,6 +72,7 @@ impl ReadPlan {
             end: self.end.0,
             closed: self.closed,
             more: !self.at_tail,
+            envelope: false,
         }
     }
 }
@@ -67,12 +82,7 @@ impl ReadPlan {
 /// # Errors
 /// When the offset is beyond the tail, or the bytes there are deleted.
 pub fn plan(row: &StreamRow, read_from: ReadPosition, want_bytes: u64) -> Result<ReadPlan, ReadRefusal> {
-    let StreamRow {
-        incarnation,
-        tail,
-        earliest,
-        ..
-    } = *row;
+    let StreamRow { tail, earliest, .. } = *row;
     let start = match read_from {
         ReadPosition::Start => earliest,
         ReadPosition::Now => tail,
@@ -81,13 +91,5 @@ pub fn plan(row: &StreamRow, read_from: ReadPosition, want_bytes: u64) -> Result
         ReadPosition::At(offset) => offset,
     };
     let end = Offset(start.0.saturating_add(want_bytes)).min(tail);
-    let at_tail = end == tail;
-    Ok(ReadPlan {
-        incarnation,
-        start,
-        end,
-        tail,
-        at_tail,
-        closed: at_tail && row.closed.is_some(),
-    })
+    Ok(ReadPlan::of(row, start, end))
 }

@@ -15,6 +15,7 @@ use storage::journal::{Extent, Journal, JournalError, Position};
 
 use super::error::ReadError;
 use crate::keys::{Chunk, Location};
+use crate::objects::ReadAhead;
 use crate::replication::{
     state_machine::StateMachine,
     suspects::{Finder, Suspect},
@@ -44,22 +45,24 @@ pub(crate) enum OnCorruption {
 impl StateMachine {
     /// Reads chunks from both tiers. [`ReadError::Gone`]: a segment of the journal was freed meanwhile.
     pub(crate) async fn read_chunks(&self, chunks: &[Chunk]) -> Result<Vec<Bytes>, ReadError> {
-        self.read_chunks_or(OnCorruption::Repair, chunks).await
+        self.read_chunks_or(OnCorruption::Repair, ReadAhead::IfSequential, chunks)
+            .await
     }
 
-    /// As [`StateMachine::read_chunks`], with the choice whether to wait for a repair.
+    /// As [`StateMachine::read_chunks`], with the choices whether to wait for a repair and whether to read ahead.
     pub(crate) async fn read_chunks_or(
         &self,
         on_corruption: OnCorruption,
+        read_ahead: ReadAhead,
         chunks: &[Chunk],
     ) -> Result<Vec<Bytes>, ReadError> {
         let parts = by_tier(chunks);
         if parts.len() == 1 {
-            return self.read_part(on_corruption, chunks).await;
+            return self.read_part(on_corruption, read_ahead, chunks).await;
         }
         // Chunks of the cold store may be in as many objects, each far away.
         let read: Vec<Vec<Bytes>> = stream::iter(parts)
-            .map(|range| self.read_part(on_corruption, &chunks[range]))
+            .map(|range| self.read_part(on_corruption, read_ahead, &chunks[range]))
             .buffered(AT_ONCE)
             .try_collect()
             .await?;
@@ -67,7 +70,12 @@ impl StateMachine {
     }
 
     /// Reads one chunk from the cold store, or any number from the journal.
-    async fn read_part(&self, on_corruption: OnCorruption, chunks: &[Chunk]) -> Result<Vec<Bytes>, ReadError> {
+    async fn read_part(
+        &self,
+        on_corruption: OnCorruption,
+        read_ahead: ReadAhead,
+        chunks: &[Chunk],
+    ) -> Result<Vec<Bytes>, ReadError> {
         if let [chunk] = chunks
             && let Location::Cold(location) = chunk.location
         {
@@ -77,7 +85,9 @@ impl StateMachine {
                 )
                 .into());
             };
-            let bytes = cold.read(self.group, location, chunk.len, chunk.crc32c).await?;
+            let bytes = cold
+                .read_with(read_ahead, self.group, location, chunk.len, chunk.crc32c)
+                .await?;
             return Ok(vec![bytes]);
         }
         self.read_hot_or(on_corruption, chunks, false).await
@@ -280,6 +290,7 @@ mod tests {
             crc32c: 0,
             ends: true,
             cuts: Vec::new(),
+            times: crate::keys::CommitTimes::default(),
         };
         let here = |offset| chunk(Location::Journal(Position { segment: 1, offset }));
         let far = |offset| {
@@ -299,6 +310,7 @@ mod tests {
             crc32c: 0,
             ends: true,
             cuts: Vec::new(),
+            times: crate::keys::CommitTimes::default(),
         };
         let runs = |places: &[(u64, u64, u32)]| {
             let chunks: Vec<Chunk> = places

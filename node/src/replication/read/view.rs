@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 
 use crate::keys::{Chunk, Key, KeyRange};
+use crate::objects::ReadAhead;
 
 use crate::replication::{
     log::codec::next_index,
@@ -205,6 +206,29 @@ impl GroupView {
         from: Offset,
         to: Offset,
     ) -> Result<Vec<Bytes>, ReadError> {
+        self.read_with(on_corruption, ReadAhead::IfSequential, incarnation, from, to)
+            .await
+    }
+
+    /// As [`GroupView::read`], for a reader that moves backwards: nothing is prefetched from the object store.
+    pub(crate) async fn read_without_read_ahead(
+        &self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        self.read_with(OnCorruption::Repair, ReadAhead::Never, incarnation, from, to)
+            .await
+    }
+
+    async fn read_with(
+        &self,
+        on_corruption: OnCorruption,
+        read_ahead: ReadAhead,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<Bytes>, ReadError> {
         let cached = self.cached(incarnation, from.0, to.0);
         if !cached.is_empty() {
             return Ok(cached);
@@ -217,7 +241,7 @@ impl GroupView {
                 }
                 continue;
             }
-            let mut pieces = match self.machine.read_chunks_or(on_corruption, &chunks).await {
+            let mut pieces = match self.machine.read_chunks_or(on_corruption, read_ahead, &chunks).await {
                 Ok(pieces) => pieces,
                 // A snapshot may have replaced the rows meanwhile.
                 Err(ReadError::Gone) => continue,
@@ -310,20 +334,38 @@ impl GroupView {
     /// # Errors
     /// If the bytes are gone, or the index fails.
     pub fn append_ends(&self, incarnation: u64, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), ReadError> {
+        let mut ends = Vec::new();
+        let known = self.visit_chunks(incarnation, from, to, |end, chunk| {
+            ends.extend(chunk.append_ends(end).filter(|end| *end > from));
+        })?;
+        Ok((ends, known))
+    }
+
+    /// Visits the next chunks of the bytes `from..to`, each with its end. Returns the end of the last one.
+    pub(super) fn visit_chunks(
+        &self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+        mut visit: impl FnMut(Offset, &Chunk),
+    ) -> Result<Offset, ReadError> {
         let rows = self.machine.rows(&self.machine.state());
         let mut chunks = rows.chunks(rows.chunks_from(incarnation, from), CHUNKS).take(CHUNKS);
-        let (mut ends, mut known) = (Vec::new(), from);
+        let mut known = from;
         while known < to
             && let Some(chunk) = chunks.next()
         {
             let (end, chunk) = chunk?;
-            ends.extend(chunk.append_ends(end).filter(|end| *end > from));
+            if end.0.saturating_sub(chunk.len.into()) > known.0 {
+                break;
+            }
+            visit(end, &chunk);
             known = end;
         }
         if known == from {
             return Err(ReadError::Gone);
         }
-        Ok((ends, known))
+        Ok(known)
     }
 
     /// The end of the append that the byte at `offset` belongs to, if that byte exists.

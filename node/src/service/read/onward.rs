@@ -41,8 +41,10 @@ impl Reading {
         );
         // A local read may begin ahead of this node.
         if self.at <= row.tail {
-            self.plan = plan(&row, ReadPosition::At(self.at), want_bytes).map_err(ReadError::Refused)?;
+            let planned = plan(&row, ReadPosition::At(self.at), want_bytes);
+            self.plan = planned.map_err(|refusal| ReadError::of_offset(refusal, self.token()))?;
             self.row = row;
+            self.is_page = false;
         }
         Ok(())
     }
@@ -68,5 +70,6 @@ impl Reading {
         self.at = at;
         self.plan.start = at;
         self.plan.end = at;
+        self.is_page = false;
     }
 }

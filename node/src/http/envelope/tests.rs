@@ -1,0 +1,95 @@
+use proptest::{collection::vec, prelude::*};
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Encodes stored bytes that begin at `from`, fetched in pieces of `piece_bytes`, in steps of `step_bytes`. Returns the steps.
+fn steps(
+    stored: &[u8],
+    from: u64,
+    runs: &[TimedRun],
+    qualifier: Option<IncarnationToken>,
+    (piece_bytes, step_bytes): (usize, usize),
+) -> Vec<Vec<u8>> {
+    let times = |at: Offset| Ok(runs.iter().copied().filter(|run| run.end > at).take(2).collect());
+    let (mut encoder, mut steps) = (Encoder::new(qualifier), Vec::new());
+    encoder.at = Offset(from);
+    for piece in stored.chunks(piece_bytes) {
+        encoder.piece = Bytes::copy_from_slice(piece);
+        while !encoder.piece.is_empty() {
+            let mut out = Vec::new();
+            encoder.write(&times, &mut out, step_bytes).expect("times");
+            steps.push(out);
+        }
+    }
+    let mut out = Vec::new();
+    encoder.finish(&mut out);
+    steps.push(out);
+    steps
+}
+
+fn token() -> IncarnationToken {
+    "7310482659104417".parse().expect("a token")
+}
+
+#[test]
+fn an_envelope_has_offsets_and_time_around_the_stored_text() {
+    let run = |end, time_ms| TimedRun {
+        end: Offset(end),
+        time_ms,
+    };
+    let runs = [run(15, None), run(27, Some(1_782_864_000_114))];
+    let encoded = steps(b"1.50\n{\"a\":\"b\\n\"}\n", 10, &runs, None, (100, 1000)).concat();
+    let expected = concat!(
+        r#"[{"offset":"00000000000000000010","time":null,"value":1.50,"next":"00000000000000000015"},"#,
+        r#"{"offset":"00000000000000000015","time":"2026-07-01T00:00:00.114Z","value":{"a":"b\n"},"#,
+        r#""next":"00000000000000000027"}]"#,
+    );
+    assert_eq!(String::from_utf8_lossy(&encoded), expected);
+    assert_eq!(steps(b"", 10, &[], None, (1, 1)).concat(), b"[]");
+}
+
+#[test]
+fn a_failed_lookup_of_times_is_an_error() {
+    let mut encoder = Encoder::new(None);
+    encoder.piece = Bytes::from_static(b"1\n");
+    let failed = encoder.write(&|_| Err(Broken::of("trimmed")), &mut Vec::new(), STEP_BYTES);
+    assert_eq!(failed, Err(Broken::of("trimmed")));
+}
+
+fn message() -> impl Strategy<Value = Value> {
+    prop_oneof![
+        (0..10_u8).prop_map(Value::from),
+        "(\\PC|\n){0,200}".prop_map(Value::from),
+        vec(any::<i32>(), 0..4).prop_map(|numbers| json!({ "numbers": numbers })),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn any_pieces_and_steps_give_the_same_array_within_the_bounds(
+        appends in vec((vec(message(), 1..4), proptest::option::of(0..3_u64)), 0..12),
+        (from, is_qualified, sizes) in (0..u64::MAX / 2, any::<bool>(), (1..300_usize, 1..300_usize)),
+    ) {
+        let qualifier = is_qualified.then(token);
+        let (mut stored, mut runs, mut expected) = (Vec::new(), Vec::new(), Vec::new());
+        let end = |stored: &[u8]| Offset(from + stored.len() as u64);
+        for (messages, time_ms) in appends {
+            for value in messages {
+                let offset = PrintedOffset(end(&stored), qualifier).to_string();
+                stored.extend(format!("{value}\n").bytes());
+                let next = PrintedOffset(end(&stored), qualifier).to_string();
+                let time = time_ms.map(timestamp::format);
+                expected.push(json!({ "offset": offset, "next": next, "time": time, "value": value }));
+            }
+            runs.push(TimedRun { end: end(&stored), time_ms });
+        }
+
+        let steps = steps(&stored, from, &runs, qualifier, sizes);
+        prop_assert!(steps.iter().all(|step| (1..=sizes.1 + OVERHEAD_MAX).contains(&step.len())));
+        let encoded = steps.concat();
+        prop_assert!(!encoded.contains(&b'\n'));
+        prop_assert!(encoded.len() <= max_len(&[stored.into()]));
+        prop_assert_eq!(serde_json::from_slice::<Vec<Value>>(&encoded).expect("JSON"), expected);
+    }
+}

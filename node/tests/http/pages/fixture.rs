@@ -1,0 +1,340 @@
+//! A node whose clock the test sets, and a naive model of its streams.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::Response;
+use net::{clock::Clock, rng::RngStream, rt};
+use node::{
+    Node,
+    config::{ColdBackend, Config},
+    server::Environment,
+};
+use rand::RngExt as _;
+use serde_json::{Value, json};
+
+use crate::server::{Server, environment, header, within};
+
+pub(crate) const JSON: &str = "application/json";
+pub(crate) const BINARY: &str = "application/octet-stream";
+
+/// 2026-07-01T00:00:00Z, at which the clock starts.
+const START_MS: u64 = 1_782_864_000_000;
+
+/// Data that is this old is tiered.
+const HOT_AGE: Duration = Duration::from_secs(60);
+
+/// A clock that stands still between the steps of a test.
+struct ManualClock(AtomicU64);
+
+impl Clock for ManualClock {
+    fn now_ms(&self) -> u64 {
+        START_MS + self.0.load(Ordering::SeqCst)
+    }
+}
+
+/// The timestamp of a time on the test's clock, which counts milliseconds from its start.
+pub(crate) fn timestamp(ms: u64) -> String {
+    let (seconds, minutes, hours) = (ms / 1000 % 60, ms / 60_000 % 60, ms / 3_600_000);
+    format!(
+        "2026-07-{:02}T{:02}:{minutes:02}:{seconds:02}.{:03}Z",
+        1 + hours / 24,
+        hours % 24,
+        ms % 1000
+    )
+}
+
+/// A node with an object store.
+pub(crate) struct Fixture {
+    pub(crate) server: Server,
+    clock: Arc<ManualClock>,
+    config: Config,
+    environment: Environment,
+}
+
+/// Runs a test against a node with this configuration.
+pub(crate) fn with_fixture(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&mut Fixture)) {
+    let mut config = Config::default();
+    config.server.listen = "127.0.0.1:0".to_owned();
+    config.cold.backend = ColdBackend::Local;
+    config.cold.hot_age = HOT_AGE;
+    config.cold.every = Duration::from_millis(50);
+    change(&mut config);
+    let clock = Arc::new(ManualClock(AtomicU64::new(0)));
+    let environment = Environment {
+        clock: clock.clone(),
+        ..environment()
+    };
+    within(async {
+        let node = Node::start(config.clone(), environment.clone()).await;
+        let mut fixture = Fixture {
+            server: Server::new(node.expect("the node starts")),
+            clock,
+            config,
+            environment,
+        };
+        fixture.wait_for_times().await;
+        test(&mut fixture).await;
+        fixture.server.node.shutdown(Duration::ZERO).await;
+    });
+}
+
+/// What a stream must hold.
+#[derive(Clone)]
+pub(crate) struct Model {
+    pub(crate) path: String,
+    content_type: &'static str,
+    /// The stored bytes, trimmed ones included.
+    bytes: Vec<u8>,
+    /// The start and commit time of each record that is not trimmed.
+    pub(crate) records: Vec<(u64, Option<u64>)>,
+}
+
+impl Model {
+    pub(crate) fn is_json(&self) -> bool {
+        self.content_type == JSON
+    }
+
+    pub(crate) fn tail(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
+    pub(crate) fn earliest(&self) -> u64 {
+        self.boundary(0)
+    }
+
+    /// The start of a record, or the tail.
+    pub(crate) fn boundary(&self, record: usize) -> u64 {
+        self.records.get(record).map_or(self.tail(), |(start, _)| *start)
+    }
+
+    /// The start of the last `count` records before `end` that fit into `max_bytes`; at least one.
+    pub(crate) fn page_start(&self, end: u64, count: usize, max_bytes: u64) -> u64 {
+        let starts = self.records.iter().rev().map(|(start, _)| *start);
+        let newest = starts.filter(|start| *start < end).take(count).enumerate();
+        let fitting = newest.filter(|(at, start)| *at == 0 || end - start <= max_bytes);
+        fitting.last().map_or(end, |(_, start)| start)
+    }
+
+    /// The start of the first record that was committed at this time or later, or the tail.
+    pub(crate) fn start_since(&self, since_ms: u64) -> u64 {
+        let first = self.records.iter().find(|(_, time_ms)| *time_ms >= Some(since_ms));
+        first.map_or(self.tail(), |(start, _)| *start)
+    }
+
+    /// The body of a read of `start..end`.
+    pub(crate) fn body(&self, start: u64, end: u64) -> Vec<u8> {
+        let stored = &self.bytes[start as usize..end as usize];
+        if !self.is_json() {
+            return stored.to_vec();
+        }
+        let text = std::str::from_utf8(stored).expect("UTF-8");
+        format!("[{}]", text.trim_end().replace('\n', ",")).into_bytes()
+    }
+
+    /// The envelopes of the messages in `start..end`.
+    pub(crate) fn envelopes(&self, start: u64, end: u64) -> Value {
+        let records = self.records.iter().enumerate();
+        let records = records.filter(|(_, (offset, _))| (start..end).contains(offset));
+        let envelopes = records.map(|(at, (offset, time_ms))| {
+            let next = self.boundary(at + 1);
+            let value: Value = serde_json::from_slice(&self.bytes[*offset as usize..next as usize]).expect("JSON");
+            json!({
+                "offset": format!("{offset:020}"),
+                "next": format!("{next:020}"),
+                "time": time_ms.map(timestamp),
+                "value": value,
+            })
+        });
+        envelopes.collect()
+    }
+}
+
+/// The offset in a header.
+pub(crate) fn offset(response: &Response<Bytes>, name: &str) -> u64 {
+    let text = header(response.headers(), name);
+    text.parse().unwrap_or_else(|_| panic!("{name}: {text:?}"))
+}
+
+impl Fixture {
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock.0.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_clock(&self, ms: u64) {
+        self.clock.0.store(ms, Ordering::SeqCst);
+    }
+
+    pub(crate) fn advance_clock(&self, by_ms: u64) {
+        self.set_clock(self.now_ms() + by_ms);
+    }
+
+    fn stores_times(&self) -> bool {
+        self.config.raft.log_format >= u64::from(node::stream::LOG_FORMAT_HISTORY)
+    }
+
+    /// Waits until every group stores commit times, if the configuration lets it.
+    async fn wait_for_times(&self) {
+        let groups = self.server.node.groups();
+        while self.stores_times() && groups.ids().any(|group| groups.view(group).history().is_none()) {
+            rt::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Restarts the node with its data, and with empty caches.
+    pub(crate) async fn restart(&mut self, change: impl FnOnce(&mut Config)) {
+        self.server.node.shutdown(Duration::ZERO).await;
+        change(&mut self.config);
+        let node = Node::start(self.config.clone(), self.environment.clone()).await;
+        self.server = Server::new(node.expect("the node restarts"));
+        self.wait_for_times().await;
+    }
+
+    /// Creates an empty stream in the bucket `chat`.
+    pub(crate) async fn create(&self, name: &str, content_type: &'static str) -> Model {
+        let path = format!("chat/{name}");
+        let headers = [("content-type", content_type)];
+        assert_eq!(self.server.call("PUT", &path, &headers, b"").await.status(), 201);
+        Model {
+            path,
+            content_type,
+            bytes: Vec::new(),
+            records: Vec::new(),
+        }
+    }
+
+    /// Appends the messages to a JSON stream at once, or their concatenation to any other.
+    pub(crate) async fn append(&self, model: &mut Model, messages: &[impl AsRef<str>]) {
+        let time_ms = self.stores_times().then(|| self.now_ms());
+        let mut texts: Vec<String> = messages.iter().map(|message| message.as_ref().to_owned()).collect();
+        let body = if model.is_json() {
+            format!("[{}]", texts.join(","))
+        } else {
+            texts = vec![texts.concat()];
+            texts.concat()
+        };
+        for text in texts {
+            model.records.push((model.tail(), time_ms));
+            model.bytes.extend(text.bytes().chain(model.is_json().then_some(b'\n')));
+        }
+        let headers = [("content-type", model.content_type)];
+        let response = self.server.call("POST", &model.path, &headers, body.as_bytes()).await;
+        assert_eq!(offset(&response, "stream-next-offset"), model.tail());
+    }
+
+    /// Forks a stream at an offset, which may be inside an append.
+    pub(crate) async fn fork(&self, source: &Model, name: &str, at: u64) -> Model {
+        let mut fork = source.clone();
+        fork.path = format!("chat/{name}");
+        fork.bytes.truncate(at as usize);
+        fork.records.retain(|(start, _)| *start < at);
+        let (from, at) = (format!("/v1/stream/{}", source.path), format!("{at:020}"));
+        let headers = [("stream-forked-from", from.as_str()), ("stream-fork-offset", &at)];
+        let response = self.server.call("PUT", &fork.path, &headers, b"").await;
+        assert_eq!(response.status(), 201, "{:?}", response.body());
+        fork
+    }
+
+    /// Trims a stream up to the start of a record.
+    pub(crate) async fn trim(&self, model: &mut Model, below: u64) {
+        for (resource, body) in [("snapshot", &b"state"[..]), ("retention", b"")] {
+            let path = format!("/{}/{resource}/{below:020}", model.path);
+            let response = self.server.call_at("PUT", &path, &[], body).await;
+            assert_eq!(response.status(), 204, "{:?}", response.body());
+        }
+        model.records.retain(|(start, _)| *start >= below);
+    }
+
+    /// Lets an hour pass, and waits until all data is in the object store.
+    pub(crate) async fn tier(&self) {
+        self.advance_clock(60 * HOT_AGE.as_secs() * 1000);
+        let groups = self.server.node.groups();
+        while groups.ids().any(|group| groups.view(group).tier_sizes().hot_bytes > 0) {
+            rt::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Reads a stream with this query; the response must be 200.
+    pub(crate) async fn get(&self, model: &Model, query: &str) -> Response<Bytes> {
+        let path = format!("{}?{query}", model.path);
+        let response = self.server.call("GET", &path, &[], b"").await;
+        assert_eq!(response.status(), 200, "{path}: {:?}", response.body());
+        response
+    }
+
+    /// Checks that a query returns exactly the bytes `start..end`.
+    pub(crate) async fn check(&self, model: &Model, query: &str, start: u64, end: u64) -> Response<Bytes> {
+        let response = self.get(model, query).await;
+        let names = ["stream-offset", "stream-next-offset", "stream-earliest-offset"];
+        let offsets = names.map(|name| offset(&response, name));
+        assert_eq!(offsets, [start, end, model.earliest()], "{}?{query}", model.path);
+        assert!(response.body() == &model.body(start, end), "{}?{query}", model.path);
+        response
+    }
+
+    /// The number of reads that the node has sent to the object store.
+    pub(crate) async fn object_reads(&self) -> u64 {
+        let metrics = self.server.call_at("GET", "/metrics", &[], b"").await;
+        let metrics = String::from_utf8_lossy(metrics.body());
+        let mut lines = metrics.lines();
+        let count = lines.find_map(|line| line.strip_prefix("holdfast_cold_gets_total "));
+        count.and_then(|count| count.parse().ok()).expect("the metric")
+    }
+
+    /// A stream with a history: a trimmed source, a fork of it, a trimmed fork of that fork, and a fork that inherits nothing of its
+    /// direct source. Their data is in several objects and in the journal.
+    pub(crate) async fn aged_streams(&self, content_type: &'static str, rng: &mut RngStream) -> Vec<Model> {
+        let name = |name: &str| format!("{name}-{}", content_type.len());
+        let mut source = self.create(&name("source"), content_type).await;
+        self.grow(&mut source, rng).await;
+        self.tier().await;
+        self.grow(&mut source, rng).await;
+        // In a stream of bytes, this is inside an append.
+        let middle = |model: &Model| model.boundary(model.records.len() * 3 / 4) + u64::from(!model.is_json());
+        let mut child = self.fork(&source, &name("child"), middle(&source)).await;
+        self.grow(&mut child, rng).await;
+        self.tier().await;
+        self.grow(&mut child, rng).await;
+        let mut grandchild = self.fork(&child, &name("grandchild"), middle(&child)).await;
+        let mut early = self.fork(&child, &name("early"), child.boundary(5)).await;
+        for model in [&mut source, &mut grandchild, &mut early] {
+            self.grow(model, rng).await;
+        }
+        for (model, part) in [(&mut source, 2), (&mut grandchild, 8)] {
+            let below = model.boundary(model.records.len() / part);
+            self.trim(model, below).await;
+        }
+        vec![source, child, grandchild, early]
+    }
+
+    /// Appends records of very different sizes, one of which spans chunks. Some appends have the same time.
+    async fn grow(&self, model: &mut Model, rng: &mut RngStream) {
+        let long = rng.random_range(0..12);
+        for append in 0..12 {
+            let mut message = |len_max: usize| {
+                format!(
+                    "\"{}\"",
+                    rng.random_range('a'..='z')
+                        .to_string()
+                        .repeat(rng.random_range(0..len_max))
+                )
+            };
+            let mut messages: Vec<String> = [3, 3000, 30, 30]
+                .into_iter()
+                .take(1 + append % 4)
+                .map(&mut message)
+                .collect();
+            if append == long {
+                messages.insert(0, format!("\"{}\"", "x".repeat(270_000)));
+            }
+            self.advance_clock(rng.random_range(0..3));
+            self.append(model, &messages).await;
+        }
+    }
+}
