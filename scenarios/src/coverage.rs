@@ -15,7 +15,12 @@ const PROPERTY: &str = "required-coverage";
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
-const OF_EACH_RUN: [Requirement; 5] = [
+const OF_EACH_RUN: [Requirement; 6] = [
+    (
+        "extended-reads",
+        |met| (met.rejected_resumptions.min(met.pages)).min(met.timed_records.min(met.followed_records)),
+        "there was no rejected resumption, no backward page, no commit time or no followed record",
+    ),
     ("lifecycle", |met| met.procedures, "the operator completed no procedure"),
     ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),
     ("tiering", |met| met.moved, "nothing was uploaded to the object store"),
@@ -26,8 +31,12 @@ const OF_EACH_RUN: [Requirement; 5] = [
     ),
     (
         "rolling-upgrade",
-        |met| met.moved.min(met.taken_over),
-        "no node migrated the index of an earlier version, or nothing was uploaded afterwards",
+        |met| {
+            (met.taken_over + met.upgraded_in_place)
+                .min(met.moved)
+                .min(met.timed_records)
+        },
+        "no node opened the index of an earlier version, nothing was uploaded, or no record got a commit time",
     ),
 ];
 

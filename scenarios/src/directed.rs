@@ -4,6 +4,8 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::{Request, Response};
 use jepsen::client::Client;
 use jepsen::format::Format;
 use jepsen::history::{Answer, Append, Create, Ending, Producer, Recorder};
@@ -180,6 +182,12 @@ impl TestCluster {
         self.cluster.cold_traffic().0
     }
 
+    /// How many bytes were read from all disks and from the object store.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        self.cluster.bytes_read()
+    }
+
     /// How many full backups of groups there are.
     #[must_use]
     pub fn full_backups(&self) -> usize {
@@ -279,6 +287,17 @@ impl TestCluster {
     #[must_use]
     pub fn at(&self, node: usize) -> Target {
         Target::node(node as u32 + 1)
+    }
+
+    /// Sends any request to a node.
+    ///
+    /// # Panics
+    /// When it does not succeed.
+    pub async fn succeed(&self, node: usize, request: Request<Bytes>) -> Response<Bytes> {
+        match self.transport.call(node, request, DEADLINE).await {
+            Ok(response) if response.status().is_success() => response,
+            failure => panic!("{failure:?}"),
+        }
     }
 
     /// Creates a stream.

@@ -11,6 +11,7 @@
 //! | `liveness` | which requests must succeed during faults, and how soon a failed leader is replaced |
 //! | `one_history` | the property that no two nodes serve different histories |
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
+//! | `extended_reads` | clients that check paging, commit times, resumption and `/v1/follow` |
 //! | [`names`] | current and original names of scenarios and properties |
 //! | [`exemptions`] | why checks are skipped |
 //! | [`engine`] | the engines that run the simulation |
@@ -30,6 +31,7 @@ mod execution;
 pub mod exemptions;
 pub mod exploratory;
 pub mod explore;
+mod extended_reads;
 mod ledger;
 mod liveness;
 pub mod names;

@@ -51,6 +51,9 @@ pub struct Parameters {
     pub turns: Vec<(u32, u32)>,
     /// The clients.
     pub clients: Vec<ClientGroup>,
+    /// Whether the extended readers run, too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub extended_readers: bool,
     /// Settings of the network and the executor, where they are not the defaults.
     #[serde(default, skip_serializing_if = "is_default", alias = "habits")]
     pub simulation: Option<SimulationSettings>,
@@ -149,6 +152,7 @@ impl Parameters {
             calls: scenario.calls,
             turns: scenario.turns.clone(),
             clients: scenario.clients.iter().cloned().map(ClientGroup).collect(),
+            extended_readers: scenario.has_extended_readers,
             simulation: Some(SimulationSettings::of(net, engine)).filter(|settings| !is_default(settings)),
             settings,
         }
@@ -169,6 +173,7 @@ impl Parameters {
         let config = self.config()?;
         Ok(Scenario {
             has_tenants: crate::tenants::are_configured(&config),
+            has_extended_readers: self.extended_readers,
             shape: Shape {
                 config,
                 cold: scenario.shape.cold,
@@ -274,7 +279,9 @@ impl fmt::Display for Parameters {
         if self.begins_alone {
             f.write_str(", starts as a single node")?;
         }
-        f.write_str(&titled("clients", self.clients.iter().map(ToString::to_string)))?;
+        let readers = self.extended_readers.then(|| "extended readers".to_owned());
+        let clients = self.clients.iter().map(ToString::to_string);
+        f.write_str(&titled("clients", clients.chain(readers)))?;
         let turns = self.turns.chunk_by(|one, next| one.0 == next.0);
         let turns = turns.map(|turns| format!("client {}: {}", turns[0].0, describe_turns(turns)));
         f.write_str(&titled("turns", turns))?;

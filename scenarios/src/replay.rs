@@ -45,6 +45,7 @@ impl Replay {
             calls: 0,
             turns: Vec::new(),
             clients: Vec::new(),
+            extended_readers: false,
             simulation: None,
             settings: [].into(),
             ..Parameters::of(&like)
@@ -145,6 +146,13 @@ impl Replay {
         self
     }
 
+    /// The extended readers run, too.
+    #[must_use]
+    pub fn with_extended_readers(mut self) -> Self {
+        self.parameters.extended_readers = true;
+        self
+    }
+
     /// Each client stops after so many calls.
     #[must_use]
     pub fn calls(mut self, calls: u32) -> Self {
@@ -225,6 +233,9 @@ pub fn source(failure: &Failure) -> Option<String> {
     if parameters.earlier_version {
         call(format_args!("from_earlier_version()"));
     }
+    if parameters.extended_readers {
+        call(format_args!("with_extended_readers()"));
+    }
     for (key, value) in &parameters.settings {
         match value {
             Value::String(_) => call(format_args!("set(r#\"{key} = {value}\"#)")),
@@ -293,6 +304,7 @@ mod tests {
             Replay::like("swarm", 5, [3, 2, 1])
                 .with_tiering()
                 .from_earlier_version()
+                .with_extended_readers()
                 .set(r#"raft.heartbeat = "90ms""#)
                 .set("raft.keep_entries = 57")
                 .simulation([50, 1000], 0.25, 0.0, 20)

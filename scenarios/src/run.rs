@@ -220,6 +220,21 @@ pub struct Coverage {
     /// Failovers that had a time limit.
     #[serde(default)]
     pub timed_failovers: u64,
+    /// Nodes that were upgraded from a version whose index needs no migration.
+    #[serde(default)]
+    pub upgraded_in_place: u64,
+    /// Resumptions that got 412, because their stream was recreated or rolled back.
+    #[serde(default)]
+    pub rejected_resumptions: u64,
+    /// Pages that were read with `tail`.
+    #[serde(default)]
+    pub pages: u64,
+    /// Records whose commit time was read.
+    #[serde(default)]
+    pub timed_records: u64,
+    /// Records that `/v1/follow` delivered.
+    #[serde(default)]
+    pub followed_records: u64,
 }
 
 impl std::fmt::Display for Coverage {
@@ -236,6 +251,10 @@ impl std::fmt::Display for Coverage {
             (self.requests_during_faults, "requests during faults"),
             (self.guaranteed_during_faults, "of them required to succeed"),
             (self.timed_failovers, "failovers timed"),
+            (self.rejected_resumptions, "resumptions rejected"),
+            (self.pages, "backward pages"),
+            (self.timed_records, "commit times"),
+            (self.followed_records, "records followed"),
         ];
         let counts = counts.iter().filter(|(count, _)| *count > 0);
         let words: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();

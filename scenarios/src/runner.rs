@@ -65,6 +65,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         loss: scenario.loss,
         has_ledger: scenario.has_ledger,
         has_tenants: scenario.has_tenants,
+        has_extended_readers: scenario.has_extended_readers,
         record: record.clone(),
     };
     let execution = execution.run(
@@ -250,6 +251,11 @@ fn coverage_of(
         on_disks: cluster.observations().1,
         moved,
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
+        upgraded_in_place: cluster.upgraded_in_place(),
+        rejected_resumptions: record.extended_reads.rejected_resumptions,
+        pages: record.extended_reads.pages,
+        timed_records: record.extended_reads.timed_records,
+        followed_records: record.extended_reads.followed_records,
         stayed_down: record.stayed_down,
         procedures: cluster.completed_procedures().values().sum(),
         ..guarantees

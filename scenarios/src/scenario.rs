@@ -45,6 +45,8 @@ pub struct Scenario {
     pub has_ledger: bool,
     /// Whether the tenants run beside the clients, and check access control.
     pub has_tenants: bool,
+    /// Whether the extended readers run beside the clients, and check paging, commit times, resumption and `/v1/follow`.
+    pub has_extended_readers: bool,
     /// Settings of the simulated network.
     pub net: NetOptions,
     /// Settings of the executor.
@@ -93,6 +95,7 @@ impl Scenario {
             loss: None,
             has_ledger: false,
             has_tenants: false,
+            has_extended_readers: false,
             net: NetOptions::default(),
             engine: engine::Options::default(),
         }

@@ -48,6 +48,7 @@ struct State {
     events: EventSink,
     puts: u64,
     reads: u64,
+    bytes_read: u64,
     flipped: u64,
 }
 
@@ -71,6 +72,7 @@ impl SimulatedColdStore {
             events,
             puts: 0,
             reads: 0,
+            bytes_read: 0,
             flipped: 0,
         };
         SimulatedColdStore {
@@ -114,6 +116,11 @@ impl SimulatedColdStore {
     /// How many reads there were.
     pub fn reads(&self) -> u64 {
         self.lock().reads
+    }
+
+    /// How many bytes they returned.
+    pub fn bytes_read(&self) -> u64 {
+        self.lock().bytes_read
     }
 
     /// How many reads returned a flipped bit.
@@ -231,6 +238,7 @@ impl ColdStore for SimulatedColdStore {
         let key = key.to_owned();
         Box::pin(async move {
             let bytes = self.call("get", &key, self.objects.get_range(&key, range)).await?;
+            self.lock().bytes_read += bytes.len() as u64;
             Ok(self.flip_bit(bytes))
         })
     }

@@ -55,6 +55,8 @@ struct State {
     frozen: bool,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
     incarnation: u64,
+    /// How many bytes were requested by reads.
+    bytes_read: u64,
     /// Reads that returned a flipped bit.
     flipped: u64,
     /// Syncs that failed.
@@ -84,6 +86,7 @@ impl SimulatedDisk {
             faults: Faults::default(),
             frozen: false,
             incarnation: 0,
+            bytes_read: 0,
             flipped: 0,
             failed_syncs: 0,
             turn: None,
@@ -356,6 +359,11 @@ impl SimulatedDisk {
     }
 
     // For invariants: without latency or faults.
+
+    /// How many bytes were read, since the disk was new.
+    pub fn bytes_read(&self) -> u64 {
+        self.shared.lock().bytes_read
+    }
 
     /// How many reads returned a flipped bit, since the disk was new.
     pub fn flipped(&self) -> u64 {

@@ -11,6 +11,7 @@ mod answer;
 mod clocks;
 mod edn;
 mod event;
+pub(crate) mod extensions;
 mod op;
 mod own;
 mod recorder;

@@ -13,6 +13,7 @@ use sim::engine::HostId;
 use sim::environment::EngineHandle;
 use sim::fault::{Fault, Target};
 
+use crate::extended_reads::{self, ExtendedReaders};
 use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
@@ -49,6 +50,8 @@ pub(crate) struct Record {
     pub(crate) converged_after: Option<Duration>,
     /// The transfers of snapshots up to then.
     transfers: Transfers,
+    /// How much the extended readers have checked.
+    pub(crate) extended_reads: extended_reads::Counts,
     /// The transport of each client.
     pub(crate) transports: Vec<Arc<SimTransport>>,
     /// Clients that stop after a number of calls have a stop signal of their own.
@@ -94,6 +97,7 @@ pub(crate) struct Execution {
     pub(crate) loss: Option<Loss>,
     pub(crate) has_ledger: bool,
     pub(crate) has_tenants: bool,
+    pub(crate) has_extended_readers: bool,
     pub(crate) record: SharedRecord,
 }
 
@@ -121,9 +125,13 @@ impl Execution {
             }
         };
         lock(&self.record).faults_from_ns = self.control.now_ns();
+        let has_long_records = clients.iter().any(|workload| workload.long_one_in > 0);
         let mut clients = self.spawn_clients(&clients);
         clients.extend(ledger);
         clients.extend(self.has_tenants.then(|| self.spawn_tenants()));
+        if self.has_extended_readers {
+            clients.push(self.spawn_extended_readers(has_long_records));
+        }
         if self.inject_faults(nemeses, fault_phase).await
             && self.recover(clients, recovery_phase).await
             && self.check_the_end(&mut manager).await
@@ -157,6 +165,16 @@ impl Execution {
     fn spawn_tenants(&self) -> JoinHandle<()> {
         let tenants = Tenants::new(self.cluster.clone(), self.transport());
         self.spawn_checked("tenants", tenants.run(self.state.clone()))
+    }
+
+    fn spawn_extended_readers(&self, has_long_records: bool) -> JoinHandle<()> {
+        let readers = ExtendedReaders::new(self.cluster.clone(), self.transport(), has_long_records);
+        let (state, record) = (self.state.clone(), self.record.clone());
+        self.spawn_checked("extended readers", async move {
+            let counts = readers.run(state).await?;
+            lock(&record).extended_reads = counts;
+            Ok(())
+        })
     }
 
     /// Starts a client that checks its own responses.

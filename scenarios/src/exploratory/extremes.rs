@@ -145,6 +145,7 @@ mod tests {
         for key in [
             "raft.heartbeat",
             "raft.lease",
+            "raft.log_format",
             "raft.batch_entries",
             "raft.keep_entries",
             "journal.segment",
@@ -154,6 +155,7 @@ mod tests {
         ] {
             some(key, &|parameters| parameters.settings.contains_key(key));
         }
+        some("extended readers", &|parameters| parameters.extended_readers);
         some("tiering", &|parameters| parameters.tiering);
         some("simulation settings", &|parameters| parameters.simulation.is_some());
     }

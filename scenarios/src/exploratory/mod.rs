@@ -18,6 +18,7 @@ mod disk_rollback;
 mod disks;
 mod elections;
 mod expiry;
+mod extended_reads;
 mod extremes;
 mod forks_under_partitions;
 mod leader_churn;
@@ -98,8 +99,8 @@ scenarios! {
     "majority-disk-corruption" = |_| disks::majority_disk_corruption(),
         "a majority of the disks is corrupted: the loss must be reported, and no stream appear truncated";
     "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one at a time under load";
-    "rolling-upgrade" = |_| rolling_upgrade::rolling_upgrade(),
-        "a cluster is upgraded one node at a time, running mixed versions";
+    "rolling-upgrade" = rolling_upgrade::rolling_upgrade,
+        "a cluster with log format 1, 4 or 5 is upgraded one node at a time, running mixed versions";
     "snapshot-catch-up" = snapshot_catch_up::snapshot_catch_up, "a follower falls behind the purged log, and needs a Raft snapshot";
     "clock-chaos" = |_| clock_chaos::clock_chaos(), "clock skew, drift and jumps";
     "expiry-with-bounded-skew" = |_| expiry::expiry_with_bounded_skew(),
@@ -132,6 +133,8 @@ scenarios! {
         "live readers on a follower must receive appends that arrive in a Raft snapshot";
     "recreation-while-tailing" = |_| tailing::recreation_while_tailing(),
         "streams are deleted and recreated while readers wait at their tails";
+    "extended-reads" = extended_reads::extended_reads,
+        "paging, commit times, resumption and /v1/follow, across tiering, Raft snapshots, restores and forced recoveries";
     "tiering" = tiering::tiering,
         "tiering to an object store that is slow, unavailable or corrupt, while leaders change";
     "stale-leader-upload" = tiering::stale_leader_upload,

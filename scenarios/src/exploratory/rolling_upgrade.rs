@@ -1,29 +1,44 @@
 //! A cluster of an earlier version, which doesn't read all that the current one writes, is upgraded node by node.
 //!
 //! Each node returns as the current version with the index that the earlier one left. Meanwhile both versions run side by side, and either
-//! may lead. Then a disk is lost and replaced, tiering begins, and restarts go on.
+//! may lead. Then a disk is lost and replaced, and restarts go on. The extended readers use the features of the current
+//! version as soon as they are available, also on data from before.
 
-use jepsen::workload::{appenders, heads, producers, readers};
+use jepsen::workload::{appenders, heads, model_clients, producers, readers};
+use net::rng::{RngSource, RngStream};
+use rand::RngExt;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
 
 use crate::nemesis::{RollingRestart, Schedule, millis};
 use crate::scenario::Scenario;
 
-pub(super) fn rolling_upgrade() -> Scenario {
-    let mut shape = Shape::of(3, 2).with_cold();
+/// Makes a cluster begin as an earlier version: the first one, or one of the last two. Returns its log format.
+pub(super) fn begin_old(shape: &mut Shape, rng: &mut RngStream) -> u64 {
     shape.begins_old = true;
+    if rng.random_bool(0.6) {
+        shape.config.raft.log_format = rng.random_range(4..=5);
+    }
+    shape.earlier_log_format()
+}
+
+pub(super) fn rolling_upgrade(source: &RngSource) -> Scenario {
+    let mut shape = Shape::of(3, 2).with_cold();
+    let log_format = begin_old(&mut shape, &mut source.stream("rolling upgrade"));
     let cold = &mut shape.config.cold;
-    // The earlier version doesn't know log entries that refer to an object.
+    // The first version doesn't know log entries that refer to an object.
     cold.reference = 1 << 10;
-    // All three nodes are upgraded before.
-    cold.hot_age = millis(14_000);
-    cold.hot_stream = 2 << 20;
-    cold.hot_group = 3 << 20;
+    if log_format == 1 {
+        // Nor does it tier data: all three nodes are upgraded before.
+        cold.hot_age = millis(14_000);
+        cold.hot_stream = 2 << 20;
+        cold.hot_group = 3 << 20;
+    }
     let replacement = Schedule::new([(millis(14_000), Fault::ReplaceDisk(Target::Anyone))]);
     Scenario {
         shape,
-        clients: vec![appenders(4), producers(3), readers(2), heads(1)],
+        clients: vec![appenders(4), producers(3), readers(2), heads(1), model_clients(2)],
+        has_extended_readers: true,
         nemeses: vec![Box::new(RollingRestart::of(3).upgrading()), Box::new(replacement)],
         fault_phase: millis(30_000),
         ..Scenario::new("rolling-upgrade")

@@ -29,8 +29,16 @@ enum Ending {
 
 const ENDINGS: [Ending; 3] = [Ending::Expiry, Ending::Revocation, Ending::PermissionRemoved];
 
-/// Each ending with each live mode.
-pub(super) const COMBINATIONS: usize = ENDINGS.len() * 2;
+/// The live reads: a long-poll, and all that respond with SSE.
+const READS: [&str; 4] = [
+    "GET /v1/stream/feed/log?offset=now&live=sse",
+    "GET /v1/stream/feed/log?offset=now&live=long-poll",
+    "GET /v1/follow?offset=now&stream=feed/log",
+    "GET /v1/follow?offset=now&prefix=feed/log",
+];
+
+/// Each ending with each read.
+pub(super) const COMBINATIONS: usize = ENDINGS.len() * READS.len();
 
 /// The rule for the reader's token.
 fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
@@ -38,7 +46,7 @@ fn token_rule(right: Right, expires_ms: Option<u64>) -> String {
         name: NAME,
         token: TOKEN,
         rights: &[right],
-        on: &["=feed/log".to_owned()],
+        on: &["feed/log".to_owned()],
         expires_ms,
     };
     token.to_toml()
@@ -48,7 +56,7 @@ impl Tenants {
     /// Each call checks the next combination of live mode and ending.
     pub(super) async fn check_live_read(&mut self) -> CheckResult {
         self.live_reads += 1;
-        let ending = match ENDINGS[self.live_reads / 2 % ENDINGS.len()] {
+        let ending = match ENDINGS[self.live_reads / READS.len() % ENDINGS.len()] {
             Ending::Expiry if !self.has_true_clock() => Ending::Revocation,
             ending => ending,
         };
@@ -59,9 +67,9 @@ impl Tenants {
         self.reload_rules(&token_rule(Right::Read, expires_ms))?;
         let mut received = String::new();
         let read = async {
-            match self.live_reads % 2 {
-                0 => self.read_events(&mut received).await,
-                _ => self.long_poll(&mut received).await,
+            match READS[self.live_reads % READS.len()] {
+                line if line.ends_with("long-poll") => self.long_poll(line, &mut received).await,
+                line => self.read_events(line, &mut received).await,
             }
         };
         let (read, appended) = join(read, self.end_and_append(ending, &marker)).await;
@@ -92,8 +100,8 @@ impl Tenants {
     }
 
     /// Passes if the response ends.
-    async fn read_events(&self, received: &mut String) -> CheckResult {
-        let read = request(TOKEN, &format!("GET {STREAM}?offset=now&live=sse"), &[], "");
+    async fn read_events(&self, line: &str, received: &mut String) -> CheckResult {
+        let read = request(TOKEN, line, &[], "");
         let response = self.transport.open(self.node, read, DEADLINE).await;
         let mut response = response.map_err(|error| CheckError::Inconclusive(error.why))?;
         if !response.status().is_success() {
@@ -111,8 +119,8 @@ impl Tenants {
     }
 
     /// Passes if the response is a rejection.
-    async fn long_poll(&self, received: &mut String) -> CheckResult {
-        let read = request(TOKEN, &format!("GET {STREAM}?offset=now&live=long-poll"), &[], "");
+    async fn long_poll(&self, line: &str, received: &mut String) -> CheckResult {
+        let read = request(TOKEN, line, &[], "");
         let response = self.call(read).await?;
         *received = describe(&response);
         match response.status().as_u16() {

@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{Request, Response, StatusCode};
-use jepsen::transport::Transport;
+use jepsen::transport::{Transport, TransportError};
 use jepsen::workload::RunState;
 use net::rng::RngStream;
 use node::access::Rules;
@@ -110,6 +110,15 @@ fn request(token: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Req
     request.body(body.to_owned().into()).expect("a valid request")
 }
 
+/// A body for a request with this method and target.
+fn body_for(line: &str) -> &'static str {
+    if line.starts_with("PUT") || line.starts_with("POST") {
+        "y"
+    } else {
+        ""
+    }
+}
+
 /// The status and body of a response, for a report.
 fn describe(response: &Response<Bytes>) -> String {
     let body = String::from_utf8_lossy(response.body());
@@ -118,6 +127,14 @@ fn describe(response: &Response<Bytes>) -> String {
 
 fn has_failed(status: StatusCode) -> bool {
     status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT
+}
+
+fn conclusive(line: &str, response: Result<Response<Bytes>, TransportError>) -> CheckResult<Response<Bytes>> {
+    match response {
+        Ok(response) if !has_failed(response.status()) => Ok(response),
+        Ok(response) => Err(CheckError::Inconclusive(format!("{line}: {}", describe(&response)))),
+        Err(error) => Err(CheckError::Inconclusive(format!("{line}: {}", error.why))),
+    }
 }
 
 /// How long a rejection asks to wait, with a margin for the drift of the node's clock.
@@ -242,11 +259,14 @@ impl Tenants {
     /// Sends a request to the current node. A timeout or a 5xx response is inconclusive.
     async fn call(&self, request: Request<Bytes>) -> CheckResult<Response<Bytes>> {
         let line = format!("{} {}", request.method(), request.uri());
-        match self.transport.call(self.node, request, DEADLINE).await {
-            Ok(response) if !has_failed(response.status()) => Ok(response),
-            Ok(response) => Err(CheckError::Inconclusive(format!("{line}: {}", describe(&response)))),
-            Err(error) => Err(CheckError::Inconclusive(format!("{line}: {}", error.why))),
-        }
+        conclusive(&line, self.transport.call(self.node, request, DEADLINE).await)
+    }
+
+    /// The same without the body of the response.
+    async fn call_for_head(&self, request: Request<Bytes>) -> CheckResult<Response<Bytes>> {
+        let line = format!("{} {}", request.method(), request.uri());
+        let response = self.transport.open(self.node, request, DEADLINE).await;
+        conclusive(&line, response.map(|response| response.map(|_| Bytes::new())))
     }
 
     /// Sends a request with all permissions, which must succeed.

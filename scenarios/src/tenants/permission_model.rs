@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 
 use super::routes::{Call, Need};
 use super::rules::{self, NO_TOKEN};
-use super::{CheckError, CheckResult, Tenants, describe, request};
+use super::{CheckError, CheckResult, Tenants, body_for, describe, request};
 
 const TOKEN: &str = "of-a-tenant";
 
@@ -96,6 +96,7 @@ fn effective(
     let has_token = match carrier {
         Carrier::Header => true,
         Carrier::Cookie => call.is_read(),
+        Carrier::Query if call.describes_token() => false,
         Carrier::Query => call.is_read() && call.needs.iter().all(|(right, _)| *right == Right::Read),
         Carrier::Nowhere => false,
     };
@@ -110,7 +111,8 @@ fn effective(
 /// The status of the rejection that a request must get, if any.
 fn rejection(permissions: Option<&[Permission]>, has_token: bool, call: &Call) -> Option<StatusCode> {
     let is_met = |(right, need): &(Right, Need)| permissions.is_some_and(|given| allows(given, *right, need));
-    if call.needs.iter().all(is_met) {
+    let is_authenticated = permissions.is_some_and(|given| has_token || !given.is_empty());
+    if call.needs.iter().all(is_met) && (is_authenticated || !call.describes_token()) {
         return None;
     }
     Some(match permissions.is_some() && has_token && !call.is_producer_append() {
@@ -247,12 +249,15 @@ impl Tenants {
             Carrier::Cookie => headers.push(("cookie", &cookie)),
             Carrier::Header | Carrier::Nowhere => {}
         }
-        let mut sent = request(token, &line, &headers, if line.starts_with('P') { "y" } else { "" });
+        let mut sent = request(token, &line, &headers, body_for(&line));
         if carrier != Carrier::Header {
             sent.headers_mut()
                 .insert(AUTHORIZATION, HeaderValue::from_static(NO_TOKEN));
         }
-        let response = self.call(sent).await?;
+        let response = match call.is_endless {
+            true => self.call_for_head(sent).await?,
+            false => self.call(sent).await?,
+        };
         let found = describe(&response);
         let rejected = Some(response.status()).filter(|status| matches!(status.as_u16(), 401 | 403));
         let shows_unreadable = |bucket: &&str| {

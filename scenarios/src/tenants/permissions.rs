@@ -4,13 +4,15 @@ use node::config::OnSnapshot;
 use sim::cluster::access::USER;
 
 use super::rules::{self, ANN, FORGED, UNSIGNED, WITH_SLASH};
-use super::{CheckError, CheckResult, Tenants, describe, request};
+use super::{CheckError, CheckResult, Tenants, body_for, describe, request};
 
 type Headers = &'static [(&'static str, &'static str)];
 
 const PRODUCER: Headers = &[("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
 const FORK_OWN: Headers = &[("stream-forked-from", "/v1/stream/users/ann/log")];
 const FORK_PUBLIC: Headers = &[("stream-forked-from", "/v1/stream/public/news")];
+const CREATE: Headers = &[("stream-create", "true")];
+const NO_LIMIT: Headers = &[("stream-retention-bytes", "none")];
 
 const STREAMS: [&str; 5] = [
     "inbox/ann",
@@ -48,6 +50,19 @@ const TABLE: &[(&str, &str, Headers, Option<u16>)] = &[
     // Trims.
     (USER, "PUT /inbox/ann/snapshot/1", &[], None),
     (ANN, "PUT /inbox/ann/retention/1", &[], Some(403)),
+    (ANN, "PUT /v1/retention/users/ann/log?offset=1", &[], Some(403)),
+    (ANN, "PATCH /v1/stream/users/ann/log", NO_LIMIT, Some(403)),
+    // Creation by an append.
+    (ANN, "POST /v1/stream/users/ann/new", CREATE, None),
+    (ANN, "POST /v1/stream/users/anna/new", CREATE, Some(403)),
+    // Several streams.
+    (ANN, "GET /v1/follow?offset=now&prefix=users/ann", &[], Some(403)),
+    (
+        ANN,
+        "GET /v1/follow?offset=now&stream=inbox/ann&stream=inbox/anna",
+        &[],
+        Some(403),
+    ),
 ];
 
 impl Tenants {
@@ -59,8 +74,7 @@ impl Tenants {
         let trims = self.cluster.shape().config.http.on_snapshot == OnSnapshot::Trim;
         let publish = (ANN, "PUT /inbox/ann/snapshot/1", &[][..], trims.then_some(403));
         for (token, line, headers, rejection) in TABLE.iter().chain([&publish]) {
-            let body = if line.starts_with('P') { "y" } else { "" };
-            let response = self.call(request(token, line, headers, body)).await?;
+            let response = self.call(request(token, line, headers, body_for(line))).await?;
             let status = response.status();
             if rejection.map_or(!status.is_success(), |rejection| status != rejection) {
                 let expected = rejection.map_or("success".to_owned(), |status| status.to_string());

@@ -27,6 +27,12 @@ enum Subject {
     Stream,
     /// The same, below `/{bucket}/{stream}`.
     FlatStream,
+    /// `{}` is the path of a stream, without a prefix.
+    Path,
+    /// `{}` is one or two `stream` parameters.
+    StreamList,
+    /// `{}` is a bucket with a prefix.
+    Prefix,
     /// `{}` is a bucket.
     Bucket,
     /// `{}` is a listing of a bucket, with a prefix.
@@ -39,23 +45,31 @@ enum Subject {
 enum Variant {
     Plain,
     Producer,
+    /// An append with `Stream-Create`.
+    Creating,
     Fork,
     Publish,
     /// It is sent only if it must be rejected: it would disturb the run, wait long, or return data of the real process.
     Disruptive,
+    /// The response is SSE, of which only the head is read.
+    Follow,
 }
 
 /// `GET` stands for `HEAD`, too. `None`: the route is public.
 const ROUTES: &[(&str, Subject, Option<Right>, Variant)] = {
     use Right::{Append, Create, Delete, Metrics, Operate, Read};
-    use Subject::{Bucket, FlatStream, Listing, Node, Stream};
-    use Variant::{Disruptive, Fork, Plain, Producer, Publish};
+    use Subject::{Bucket, FlatStream, Listing, Node, Path, Prefix, Stream, StreamList};
+    use Variant::{Creating, Disruptive, Follow, Fork, Plain, Producer, Publish};
     &[
         ("PUT {}", Stream, Some(Create), Plain),
         ("PUT {}", Stream, Some(Create), Fork),
         ("POST {}", Stream, Some(Append), Plain),
         ("POST {}", Stream, Some(Append), Producer),
+        ("POST {}", Stream, Some(Append), Creating),
+        ("PATCH {}", Stream, Some(Delete), Plain),
         ("GET {}", Stream, Some(Read), Plain),
+        ("GET {}?tail=1", Stream, Some(Read), Plain),
+        ("GET {}?offset=snapshot", Stream, Some(Read), Plain),
         ("GET {}?consistency=local", Stream, Some(Read), Plain),
         ("GET {}?offset=now&live=long-poll", Stream, Some(Read), Disruptive),
         ("GET {}?offset=now&live=sse", Stream, Some(Read), Disruptive),
@@ -66,11 +80,21 @@ const ROUTES: &[(&str, Subject, Option<Right>, Variant)] = {
         ("DELETE {}/snapshot/1", FlatStream, Some(Delete), Plain),
         ("GET {}/bootstrap", FlatStream, Some(Read), Plain),
         ("PUT {}/retention/1", FlatStream, Some(Delete), Plain),
+        ("GET /v1/snapshot/{}", Path, Some(Read), Plain),
+        ("GET /v1/snapshot/{}?offset=1", Path, Some(Read), Plain),
+        ("PUT /v1/snapshot/{}?offset=1", Path, Some(Append), Publish),
+        ("DELETE /v1/snapshot/{}?offset=1", Path, Some(Delete), Plain),
+        ("GET /v1/bootstrap/{}", Path, Some(Read), Plain),
+        ("PUT /v1/retention/{}?offset=1", Path, Some(Delete), Plain),
+        ("GET /v1/follow?offset=now&{}", StreamList, Some(Read), Follow),
+        ("GET /v1/follow?offset=now&prefix={}", Prefix, Some(Read), Follow),
         ("PUT {}", Bucket, Some(Create), Plain),
+        ("PATCH {}", Bucket, Some(Delete), Plain),
         ("GET {}", Bucket, Some(Read), Plain),
         ("DELETE {}", Bucket, Some(Delete), Plain),
         ("GET {}", Listing, Some(Read), Plain),
         ("GET /cluster/buckets", Node, Some(Read), Plain),
+        ("GET /cluster/permissions", Node, None, Plain),
         ("GET /metrics", Node, Some(Metrics), Disruptive),
         ("GET /cluster/status", Node, Some(Metrics), Plain),
         ("GET /cluster/hot-cold-stats", Node, Some(Metrics), Plain),
@@ -106,6 +130,8 @@ pub(super) struct Call {
     pub(super) needs: Vec<(Right, Need)>,
     /// Whether it may be sent only if it must be rejected.
     pub(super) is_disruptive: bool,
+    /// Whether a successful response does not end.
+    pub(super) is_endless: bool,
 }
 
 fn pick<T: Copy>(rng: &mut RngStream, all: &[T]) -> T {
@@ -120,7 +146,8 @@ impl Call {
     pub(super) fn sample(rng: &mut RngStream, policy: Policy) -> Self {
         // Requests for streams have more cases, and forks the most.
         let weight = |(_, subject, right, variant): &(_, Subject, Option<Right>, Variant)| match (subject, variant) {
-            (_, Variant::Fork) => 12,
+            (_, Variant::Fork) => 16,
+            (_, Variant::Creating | Variant::Follow) => 6,
             (Subject::Node, _) => 1,
             _ if right.is_none() => 1,
             _ => 3,
@@ -131,15 +158,16 @@ impl Call {
         let (route, subject, right, variant) = pick(rng, &weighted.collect::<Vec<_>>());
         let flat = pick(rng, &FLAT_STREAMS);
         let bucket = bucket_of(flat);
+        let path = pick(rng, &[flat, flat, NESTED_STREAMS[0], NESTED_STREAMS[1]]);
+        let prefix = pick(rng, &["", "a", "a/", "ab", "a/x"]);
         let (target, need) = match subject {
-            Subject::Stream if rng.random_bool(0.6) => {
-                let path = pick(rng, &[flat, flat, NESTED_STREAMS[0], NESTED_STREAMS[1]]);
-                (format!("/v1/stream/{path}"), Need::Stream(path.to_owned()))
-            }
+            Subject::Stream if rng.random_bool(0.6) => (format!("/v1/stream/{path}"), Need::Stream(path.to_owned())),
+            Subject::Path => (path.to_owned(), Need::Stream(path.to_owned())),
+            Subject::StreamList => (format!("stream={path}"), Need::Stream(path.to_owned())),
+            Subject::Prefix => (format!("{bucket}/{prefix}"), Need::Prefix(format!("{bucket}/{prefix}"))),
             Subject::Stream | Subject::FlatStream => (format!("/{flat}"), Need::Stream(flat.to_owned())),
             Subject::Bucket => (format!("/{bucket}"), Need::Prefix(format!("{bucket}/"))),
             Subject::Listing => {
-                let prefix = pick(rng, &["", "a", "a/", "ab", "a/x"]);
                 let need = Need::Prefix(format!("{bucket}/{prefix}"));
                 (format!("/{bucket}/streams?prefix={prefix}"), need)
             }
@@ -150,8 +178,12 @@ impl Call {
             headers: Vec::new(),
             needs: right.map(|right| (right, need.clone())).into_iter().collect(),
             is_disruptive: variant == Variant::Disruptive,
+            is_endless: variant == Variant::Follow,
         };
-        if !call.is_disruptive && rng.random_bool(0.3) {
+        if call.line.starts_with("PATCH") {
+            call.headers.push(("stream-retention-bytes", "none".to_owned()));
+        }
+        if !call.is_disruptive && !call.is_endless && rng.random_bool(0.3) {
             call.line = call.line.replacen("GET", "HEAD", 1);
         }
         match (variant, need) {
@@ -168,6 +200,17 @@ impl Call {
                 call.needs
                     .extend(rights.map(|right| (right, Need::Stream(source.to_owned()))));
             }
+            (Variant::Creating, need) => {
+                call.headers.push(("stream-create", "true".to_owned()));
+                call.needs.push((Right::Create, need));
+            }
+            (Variant::Follow, Need::Stream(first)) => {
+                let second = pick(rng, &FLAT_STREAMS);
+                if second != first {
+                    call.line += &format!("&stream={second}");
+                    call.needs.push((Right::Read, Need::Stream(second.to_owned())));
+                }
+            }
             (Variant::Publish, need) => call.needs.push((policy.publish, need)),
             _ => {}
         }
@@ -176,6 +219,11 @@ impl Call {
 
     pub(super) fn is_read(&self) -> bool {
         self.line.starts_with("GET") || self.line.starts_with("HEAD")
+    }
+
+    /// Whether it requires no particular permission, but a valid token or anonymous access.
+    pub(super) fn describes_token(&self) -> bool {
+        self.line.contains(" /cluster/permissions")
     }
 
     pub(super) fn is_producer_append(&self) -> bool {

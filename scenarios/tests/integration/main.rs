@@ -9,3 +9,4 @@ mod directed;
 mod elections;
 mod members;
 mod sweep;
+mod tail_cost;

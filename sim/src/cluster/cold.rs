@@ -100,6 +100,13 @@ impl Cluster {
         (self.0.cold.puts(), self.0.cold.flipped())
     }
 
+    /// How many bytes were read from all disks and from the object store.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        let from_disks: u64 = self.0.machines.iter().map(|machine| machine.disk.bytes_read()).sum();
+        from_disks + self.0.cold.bytes_read()
+    }
+
     /// The names in the cold store.
     #[must_use]
     pub fn cold_names(&self) -> BTreeSet<String> {

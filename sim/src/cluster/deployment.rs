@@ -6,10 +6,10 @@ use std::time::Duration;
 use node::Environment;
 use node::config::{Cluster as ClusterSection, ColdBackend, Config};
 use node::ids::NodeId;
+use node::stream::LOG_FORMAT;
 use storage::cold::ColdStore;
 
 use super::machine::Machine;
-use super::upgrade::OLD_LOG_FORMAT;
 use super::{Cluster, Shape};
 
 /// The file that stands for the directory of a node-local object store.
@@ -106,7 +106,9 @@ impl Cluster {
             config.raft.snapshot_entries = (config.raft.snapshot_entries / 4).max(config.raft.keep_entries).max(10);
         }
         if machine.state().runs_old_version {
-            config.raft.log_format = OLD_LOG_FORMAT;
+            config.raft.log_format = self.0.shape.earlier_log_format();
+        } else if self.0.shape.begins_old {
+            config.raft.log_format = LOG_FORMAT.into();
         }
         config
     }

@@ -76,7 +76,7 @@ exemptions! {
     HistoryAfterDivergence "history-after-divergence"
         "After a node has reported diverged histories, acknowledged data may be lost, and only one-history is checked.",
     HistoryAfterRollback "history-after-rollback"
-        "After a restore or forced recovery, acknowledged data may be lost, and only the ledger is checked.",
+        "After a restore or forced recovery, acknowledged data may be lost, and only the ledger and the extended readers are checked.",
     AnswersAfterRollback "availability-after-rollback"
         "After a restore or forced recovery, the offsets and sequence numbers of clients may be invalid.",
     UnreadAppendsBeforeRollback "unread-appends-before-rollback"
@@ -89,6 +89,12 @@ exemptions! {
         "A request without permission may get 400, 405 or 5xx before it is authorized, which reveals nothing.",
     AccessCheckInterrupted "access-check-interrupted"
         "A check of access control that a failure interrupts is abandoned. Each must succeed at the end of the run.",
+    ReadCheckInterrupted "read-check-interrupted"
+        "A check of the extended readers that a failure interrupts is abandoned. Each must succeed at the end of the run.",
+    ReadCheckDuringUpgrade "read-check-during-upgrade"
+        "If an upgrade is unfinished at the end of a run, the checks that need commit times or protected cursors are skipped.",
+    CommitTimeWithWrongClocks "commit-time-with-wrong-clocks"
+        "If a clock was changed, commit times are compared with each other, but not with the times of the requests.",
     LeaksWithHistoryReader "leaks-with-history-reader"
         "The reader of one-history never stops, so resources are not checked for leaks.",
     MemoryWithSuspension "memory-with-suspension"

@@ -88,7 +88,7 @@ pub struct Shape {
     pub cold: ColdLevel,
     /// What the nodes' indexes are compared with.
     pub index: IndexLevel,
-    /// Whether all nodes start as an earlier version, each until [`Fault::OldIndex`].
+    /// Whether all nodes start as an earlier version, each until [`Fault::OldIndex`]; see [`Shape::earlier_log_format`].
     pub begins_old: bool,
     /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The other machines
     /// are spare until [`Fault::Grow`].
@@ -236,6 +236,8 @@ struct State {
     rejoining: BTreeSet<u32>,
     /// Nodes that lost their disks, and were not replaced.
     lost_disks: BTreeSet<u32>,
+    /// How many nodes were upgraded without a migration of their index.
+    upgraded_in_place: u64,
     /// How many operators restart the nodes, or are about to.
     restarts: u32,
     /// Nodes with a damaged journal that the others are to fill again.

@@ -1,20 +1,41 @@
 //! Upgrades: nodes of an earlier version, and the index that they leave.
 
 use node::keys::{Chunk, Key, LAYOUT_VERSION_MIN, Location};
+use node::stream::LOG_FORMAT;
 use storage::index::Batch;
 
-use super::Cluster;
+use super::{Cluster, Shape};
 use crate::engine::{Down, HostId};
 
-/// The newest format of log entries that an earlier version reads. It refuses newer ones, stops, and says so.
-pub(super) const OLD_LOG_FORMAT: u64 = 1;
+/// The log format of the first version, whose index has the oldest supported layout.
+const FIRST_LOG_FORMAT: u64 = 1;
+
+impl Shape {
+    /// The newest log format that the earlier version reads: `raft.log_format` if that is not the current one, and otherwise the
+    /// first. A node rejects newer entries, and exits. An upgraded node reads all formats.
+    #[must_use]
+    pub fn earlier_log_format(&self) -> u64 {
+        let configured = Some(self.config.raft.log_format).filter(|format| *format < LOG_FORMAT.into());
+        configured.unwrap_or(FIRST_LOG_FORMAT)
+    }
+}
 
 impl Cluster {
-    /// Takes a node down; it comes back as the present version. Its index gets the oldest supported layout, or stays as
-    /// it is if it has cold data, which that layout can't represent.
+    /// How many nodes were upgraded from a version whose index needs no migration.
+    #[must_use]
+    pub fn upgraded_in_place(&self) -> u64 {
+        self.state().upgraded_in_place
+    }
+
+    /// Takes a node down; it comes back as the present version. If it ran the first version, its index gets the oldest supported
+    /// layout, unless it has cold data, which that layout can't represent.
     pub(crate) fn downgrade_index(&self, id: u32) {
         self.kill(id, Down::Crash);
         self.machine(id).state().runs_old_version = false;
+        if self.0.shape.earlier_log_format() > FIRST_LOG_FORMAT {
+            self.state().upgraded_in_place += 1;
+            return;
+        }
         let index = &self.machine(id).index;
         let is_cold =
             |value: &[u8]| Chunk::decode(value).is_ok_and(|chunk| matches!(chunk.location, Location::Cold(_)));

@@ -103,6 +103,7 @@ impl State {
             );
             return Err(io::Error::other("the disk could not read"));
         }
+        self.bytes_read = self.bytes_read.saturating_add(range.end - range.start);
         let file = self.store.inode(inode)?;
         if !file.cached.holds(range.clone()) {
             return Ok(file.cached.read_zeros(range));

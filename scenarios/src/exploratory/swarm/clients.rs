@@ -91,6 +91,23 @@ pub(super) fn pipelined_producers(scenario: &mut Scenario, source: &RngSource) {
     }
 }
 
+/// In some runs, and in most upgrades, the extended readers run. Call it when the limits are final.
+pub(super) fn extended_readers(scenario: &mut Scenario, source: &RngSource) {
+    let chance = if scenario.shape.begins_old { 0.6 } else { 0.2 };
+    if !source.stream("swarm: extended readers").random_bool(chance) {
+        return;
+    }
+    scenario.has_extended_readers = true;
+    let http = &mut scenario.shape.config.http;
+    // Forks must be abandoned within the run.
+    http.request_deadline = Duration::from_secs(3);
+    // Each followed stream is a waiter. Tight limits must still suffice for all clients.
+    if http.max_waiters < 1000 {
+        http.max_waiters += 50;
+        http.max_connections += 70;
+    }
+}
+
 /// The time between two calls of a client: the square of the sample, so that clients are busy in a few runs and slow in most. Rare events
 /// (a leader fails during an append, a conflict in a log) then happen twice as often in the same CPU time as with busy clients alone.
 fn think_time(sampled_ms: u64, busy_ms: u64) -> Range<Duration> {

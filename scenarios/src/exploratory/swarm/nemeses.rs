@@ -7,6 +7,7 @@ use rand::RngExt;
 use sim::fault::{Fault, Target};
 
 use crate::exploratory::lifecycle::corruption;
+use crate::exploratory::rolling_upgrade::begin_old;
 use crate::nemesis::{Nemesis, Procedures, RollingRestart, Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
@@ -217,7 +218,7 @@ pub(super) fn corrupt_records(scenario: &mut Scenario, source: &RngSource) {
 /// In some runs the cluster begins as an earlier version, and is upgraded node by node.
 pub(super) fn upgrade(scenario: &mut Scenario, source: &RngSource) {
     if source.stream("swarm: versions").random_bool(0.1) {
-        scenario.shape.begins_old = true;
+        begin_old(&mut scenario.shape, &mut source.stream("swarm: log format"));
         let nodes = scenario.shape.nodes;
         scenario.nemeses.push(Box::new(RollingRestart::of(nodes).upgrading()));
     }

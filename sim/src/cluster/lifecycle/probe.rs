@@ -54,13 +54,7 @@ impl Probe {
             if_match: None,
         });
         let submit = |op, len| {
-            let command = Command {
-                now_ms: 0,
-                stream: self.0.clone(),
-                op,
-                external_body: None,
-                body: Bytes::from(vec![b'.'; len]),
-            };
+            let command = Command::new(self.0.clone(), op, Bytes::from(vec![b'.'; len]));
             node.write(command, Instant::now() + timeout)
         };
         submit(create, 0).await?;

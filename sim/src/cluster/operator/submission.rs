@@ -59,12 +59,8 @@ pub(in crate::cluster) fn connectivity(node: &Node) -> Connectivity {
 pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<Roster> {
     let status = node.status();
     status.membership.cluster?;
-    let query = Query {
-        stream: StreamName::roster(),
-        read_from: ReadPosition::Start,
-        local,
-        deadline: Instant::now() + READ_TIMEOUT,
-    };
+    let deadline = Instant::now() + READ_TIMEOUT;
+    let query = Query::new(StreamName::roster(), ReadPosition::Start, local, deadline);
     let mut text = Vec::new();
     match node.read(query).await {
         Ok(mut reading) => {

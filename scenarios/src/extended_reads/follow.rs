@@ -1,0 +1,135 @@
+//! `follow-exactly-once`: a client of `/v1/follow` that reconnects to other nodes, and creates a stream whenever it connects.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+use http::StatusCode;
+use rand::RngExt;
+use serde_json::Value;
+
+use super::client::{Call, Client, DEADLINE, EventStream};
+use super::records::{FORKS, LEN_MIN, PERMANENT, RECREATED, ROOMS};
+use super::subscription::{Selection, Start, Subscription};
+use super::violation::{CheckError, CheckResult, FOLLOW};
+
+/// How many of the streams that it has created exist at a time.
+const ROOMS_MAX: usize = 2;
+
+/// By how much at most the creation precedes or follows the connection, in microseconds.
+const RACE_US: u64 = 8000;
+
+impl Client {
+    /// One connection of a subscription, which is sometimes replaced by a new one.
+    pub(super) async fn follow_any(&mut self, subscription: &mut Option<Subscription>) -> CheckResult {
+        let room = self.new_room();
+        if self.rng.random_bool(0.2) {
+            *subscription = None;
+        }
+        let subscription = subscription.get_or_insert_with(|| self.new_subscription(&room));
+        let mut events = self.connect_and_create(subscription, &room).await?;
+        let span_ms = self.one_of(&[100, 1000, 2500, 4000]);
+        let until_ns = self.now_ns() + span_ms * 1_000_000;
+        while self.receive(subscription, &mut events, until_ns).await? {}
+        drop(events);
+        let rooms = self.observations().existing(ROOMS);
+        for old in rooms.iter().rev().skip(ROOMS_MAX - 1) {
+            self.delete(old).await?;
+        }
+        Ok(())
+    }
+
+    /// A subscription must catch up with all streams, also after a reconnection.
+    pub(super) async fn follow_conclusively(&mut self) -> CheckResult {
+        let groups = self.cluster.shape().groups;
+        let mut subscription = Subscription::new(Selection::Prefix("reads/"), Start::Tail(2), true, groups);
+        for _ in 0..2 {
+            let room = self.new_room();
+            let mut events = self.connect_and_create(&mut subscription, &room).await?;
+            let until_ns = self.now_ns() + DEADLINE.as_nanos() as u64;
+            loop {
+                let undelivered = subscription.undelivered(&self.observations(), self.epoch());
+                if undelivered.is_empty() {
+                    break;
+                }
+                if !self.receive(&mut subscription, &mut events, until_ns).await? {
+                    let (property, reason) = events.head.violation(format!("{undelivered:?} not delivered"));
+                    return Err(match self.now_ns() < until_ns {
+                        true => CheckError::Interrupted(reason),
+                        false => CheckError::Violation((property, reason)),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn new_room(&self) -> String {
+        format!("{ROOMS}{:04}-json", self.observations().next_number())
+    }
+
+    fn new_subscription(&mut self, room: &str) -> Subscription {
+        let selection = if self.rng.random_bool(0.6) {
+            Selection::Prefix(self.one_of(&["reads/", "reads/", "reads/r"]))
+        } else {
+            let mut streams = self.observations().existing(FORKS);
+            streams.extend(PERMANENT.iter().chain(&RECREATED).map(|name| (*name).to_owned()));
+            streams.retain(|_| self.rng.random_bool(0.7));
+            streams.push(room.to_owned());
+            Selection::List(streams)
+        };
+        let start = self.one_of(&[Start::Beginning, Start::Now, Start::Tail(1), Start::Tail(5)]);
+        Subscription::new(selection, start, self.rng.random(), self.cluster.shape().groups)
+    }
+
+    async fn connect_and_create(&mut self, subscription: &mut Subscription, room: &str) -> CheckResult<EventStream> {
+        let target = subscription.connect();
+        let call = match &subscription.last_id {
+            Some(id) if self.rng.random_bool(0.3) => Call::new(FOLLOW, "GET", format!("{target}&last_event_id={id}")),
+            id => Call::new(FOLLOW, "GET", target).header_if("Last-Event-ID", id.clone()),
+        };
+        let append = subscription.matches(room).then(|| self.new_append(room, LEN_MIN));
+        let [connection, creation] = [(); 2].map(|()| {
+            let delay = Duration::from_micros(self.rng.random_range(0..RACE_US));
+            (self.any_node(), delay)
+        });
+        let client = &*self;
+        let connect = async {
+            client.cluster.sleep(connection.1).await;
+            client.open(connection.0, call).await
+        };
+        let create = async {
+            client.cluster.sleep(creation.1).await;
+            match &append {
+                Some(append) => client.create(creation.0, append).await.map(drop),
+                None => Ok(()),
+            }
+        };
+        match join(connect, create).await {
+            (_, Err(violation @ CheckError::Violation(_))) => Err(violation),
+            (Ok(events), _) if events.head.status != StatusCode::OK => Err(events.head.unexpected()),
+            (events, _) => events,
+        }
+    }
+
+    /// Checks the next block. Returns whether there was one.
+    async fn receive(
+        &self,
+        subscription: &mut Subscription,
+        events: &mut EventStream,
+        until_ns: u64,
+    ) -> CheckResult<bool> {
+        let Some(block) = self.next_block(events, until_ns).await? else {
+            return Ok(false);
+        };
+        let Some(data) = &block.data else {
+            return Ok(true);
+        };
+        let items = serde_json::from_str::<Vec<Value>>(data);
+        let (Some(id), "data", Ok(items)) = (&block.id, block.event.as_str(), items) else {
+            return Err(events.head.violation(format!("unexpected {block:?}")).into());
+        };
+        let response = events.head.about_incarnation("", "");
+        subscription.receive(&mut self.observations(), &response, id.clone(), &items)?;
+        Ok(true)
+    }
+}

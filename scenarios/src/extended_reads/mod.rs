@@ -1,0 +1,209 @@
+//! Clients of the read extensions, which check their own responses while writers append, trim, fork, delete and recreate their streams.
+//!
+//! All of them report to one set of [`observations`], in which no two responses may contradict each other. That holds whatever the
+//! outcome of a write was, so the checks go on across restores and forced recoveries.
+//!
+//! | property | meaning |
+//! |---|---|
+//! | `resumption-safety` | a protected reader never receives data of two incarnations, and gets 412 only after a deletion or a rollback |
+//! | `pagination-completeness` | backward pages have the requested size, and concatenate to the forward read |
+//! | `commit-time-stability` | a message has the same commit time in every response, and times do not decrease within a stream |
+//! | `since-completeness` | `since` starts at the first record that is recent enough |
+//! | `follow-exactly-once` | `/v1/follow` delivers every matching stream without gaps or duplicates, across reconnections |
+//! | `create-on-append-idempotence` | the appends of producers that race to create a stream are stored exactly once |
+
+mod client;
+mod creators;
+mod events;
+mod follow;
+mod observations;
+mod pages;
+mod records;
+mod resumption;
+mod subscription;
+mod times;
+mod violation;
+mod writer;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, FutureExt, try_join_all};
+use jepsen::workload::RunState;
+use sim::cluster::{Cluster, Exemption};
+
+use self::client::{Client, SharedObservations};
+pub(crate) use self::observations::Counts;
+use self::records::{PERMANENT, is_json};
+use self::violation::{CREATION, CheckError, CheckResult, FOLLOW, PAGES, RESUMPTION, SINCE, TIMES};
+use crate::ledger::Failure;
+use crate::transport::SimTransport;
+
+/// How often a check is tried on a cluster without faults: a connection may have died during the faults.
+const ATTEMPTS: usize = 3;
+
+/// What a client does in each of its turns.
+enum Role {
+    Writer,
+    Pager,
+    Resumer(Option<resumption::Reader>),
+    Follower(Option<subscription::Subscription>),
+    Creators,
+}
+
+/// The checks after the run.
+#[derive(Clone, Copy)]
+enum FinalCheck {
+    Times(usize),
+    Pages,
+    Since,
+    Resumption,
+    Follow,
+    Creation,
+}
+
+/// See the [module](self).
+pub(crate) struct ExtendedReaders {
+    cluster: Cluster,
+    transport: Arc<SimTransport>,
+    observations: SharedObservations,
+    has_long_records: bool,
+}
+
+impl ExtendedReaders {
+    /// `has_long_records`: whether records may span several sectors. Their corruption could look like a torn write.
+    pub(crate) fn new(cluster: Cluster, transport: Arc<SimTransport>, has_long_records: bool) -> Self {
+        Self {
+            cluster,
+            transport,
+            observations: SharedObservations::default(),
+            has_long_records,
+        }
+    }
+
+    /// Runs all clients until the run is stopped. Then each check must be conclusive.
+    pub(crate) async fn run(self, state: RunState) -> Result<Counts, Failure> {
+        let roles = [
+            (Role::Writer, 20..300),
+            (Role::Writer, 20..300),
+            (Role::Pager, 100..900),
+            (Role::Resumer(None), 20..700),
+            (Role::Resumer(None), 20..700),
+            (Role::Follower(None), 0..400),
+            (Role::Creators, 500..4000),
+        ];
+        let clients = roles.into_iter().enumerate();
+        try_join_all(clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state))).await?;
+        // Otherwise the cluster has not converged, which is reported.
+        if self.cluster.unfinished_operation().is_none() {
+            self.check_at_end(&state).await?;
+        }
+        let mut offsets = self.cluster.clocks().into_iter().flatten();
+        let has_true_clocks = offsets.all(|(_, offset_ms)| offset_ms == 0);
+        self.cluster
+            .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
+        let observations = self.observations.lock();
+        observations.check_times(has_true_clocks)?;
+        Ok(observations.counts)
+    }
+
+    fn client(&self, name: &str) -> Client {
+        let rng = self.cluster.random_stream(&format!("extended reads: {name}"));
+        Client::new(
+            self.cluster.clone(),
+            self.transport.clone(),
+            self.observations.clone(),
+            rng,
+        )
+    }
+
+    async fn take_turns(
+        &self,
+        number: usize,
+        mut role: Role,
+        pause_ms: Range<u64>,
+        state: &RunState,
+    ) -> Result<(), Failure> {
+        let mut client = self.client(&number.to_string());
+        while !state.is_stopped() {
+            let turn: BoxFuture<'_, CheckResult> = match &mut role {
+                Role::Writer => client.write(self.has_long_records).boxed(),
+                Role::Pager => client.read_pages_and_since().boxed(),
+                Role::Resumer(reader) => client.resume_any(reader).boxed(),
+                Role::Follower(subscription) => client.follow_any(subscription).boxed(),
+                Role::Creators => client.race_to_create().boxed(),
+            };
+            match turn.await {
+                Ok(()) => {}
+                Err(CheckError::Violation(failure)) => return Err(failure),
+                Err(_) => self.cluster.exempt(Exemption::ReadCheckInterrupted),
+            }
+            client.pause(pause_ms.clone()).await;
+        }
+        Ok(())
+    }
+
+    async fn check_at_end(&self, state: &RunState) -> Result<(), Failure> {
+        let running = state.present_nodes().into_iter();
+        let running = running.filter(|node| self.cluster.node(*node).is_some());
+        // First, because it creates the streams that the other checks read.
+        self.conclude(FinalCheck::Pages).await?;
+        let checks = [
+            FinalCheck::Since,
+            FinalCheck::Resumption,
+            FinalCheck::Follow,
+            FinalCheck::Creation,
+        ];
+        let checks = checks.into_iter().chain(running.map(FinalCheck::Times));
+        try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
+    }
+
+    async fn conclude(&self, check: FinalCheck) -> Result<(), Failure> {
+        let property = match check {
+            FinalCheck::Times(_) => TIMES,
+            FinalCheck::Pages => PAGES,
+            FinalCheck::Since => SINCE,
+            FinalCheck::Resumption => RESUMPTION,
+            FinalCheck::Follow => FOLLOW,
+            FinalCheck::Creation => CREATION,
+        };
+        let mut client = self.client(property);
+        let mut attempt = 1;
+        loop {
+            match final_check(&mut client, check).await {
+                Ok(()) => return Ok(()),
+                Err(CheckError::Violation(failure)) => return Err(failure),
+                Err(CheckError::UpgradeUnfinished(_)) if client.may_meet_old_nodes() => {
+                    self.cluster.exempt(Exemption::ReadCheckDuringUpgrade);
+                    return Ok(());
+                }
+                Err(_) if attempt < ATTEMPTS => attempt += 1,
+                Err(CheckError::Interrupted(reason) | CheckError::UpgradeUnfinished(reason)) => {
+                    return Err((property, format!("on a healthy cluster: {reason}")));
+                }
+            }
+        }
+    }
+}
+
+async fn final_check(client: &mut Client, check: FinalCheck) -> CheckResult {
+    match check {
+        FinalCheck::Times(node) => {
+            for stream in PERMANENT.into_iter().filter(|stream| is_json(stream)) {
+                client.read_forward(node, stream, 0, None).await?;
+            }
+            Ok(())
+        }
+        FinalCheck::Pages => {
+            for stream in PERMANENT {
+                client.append_conclusively(stream).await?;
+                client.read_pages(stream).await?;
+            }
+            Ok(())
+        }
+        FinalCheck::Since => client.check_new_time().await,
+        FinalCheck::Resumption => client.check_every_protection().await,
+        FinalCheck::Follow => client.follow_conclusively().await,
+        FinalCheck::Creation => client.race_to_create().await,
+    }
+}

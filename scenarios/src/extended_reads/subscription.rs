@@ -1,0 +1,346 @@
+//! What a client of `/v1/follow` has received over all its connections, and whether the next event continues it. Pure.
+
+use std::collections::BTreeMap;
+
+use node::stream::{StreamName, group_of};
+use serde_json::Value;
+
+use super::observations::{Observations, Source};
+use super::records::{Position, is_json, parse_offset};
+use crate::ledger::Failure;
+
+/// How often a stream with undelivered data may be overtaken on one connection, each time by a record of its group that was sent after
+/// the previous one had arrived. Such a record shows that the node has the data, and streams are served in turn.
+const OVERTAKEN_MAX: u32 = 3;
+
+/// The streams to follow.
+pub(super) enum Selection {
+    List(Vec<String>),
+    Prefix(&'static str),
+}
+
+/// Where the streams that exist at first are read from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    Beginning,
+    Now,
+    Tail(usize),
+}
+
+/// An incarnation that was announced.
+struct Followed {
+    stream: String,
+    /// `None` once it is reported as deleted.
+    position: Option<Position>,
+}
+
+/// A stream with undelivered data.
+struct Backlog {
+    since_ns: u64,
+    overtaken: u32,
+}
+
+/// See the [module](self).
+pub(super) struct Subscription {
+    selection: Selection,
+    start: Start,
+    envelope: bool,
+    groups: u32,
+    /// The id of the last event.
+    pub(super) last_id: Option<String>,
+    /// By token.
+    followed: BTreeMap<String, Followed>,
+    /// On the current connection, by stream.
+    backlogs: BTreeMap<String, Backlog>,
+}
+
+impl Subscription {
+    pub(super) fn new(selection: Selection, start: Start, envelope: bool, groups: u32) -> Self {
+        Self {
+            selection,
+            start,
+            envelope,
+            groups,
+            last_id: None,
+            followed: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
+        }
+    }
+
+    /// Begins a connection, and returns the target of its request.
+    pub(super) fn connect(&mut self) -> String {
+        self.backlogs.clear();
+        let selection = match &self.selection {
+            Selection::List(streams) => format!("stream={}", streams.join("&stream=")),
+            Selection::Prefix(prefix) => format!("prefix={prefix}"),
+        };
+        let start = match self.start {
+            Start::Beginning => "-1".to_owned(),
+            Start::Now => "now".to_owned(),
+            Start::Tail(count) => format!("-1&tail={count}"),
+        };
+        format!("/v1/follow?{selection}&offset={start}&envelope={}", self.envelope)
+    }
+
+    pub(super) fn matches(&self, stream: &str) -> bool {
+        match &self.selection {
+            Selection::List(streams) => streams.iter().any(|listed| listed == stream),
+            Selection::Prefix(prefix) => stream.starts_with(prefix),
+        }
+    }
+
+    /// The matching streams that cannot have been deleted, and have a known record that was not delivered.
+    pub(super) fn undelivered(&self, observations: &Observations, epoch: usize) -> Vec<String> {
+        let is_behind = |stream: &str| {
+            let token = observations.token(stream, epoch)?;
+            let (offset, record) = observations.records(token).next_back()?;
+            let position = self.followed.get(token).and_then(|known| known.position.as_ref());
+            Some(position.is_none_or(|position| position.next < offset + record.len))
+        };
+        let lasting = observations.streams.iter().filter(|(_, known)| !known.may_be_deleted);
+        let names = lasting.map(|(name, _)| name);
+        let behind = names.filter(|name| self.matches(name) && is_behind(name) == Some(true));
+        behind.cloned().collect()
+    }
+
+    /// Checks an event. `response` has no stream and no token.
+    pub(super) fn receive(
+        &mut self,
+        observations: &mut Observations,
+        response: &Source,
+        id: String,
+        items: &[Value],
+    ) -> Result<(), Failure> {
+        // When the newest record of each group was sent.
+        let mut newest = BTreeMap::new();
+        for item in items {
+            let token = item["incarnation"].as_str().unwrap_or_default();
+            let announced = self.followed.get(token).map(|known| known.stream.as_str());
+            let source = Source {
+                stream: item["stream"].as_str().or(announced).unwrap_or_default().to_owned(),
+                token: token.to_owned(),
+                ..response.clone()
+            };
+            self.backlogs.remove(&source.stream);
+            if item["error"] == "stream_deleted" {
+                self.end(observations, &source)?;
+                continue;
+            }
+            let end = self.advance(observations, &source, item)?;
+            if let Some(record) = observations.record_before(token, end) {
+                let sent_ns = newest.entry(self.group(&source.stream)).or_default();
+                *sent_ns = record.sent_ns.max(*sent_ns);
+            }
+        }
+        self.last_id = Some(id);
+        self.check_backlogs(observations, response, &newest)
+    }
+
+    fn end(&mut self, observations: &mut Observations, source: &Source) -> Result<(), Failure> {
+        let known = self.followed.get_mut(&source.token);
+        match known.and_then(|known| known.position.take()) {
+            Some(_) => observations.see_end(source),
+            None => Err(source.violation("reported as deleted, but not being followed")),
+        }
+    }
+
+    /// Checks an item with data or a trim, and returns its next offset.
+    fn advance(&mut self, observations: &mut Observations, source: &Source, item: &Value) -> Result<u64, Failure> {
+        let offsets = ["offset", "streamNextOffset"].map(|key| item[key].as_str().and_then(parse_offset));
+        let [Some(offset), Some(next)] = offsets else {
+            return Err(source.violation(format!("malformed item {item}")));
+        };
+        if !self.followed.contains_key(&source.token) {
+            self.announce(observations, source, offset)?;
+        }
+        let known = self.followed.get_mut(&source.token);
+        let Some(position) = known.and_then(|known| known.position.as_mut()) else {
+            return Err(source.violation("an item follows the deletion"));
+        };
+        if offset != position.next {
+            return Err(source.violation(format!("an item starts at {offset}, expected {}", position.next)));
+        }
+        if item["error"] == "offset_trimmed" && next > offset {
+            *position = Position::at(next);
+            return observations.see_trim(source, next).map(|()| next);
+        }
+        let envelope = self.envelope && is_json(&source.stream);
+        let messages = position.consume_value(&source.stream, &item["data"], envelope);
+        let messages = messages.map_err(|reason| source.violation(reason))?;
+        if next != position.next {
+            return Err(source.violation(format!("an item has {offset}..{}, but says {next}", position.next)));
+        }
+        observations.counts.followed_records += messages.len() as u64;
+        observations.see_messages(source, &messages).map(|()| next)
+    }
+
+    /// Checks where the first item of an incarnation starts.
+    fn announce(&mut self, observations: &mut Observations, source: &Source, offset: u64) -> Result<(), Failure> {
+        let mut current = self.followed.values().filter(|known| known.position.is_some());
+        if current.any(|known| known.stream == source.stream) {
+            return Err(source.violation("announced before the deletion of its predecessor"));
+        }
+        if !self.matches(&source.stream) {
+            return Err(source.violation("this stream was not requested"));
+        }
+        let tail = observations.tail_before(source);
+        let later = observations.records(&source.token);
+        let skipped = later.filter(|(at, _)| (offset..tail).contains(at)).count();
+        match self.start {
+            _ if self.last_id.is_some() => observations.see_trim(source, offset)?,
+            Start::Beginning => observations.see_trim(source, offset)?,
+            Start::Now if offset < tail => return Err(source.violation(format!("starts at {offset}, before {tail}"))),
+            Start::Tail(count) if skipped > count => {
+                return Err(source.violation(format!("starts at {offset}, {skipped} records before {tail}")));
+            }
+            Start::Now | Start::Tail(_) => {}
+        }
+        let (stream, position) = (source.stream.clone(), Some(Position::at(offset)));
+        self.followed
+            .insert(source.token.clone(), Followed { stream, position });
+        Ok(())
+    }
+
+    fn check_backlogs(
+        &mut self,
+        observations: &Observations,
+        response: &Source,
+        newest: &BTreeMap<u32, u64>,
+    ) -> Result<(), Failure> {
+        for stream in self.undelivered(observations, response.epoch) {
+            let sent_ns = newest.get(&self.group(&stream)).copied().unwrap_or(0);
+            let backlog = self.backlogs.entry(stream.clone()).or_insert(Backlog {
+                since_ns: response.received_ns,
+                overtaken: 0,
+            });
+            if sent_ns > backlog.since_ns {
+                backlog.since_ns = response.received_ns;
+                backlog.overtaken += 1;
+            }
+            if backlog.overtaken > OVERTAKEN_MAX {
+                let token = observations.token(&stream, response.epoch).unwrap_or_default();
+                let source = Source {
+                    token: token.to_owned(),
+                    stream,
+                    ..response.clone()
+                };
+                return Err(source.violation("not delivered, although later records of its group are"));
+            }
+        }
+        Ok(())
+    }
+
+    fn group(&self, stream: &str) -> u32 {
+        let name = StreamName::flat(stream).expect("the stream was requested");
+        group_of(&name, self.groups).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::records::{JSON, LEN_MIN, Message, RECREATED, TRIMMED, Time};
+    use super::super::violation::FOLLOW;
+    use super::*;
+
+    /// A subscription, and a clock that advances with each step.
+    struct Fixture {
+        subscription: Subscription,
+        observations: Observations,
+        now_ns: u64,
+    }
+
+    impl Fixture {
+        fn new() -> Self {
+            let mut observations = Observations::default();
+            observations
+                .streams
+                .entry(RECREATED[0].into())
+                .or_default()
+                .may_be_deleted = true;
+            Self {
+                subscription: Subscription::new(Selection::Prefix("reads/"), Start::Beginning, false, 1),
+                observations,
+                now_ns: 0,
+            }
+        }
+
+        fn response(&mut self) -> Source {
+            self.now_ns += 1;
+            Source {
+                property: FOLLOW,
+                request: "GET".into(),
+                stream: String::new(),
+                token: String::new(),
+                epoch: 0,
+                sent_ns: 0,
+                received_ns: self.now_ns,
+            }
+        }
+
+        /// An item with one new record.
+        fn item(&mut self, stream: &str, token: &str, offset: u64) -> Value {
+            self.now_ns += 1;
+            let content = self.observations.new_record(stream, LEN_MIN, self.now_ns);
+            json!({
+                "stream": stream, "incarnation": token, "data": [content],
+                "offset": offset.to_string(), "streamNextOffset": (offset + LEN_MIN).to_string(),
+            })
+        }
+
+        fn accepts(&mut self, item: Value) -> bool {
+            let response = self.response();
+            let observations = &mut self.observations;
+            let received = self.subscription.receive(observations, &response, "id".into(), &[item]);
+            received.is_ok()
+        }
+
+        fn accepts_record(&mut self, stream: &str, token: &str, offset: u64) -> bool {
+            let item = self.item(stream, token, offset);
+            self.accepts(item)
+        }
+    }
+
+    #[test]
+    fn items_leave_no_gap_and_repeat_nothing() {
+        for (offsets, is_valid) in [([0, 16], true), ([0, 0], false), ([0, 32], false), ([16, 32], false)] {
+            let mut fixture = Fixture::new();
+            let mut offsets = offsets.into_iter();
+            assert_eq!(
+                offsets.all(|offset| fixture.accepts_record(JSON, "a", offset)),
+                is_valid
+            );
+        }
+    }
+
+    #[test]
+    fn a_deletion_lies_between_two_incarnations() {
+        for (is_reported, token, offset, is_valid) in
+            [(true, "b", 0, true), (false, "b", 0, false), (true, "a", 16, false)]
+        {
+            let mut fixture = Fixture::new();
+            assert!(fixture.accepts_record(RECREATED[0], "a", 0));
+            assert!(!is_reported || fixture.accepts(json!({"incarnation": "a", "error": "stream_deleted"})));
+            assert_eq!(fixture.accepts_record(RECREATED[0], token, offset), is_valid);
+        }
+    }
+
+    #[test]
+    fn a_stream_is_not_overtaken_indefinitely() {
+        let mut fixture = Fixture::new();
+        let acknowledged = Message {
+            offset: 0,
+            content: fixture.observations.new_record(TRIMMED, LEN_MIN, 0),
+            time: Time::Unknown,
+        };
+        let source = Source {
+            stream: TRIMMED.into(),
+            token: "t".into(),
+            ..fixture.response()
+        };
+        assert_eq!(fixture.observations.see_messages(&source, &[acknowledged]), Ok(()));
+        let accepted = (0..10).take_while(|number| fixture.accepts_record(JSON, "a", number * LEN_MIN));
+        assert_eq!(accepted.count(), OVERTAKEN_MAX as usize + 1);
+    }
+}

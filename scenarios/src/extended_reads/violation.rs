@@ -1,0 +1,28 @@
+//! The names of the properties, and the ways in which a check does not pass.
+
+use crate::ledger::Failure;
+
+pub(super) const RESUMPTION: &str = "resumption-safety";
+pub(super) const PAGES: &str = "pagination-completeness";
+pub(super) const TIMES: &str = "commit-time-stability";
+pub(super) const SINCE: &str = "since-completeness";
+pub(super) const FOLLOW: &str = "follow-exactly-once";
+pub(super) const CREATION: &str = "create-on-append-idempotence";
+
+/// Why a check did not pass.
+#[derive(Debug)]
+pub(super) enum CheckError {
+    /// A fault or a concurrent write prevented it.
+    Interrupted(String),
+    /// It needs a log format that the cluster does not write yet.
+    UpgradeUnfinished(String),
+    Violation(Failure),
+}
+
+pub(super) type CheckResult<T = ()> = Result<T, CheckError>;
+
+impl From<Failure> for CheckError {
+    fn from(failure: Failure) -> Self {
+        Self::Violation(failure)
+    }
+}

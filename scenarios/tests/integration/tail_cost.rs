@@ -1,0 +1,96 @@
+//! The cost of `tail` does not depend on the length of the stream. Only on an idle node can the reads of its disk and of the object store
+//! be attributed to one request, so these are directed tests.
+
+use bytes::Bytes;
+use http::{Method, Request};
+use scenarios::directed::{DirectedTest, TestCluster};
+use sim::cluster::Shape;
+
+/// The stored length of a message.
+const MESSAGE: u64 = 100;
+
+const MESSAGES_PER_APPEND: u64 = 200;
+
+/// The source is ten times as long as the limit for its last message.
+const APPENDS: u64 = 70;
+
+/// No chunk is larger than an object of [`Shape::with_cold`].
+const CHUNK: u64 = 64 << 10;
+
+fn request(method: Method, target: &str, source: Option<&str>, messages: u64) -> Request<Bytes> {
+    let message = format!("\"{}\"", "x".repeat(MESSAGE as usize - 3));
+    let body = match messages {
+        0 => String::new(),
+        _ => format!("[{}]", vec![message; messages as usize].join(",")),
+    };
+    let mut request = Request::builder().method(method).uri(format!("/v1/stream/{target}"));
+    if let Some(source) = source {
+        request = request.header("Stream-Forked-From", format!("/v1/stream/{source}"));
+    }
+    let request = request.header("Content-Type", "application/json");
+    request.body(body.into()).expect("a valid request")
+}
+
+/// A long stream, a fork of it, and a fork of that. Each fork has ten messages of its own.
+async fn create_streams(t: &TestCluster) {
+    t.succeed(0, request(Method::PUT, "source", None, 0)).await;
+    for _ in 0..APPENDS {
+        let append = request(Method::POST, "source", None, MESSAGES_PER_APPEND);
+        t.succeed(0, append).await;
+    }
+    for (fork, source) in [("child", "source"), ("grandchild", "child")] {
+        t.succeed(0, request(Method::PUT, fork, Some(source), 10)).await;
+    }
+}
+
+/// A read fetches at most twice its response, and two chunks of each stream that it has data of.
+async fn check_costs(t: &TestCluster) {
+    let middle = APPENDS / 2 * MESSAGES_PER_APPEND * MESSAGE + 7 * MESSAGE;
+    for (stream, count, before, streams) in [
+        ("source", 1, None, 1),
+        ("source", 50, Some(middle), 1),
+        ("source", 3000, Some(middle / 2 / MESSAGE * MESSAGE), 1),
+        ("grandchild", 1000, None, 3),
+        ("grandchild", 50, Some(middle + 3000 * MESSAGE), 1),
+    ] {
+        let before = before.map_or(String::new(), |offset| format!("&before={offset}"));
+        let target = format!("{stream}?tail={count}{before}");
+        let already = t.bytes_read();
+        let response = t.succeed(0, request(Method::GET, &target, None, 0)).await;
+        let (len, fetched) = (count * MESSAGE, t.bytes_read() - already);
+        assert_eq!(response.body().len() as u64, len + 1, "{target}");
+        let expected = len..=2 * len + 2 * CHUNK * streams;
+        assert!(expected.contains(&fetched), "{target} fetched {fetched} bytes");
+    }
+}
+
+/// One node that caches next to nothing.
+fn uncached(shape: Shape) -> impl FnOnce(&mut Shape) {
+    |changed| {
+        *changed = shape;
+        changed.config.cache.tail = 0;
+        changed.config.cold.cache = 0;
+    }
+}
+
+#[test]
+fn tail_reads_a_bounded_part_of_the_journal() {
+    let test = DirectedTest::seed(0x7a11).set(uncached(Shape::of(1, 2)));
+    test.run(|t| async move {
+        create_streams(&t).await;
+        t.pass_ms(2000).await;
+        check_costs(&t).await;
+    });
+}
+
+#[test]
+fn tail_reads_a_bounded_part_of_the_object_store() {
+    let test = DirectedTest::seed(0x7a11).set(uncached(Shape::of(1, 2).with_cold()));
+    test.run(|t| async move {
+        create_streams(&t).await;
+        t.pass_ms(8000).await;
+        t.object_store_in_order().await;
+        assert!(t.uploads() >= APPENDS * MESSAGES_PER_APPEND * MESSAGE / CHUNK);
+        check_costs(&t).await;
+    });
+}
