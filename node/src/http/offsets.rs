@@ -5,14 +5,14 @@
 
 use std::fmt;
 
-use http::{HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue, Response};
 use serde_json::Value;
 
 use super::{
+    errors::ApiError,
     headers::{
         STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, value,
     },
-    response::HttpResult,
 };
 use crate::stream::{IncarnationToken, Offset};
 
@@ -44,7 +44,7 @@ impl fmt::Display for PrintedOffset {
 }
 
 /// Qualifies the offsets in the headers of a response, and in the fields of an error, with its `Stream-Incarnation`.
-pub(super) fn qualify(result: &mut HttpResult) {
+pub(super) fn qualify<B>(result: &mut Result<Response<B>, ApiError>) {
     match result {
         Ok(response) => qualify_headers(response.headers_mut().iter_mut()),
         Err(error) => {

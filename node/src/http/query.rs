@@ -1,5 +1,7 @@
 //! Query parameters. Unknown ones are ignored, as the protocol requires.
 
+pub(super) mod cursor;
+
 use std::borrow::Cow;
 
 use http::Uri;

@@ -13,11 +13,7 @@ use crate::{
     admin::ProcessSource,
     config::{CacheScope, WriteRouting},
     http::{
-        body::Bodies,
-        counts::Counts,
-        errors::ApiError,
-        json,
-        live::cursor::{Cursors, StreamIdentity},
+        body::Bodies, counts::Counts, errors::ApiError, json, live::cursor::Cursors, query::cursor::StreamIdentity,
         refusal,
     },
     operations::Operations,

@@ -18,11 +18,11 @@ use crate::{
         headers::{STREAM_CURSOR, value},
         lifetime,
         live::{
-            cursor::Cursor,
             event::EventEncoding,
             format::EventFormat,
             sse::{self, Subscriber},
         },
+        query::cursor::Cursor,
         refusal,
         request::{LiveOptions, Mode, ReadRequest},
         response::{self, HttpResult},

@@ -11,11 +11,12 @@ use crate::{
         errors::{ApiError, ErrorCode},
         headers::{NO_STORE, STREAM_CURSOR, STREAM_OFFSET, value},
         json, lifetime,
-        live::{
+        live::event,
+        query::{
+            self,
             cursor::{CATCH_UP_INTERVAL, Cursor, StreamIdentity},
-            event,
         },
-        query, refusal,
+        refusal,
         request::{ApiRequest, HeadRequest, ReadRequest},
         response::{self, HttpResult},
         response_body::ResponseBody,

@@ -1,11 +1,11 @@
 //! The options that determine the bytes of an event stream, and its control events.
 
-use super::{
-    cursor::{Cursor, StreamIdentity},
-    event::EventEncoding,
-};
+use super::event::EventEncoding;
 use crate::{
-    http::offsets::PrintedOffset,
+    http::{
+        offsets::PrintedOffset,
+        query::cursor::{Cursor, StreamIdentity},
+    },
     stream::{IncarnationToken, Offset},
 };
 

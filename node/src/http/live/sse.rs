@@ -24,7 +24,7 @@ use net::{
 };
 
 use super::{
-    cursor::{Cursor, Cursors},
+    cursor::Cursors,
     enveloped::{self, Part},
     event::EventEncoding,
     format::EventFormat,
@@ -36,6 +36,7 @@ use crate::{
         envelope::Encoder,
         headers::{STREAM_NEXT_OFFSET, value},
         json,
+        query::cursor::Cursor,
         response::put_start,
         response_body::ResponseBody,
     },

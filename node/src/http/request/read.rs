@@ -6,8 +6,7 @@ use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{LAST_EVENT_ID, condition, incarnation, single},
-        live::cursor::Cursor,
-        query::{self, Query},
+        query::{self, Query, cursor::Cursor},
     },
     service::Window,
     stream::{Condition, ETag, IncarnationToken, Offset, ReadPlan, ReadPosition},

@@ -1,24 +1,9 @@
-//! Intervals, and the binding of cursors to an incarnation.
+//! The binding of cursors to an incarnation, and a fuzz test of their parser.
 
 use net::rng::RngSource;
+use rand::RngExt as _;
 
 use super::*;
-
-struct FixedClock(u64);
-
-impl Clock for FixedClock {
-    fn now_ms(&self) -> u64 {
-        self.0
-    }
-}
-
-fn at(ms: u64) -> Cursors {
-    Cursors::new(Arc::new(FixedClock(ms)), RngSource::from_seed(1).stream("live"))
-}
-
-fn plain(interval: u64) -> Option<Cursor> {
-    Cursor::parse(&interval.to_string())
-}
 
 fn name(name: &str) -> StreamName {
     StreamName::from_parts("chat", name)
@@ -26,33 +11,6 @@ fn name(name: &str) -> StreamName {
 
 fn token() -> IncarnationToken {
     "7310482659104417".parse().expect("a token")
-}
-
-#[test]
-fn a_cursor_is_the_number_of_the_interval() {
-    let table = [
-        (0, 0),
-        (EPOCH_MS, 0),
-        (EPOCH_MS + 19_999, 0),
-        (EPOCH_MS + 20_000, 1),
-        (EPOCH_MS + 86_400_000, 4320),
-    ];
-    for (ms, interval) in table {
-        assert_eq!(at(ms).after(None), interval, "{ms}");
-    }
-}
-
-#[test]
-fn a_cursor_is_never_at_or_below_the_one_sent() {
-    let cursors = at(EPOCH_MS + 100 * INTERVAL_MS);
-    assert_eq!(cursors.after(plain(99)), 100);
-    for sent in [100, 101, 1_000_000] {
-        for _ in 0..100 {
-            let next = cursors.after(plain(sent));
-            assert!(next > sent && next <= sent + 180, "{sent}: {next}");
-        }
-    }
-    assert_eq!(cursors.after(plain(u64::MAX)), u64::MAX);
 }
 
 #[test]
