@@ -131,18 +131,109 @@ async function fromCache(base) {
   assert.deepEqual([await ask("offset=-1"), await ask("offset=-1")], ["MISS", "MISS"]);
 }
 
+/**
+ * Readers that follow the protocol share each long-poll. After a recreation, their cursor leads to 412 in spite of the cache.
+ * @param {string} base
+ */
+async function collapsed(base) {
+  const url = `${base}/v1/stream/demo/collapsed`;
+  /** @param {{headers: Headers}} last */
+  const next = ({ headers }) =>
+    call("GET", `${url}?offset=${headers.get("stream-next-offset")}&cursor=${headers.get("stream-cursor")}&live=long-poll`);
+  await create(url, "old");
+  let readers = [];
+  while (readers.length < 8) readers.push(await call("GET", `${url}?offset=-1`));
+  for (const text of ["one", "two", "three"]) {
+    await until(async () => await liveReaders() === 0);
+    const polls = Promise.all(readers.map(next));
+    await until(async () => await liveReaders() > 0);
+    // Without the lock, all requests would reach the node meanwhile.
+    await sleep(100);
+    assert.equal(await liveReaders(), 1, "long-polls at the node");
+    await append(url, text);
+    readers = await polls;
+    assert.deepEqual(readers.map((reader) => reader.text), readers.map(() => text));
+    assert.equal(readers.filter(({ headers }) => headers.get("x-cache-status") === "HIT").length, readers.length - 1);
+  }
+  await call("DELETE", url);
+  await create(url, "a new stream that is longer");
+  assert.equal((await next(readers[0])).status, 412);
+}
+
+/**
+ * `/v1/follow` resumes with the event id of as many streams as the default limit permits.
+ * @param {string} base
+ */
+async function follow(base) {
+  /** @param {Record<string, string>} headers */
+  const firstEvent = async (headers) => {
+    const answer = await fetch(`${base}/v1/follow?prefix=demo/many/&offset=now`, { headers, signal: AbortSignal.timeout(30_000) });
+    assert.equal(answer.status, 200);
+    let text = "";
+    for await (const piece of answer.body.pipeThrough(new TextDecoderStream())) {
+      text += piece;
+      if (text.includes("\n\n")) break;
+    }
+    return text;
+  };
+  const [, id] = (await firstEvent({})).match(/^id: (.*)$/m);
+  assert(id.length > 2500, `the id has ${id.length} characters`);
+  await append(`${base}/v1/stream/demo/many/0`, base);
+  assert((await firstEvent({ "last-event-id": id })).includes(base), "the first event has the append");
+}
+
+/**
+ * Opens a page in Chromium. The page reads the streams below `below`, and appends its result to the stream `result` there.
+ * @param {string} name
+ * @param {string} origin
+ * @param {string} below
+ */
+async function openPage(name, origin, below) {
+  const page = `${origin}/v1/stream/demo/${name}.html`;
+  await call("PUT", page, { headers: { "content-type": "text/html" }, body: readFileSync(`ci/proxies/${name}.html`) });
+  await call("PUT", `${below}/result`, { headers: { "content-type": "application/json" } });
+  const flags = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+    "--disable-component-update", "--disable-sync", "--remote-debugging-port=0", `--user-data-dir=${folder(`browser-${name}`)}`];
+  // Chromium does not start as root with its sandbox.
+  if (process.getuid() === 0) flags.push("--no-sandbox");
+  start(`chromium-${name}`, process.env.CHROMIUM, [...flags, `${page}?streams=${encodeURIComponent(below)}`]);
+}
+
+/**
+ * Waits for the result of a page.
+ * @param {string} below
+ */
+async function resultOfPage(below) {
+  const deadline = performance.now() + 45_000;
+  while (performance.now() < deadline) {
+    const polled = await call("GET", `${below}/result?offset=-1&live=long-poll`);
+    if (polled.status === 200) return JSON.parse(polled.text)[0];
+  }
+  throw new Error("the EventSource of the page did not close");
+}
+
+/**
+ * An EventSource whose stream is recreated closes, and receives nothing of the new stream.
+ * @param {string} streams
+ * @param {string} origin
+ */
+async function recreated(streams, origin) {
+  const below = `${streams}/v1/stream/demo/recreated`;
+  await create(`${below}/events`, "old");
+  const rejected = async () =>
+    Number((await call("GET", `http://${upstream}/metrics`)).text.match(/method="GET",status="412"} (\d+)$/m)?.[1] ?? 0);
+  const before = await rejected();
+  await openPage("recreated", origin, below);
+  const plain = "3".padStart(20, "0");
+  assert.deepEqual(await resultOfPage(below), { events: [["data", plain], ["control", plain]], text: "old", recreated: 201 });
+  assert.equal(await rejected(), before + 1, "responses with status 412");
+}
+
 /** A page from one proxy reads and writes through the other. */
 async function browser(streams, origin) {
   const below = `${streams}/v1/stream/demo/browser`;
-  const page = `${origin}/v1/stream/demo/page`;
-  await call("PUT", page, { headers: { "content-type": "text/html" }, body: readFileSync("ci/proxies/page.html") });
   await create(`${below}/events`);
-  await call("PUT", `${below}/result`, { headers: { "content-type": "application/json" } });
-  const flags = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--remote-debugging-port=0", `--user-data-dir=${folder("browser")}`];
-  // Chromium does not start as root with its sandbox.
-  if (process.getuid() === 0) flags.push("--no-sandbox");
-  start("chromium", process.env.CHROMIUM, [...flags, `${page}?streams=${encodeURIComponent(below)}`]);
+  await openPage("page", origin, below);
   // Longer than two event streams, and the pause between them.
   let text = "";
   for (let number = 0; number < 60; number++) {
@@ -151,14 +242,7 @@ async function browser(streams, origin) {
     await sleep(200);
   }
   await call("POST", `${below}/events`, { headers: { "stream-closed": "true" } });
-  const deadline = performance.now() + 30_000;
-  let results = [];
-  while (!results.length && performance.now() < deadline) {
-    const polled = await call("GET", `${below}/result?offset=-1&live=long-poll`);
-    if (polled.status === 200) results = JSON.parse(polled.text);
-  }
-  assert(results.length, "the page did not see the end of the stream");
-  const [{ connections, text: read, next }] = results;
+  const { connections, text: read, next } = await resultOfPage(below);
   assert.equal(read, text, "what the page read, what was appended");
   assert(connections >= 2, `the page connected ${connections} times, but must reconnect`);
   assert.equal(Number(next), text.length, "a page may see the headers of answers");
@@ -179,9 +263,11 @@ async function check(name, test, ...given) {
 try {
   // The bucket in the examples of docs/proxies.md.
   assert.equal((await call("PUT", `http://${upstream}/demo`)).status, 201);
-  const checks = { events, longPoll, prefix, large, catchUp, operators };
+  const checks = { events, longPoll, prefix, large, catchUp, operators, follow };
+  await Promise.all(Array.from({ length: 256 }, (_, number) => create(`http://${upstream}/v1/stream/demo/many/${number}`)));
   const plain = await nginx("nginx", upstream, false);
   const cached = await nginx("nginx-with-a-cache", upstream, true);
+  const locked = await nginx("nginx-with-a-cache-lock", upstream, true, true);
   const other = await caddy(upstream);
   await check("nginx with its defaults: events", events, plain.bare);
   for (const [name, url] of [["nginx", plain.url], ["nginx with a cache", cached.url], ["Caddy", other]]) {
@@ -192,7 +278,11 @@ try {
     for (const stream of ["poll", "log:1", "large", "catch-up"]) await call("DELETE", `http://${upstream}/demo/${stream}`);
   }
   await check("nginx with a cache: fromCache", fromCache, cached.url);
-  await check("Chromium: EventSource", browser, plain.url, other);
+  await check("nginx with a cache lock: collapsed", collapsed, locked.url);
+  await Promise.all([
+    check("Chromium: EventSource", browser, plain.url, other),
+    check("Chromium: EventSource of a recreated stream", recreated, cached.url, other),
+  ]);
 } catch (error) {
   failed++;
   console.log(`FAILED  ${error.message}`);

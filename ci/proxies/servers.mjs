@@ -70,8 +70,8 @@ function adapted(text, words) {
   return text;
 }
 
-/** nginx with the configuration of the page, optionally with the cache, and a second server with nginx's defaults. */
-export async function nginx(name, upstream, withCache) {
+/** nginx with the configuration of the page, optionally with the cache and its lock, and a second server with nginx's defaults. */
+export async function nginx(name, upstream, withCache, withLock = false) {
   const place = folder(name), [port, bare] = [await freePort(), await freePort()];
   const site = adapted(blocks("nginx")[0], [["127.0.0.1:4437", upstream], ["listen 80;", `listen 127.0.0.1:${port};`]]);
   const cache = withCache ? adapted(blocks("Caching")[0], [["/var/cache/nginx/holdfast", join(place, "cache")]]) : "";
@@ -85,6 +85,7 @@ export async function nginx(name, upstream, withCache) {
       access_log off;
       ${temporary.join("\n")}
       ${cache}
+      ${withLock ? blocks("Collapsing long-polls")[0] : ""}
       ${site}
       server {
         listen 127.0.0.1:${bare};
