@@ -36,6 +36,14 @@ const HEADERS: [&str; 7] = [
     "stream-snapshot-offset",
 ];
 
+/// The headers that are compared if the version that wrote the directory sent them.
+const NEWER_HEADERS: [&str; 4] = [
+    "stream-incarnation",
+    "stream-mode",
+    "stream-retention-age",
+    "stream-retention-bytes",
+];
+
 /// Method, path, headers and body of a request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct TestRequest(String, String, BTreeMap<String, String>, String);
@@ -89,14 +97,14 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
         .flatten();
     TestResponse {
         status: answer.status().as_u16(),
-        headers: HEADERS.into_iter().filter_map(header).collect(),
+        headers: HEADERS.into_iter().chain(NEWER_HEADERS).filter_map(header).collect(),
         // The message of an error may change.
         body: refusal.map_or(body, |refusal| refusal["error"]["code"].to_string()),
     }
 }
 
 /// The requests that fill a new directory.
-const WRITES: [&str; 23] = [
+const WRITES: [&str; 30] = [
     "PUT /v1/stream/text content-type:text/plain = hello ",
     "POST /v1/stream/text content-type:text/plain = world",
     "PUT /v1/stream/closed content-type:application/octet-stream = the ",
@@ -120,10 +128,17 @@ const WRITES: [&str; 23] = [
     "PUT /shelf/log/snapshot/00000000000000000010 content-type:text/plain = what was there",
     "PUT /v1/stream/begun content-type:text/plain producer-id:q producer-epoch:1 producer-seq:0 stream-seq:a = first, ",
     "POST /v1/stream/begun content-type:text/plain producer-id:q producer-epoch:1 producer-seq:1 stream-seq:b = then",
+    "PUT /v1/stream/linked content-type:application/ld+json stream-mode:json = [1,2]",
+    "POST /v1/stream/linked content-type:application/ld+json = [3]",
+    "PUT /v1/stream/kept content-type:text/plain stream-retention-bytes:1000000 = kept",
+    "PATCH /v1/stream/kept stream-retention-bytes:2000000",
+    "PUT /drawer",
+    "PATCH /drawer stream-retention-bytes:3000000",
+    "PUT /drawer/log content-type:text/plain",
 ];
 
 /// The requests that check it: reads, and writes that must be refused.
-const READS: [&str; 22] = [
+const READS: [&str; 29] = [
     "GET /v1/stream/text?offset=-1",
     "GET /v1/stream/closed?offset=-1",
     "HEAD /v1/stream/closed",
@@ -146,6 +161,13 @@ const READS: [&str; 22] = [
     "POST /v1/stream/begun content-type:text/plain producer-id:q producer-epoch:1 producer-seq:0 = first, ",
     "POST /v1/stream/begun content-type:text/plain stream-seq:b = again",
     "GET /v1/stream/begun?offset=-1",
+    "GET /v1/stream/json?envelope=true",
+    "GET /v1/stream/json?since=2000-01-01T00:00:00Z",
+    "GET /v1/stream/linked?envelope=true",
+    "HEAD /v1/stream/kept",
+    "PUT /v1/stream/kept content-type:text/plain stream-retention-bytes:1000000",
+    "PUT /drawer/log content-type:text/plain stream-retention-bytes:3000000",
+    "POST /v1/stream/kept content-type:text/plain stream-incarnation:4503599627370496 = of another",
 ];
 
 /// A small journal keeps the files small.
@@ -187,7 +209,9 @@ fn directories_of_earlier_versions_answer_as_before() {
             for _ in 0..2 {
                 let server = start(&data);
                 for (request, answered) in &exchanges {
-                    let now = send(&client, &server, request).await;
+                    let mut now = send(&client, &server, request).await;
+                    let is_compared = |name: &String| HEADERS.contains(&&**name) || answered.headers.contains_key(name);
+                    now.headers.retain(|name, _| is_compared(name));
                     assert_eq!(now, *answered, "{}: {request:?}", golden.display());
                 }
                 assert_eq!(server.terminate(), Some(0));

@@ -1,7 +1,7 @@
 //! What the groups need to know about their cluster.
 
 use crate::cluster::ClusterMembership;
-use crate::identity::FIRST_FORMAT;
+use crate::identity::{FIRST_FORMAT, Restore};
 
 /// The state of the cluster that is kept outside of its groups.
 pub trait ClusterInfo: Send + Sync + 'static {
@@ -18,10 +18,13 @@ impl ClusterInfo for ClusterMembership {
     }
 
     fn restores(&self) -> u64 {
-        // The counter alone would repeat if two copies of an S3 bucket or a data directory were restored.
-        self.last_restore()
-            .map_or(0, |restore| (restore.count << 32) | u64::from(restore.origin.0 as u32))
+        self.last_restore().map_or(0, number_of)
     }
+}
+
+/// The counter alone would repeat if two copies of an S3 bucket or of a data directory were restored.
+fn number_of(restore: Restore) -> u64 {
+    (restore.count << 32) | u64::from(restore.origin.0 as u32)
 }
 
 /// For groups that belong to no cluster, such as those that verify a backup.
@@ -34,5 +37,18 @@ impl ClusterInfo for NoCluster {
 
     fn restores(&self) -> u64 {
         0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::UniqueId;
+
+    /// Golden: the number is part of the incarnation tokens that clients store.
+    #[test]
+    fn the_number_of_a_restore_has_its_counter_and_its_origin() {
+        let origin = UniqueId(0x77_1234_5678);
+        assert_eq!(number_of(Restore { count: 2, origin }), 0x2_1234_5678);
     }
 }

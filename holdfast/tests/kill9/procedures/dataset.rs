@@ -1,10 +1,11 @@
 //! Aged data: streams that are tiered, trimmed, forked and deleted, and the check that every node serves all of them.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
+use node::stream::LOG_FORMAT_HISTORY;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, Node, groups};
@@ -16,6 +17,9 @@ const APPEND_BYTES: usize = 2048;
 /// Plain streams, enough for every group.
 const PLAIN_STREAMS: usize = 8;
 
+/// Messages of a JSON stream.
+const MESSAGES: usize = 3;
+
 /// The expected response to a GET.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Read {
@@ -25,12 +29,30 @@ struct Read {
     body: Option<(usize, u32)>,
     /// As first observed.
     etag: Option<String>,
+    /// `Stream-Incarnation`, as first observed. Earlier versions send none.
+    #[serde(default)]
+    token: Option<String>,
+}
+
+/// A JSON stream whose commit times must never change.
+#[derive(Serialize, Deserialize)]
+struct TimedStream {
+    name: String,
+    /// Whether the cluster had negotiated a format with commit times when the stream was created.
+    has_times: bool,
+    /// The time of each message, as first observed.
+    times: Option<Vec<Option<String>>>,
 }
 
 /// What a cluster must serve. Bodies are computed from what was written, never taken from a node.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Dataset {
     reads: Vec<Read>,
+    #[serde(default)]
+    timed: Vec<TimedStream>,
+    /// Tokens from before a restore or a forced recovery.
+    #[serde(default)]
+    stale_tokens: BTreeSet<String>,
 }
 
 /// Text that names its stream and its position in every line of 32 bytes, so that a test can find it in a journal.
@@ -49,7 +71,9 @@ pub(super) async fn send(
 ) -> Result<Response<Bytes>, String> {
     let uri = format!("http://{}/shelf/{path}", node.authority());
     let mut request = Request::builder().method(method).uri(uri.trim_end_matches('/'));
-    for (name, value) in [("content-type", "text/plain")].iter().chain(headers) {
+    let default =
+        Some(&("content-type", "text/plain")).filter(|_| headers.iter().all(|(name, _)| *name != "content-type"));
+    for (name, value) in default.into_iter().chain(headers) {
         request = request.header(*name, *value);
     }
     let request = request.body(Full::new(Bytes::from(body.to_owned()))).unwrap();
@@ -88,8 +112,16 @@ async fn fill(node: &Node, name: &str, appends: usize) -> String {
     text
 }
 
+fn header(response: &Response<Bytes>, name: &str) -> Option<String> {
+    Some(response.headers().get(name)?.to_str().unwrap().to_owned())
+}
+
 fn etag(response: &Response<Bytes>) -> Option<String> {
-    Some(response.headers().get("etag")?.to_str().unwrap().to_owned())
+    header(response, "etag")
+}
+
+fn token(response: &Response<Bytes>) -> Option<String> {
+    header(response, "stream-incarnation")
 }
 
 fn offset(bytes: usize) -> String {
@@ -132,6 +164,7 @@ impl Dataset {
         let source = fill(node, &name("source"), 3).await;
         fill(node, &name("deleted"), 3).await;
         fill(node, &name("recreated"), 3).await;
+        self.timed.push(TimedStream::write(node, name("timed")).await);
         if node.has_object_store() {
             wait_until_tiered(node).await;
         }
@@ -173,6 +206,7 @@ impl Dataset {
             status: 200,
             body: Some((body.len(), crc32c::crc32c(body.as_bytes()))),
             etag: None,
+            token: None,
         });
     }
 
@@ -182,10 +216,11 @@ impl Dataset {
             status,
             body: None,
             etag: None,
+            token: None,
         });
     }
 
-    /// Checks that every started node serves every byte, with the same `ETag` as before.
+    /// Checks that every started node serves every byte, with the same `ETag`, incarnation token and commit times as before.
     pub(super) async fn verify(&mut self, cluster: &Cluster) {
         for node in cluster.started() {
             self.verify_at(node).await;
@@ -202,15 +237,65 @@ impl Dataset {
                 status,
                 body: (status == 200).then(|| (body.len(), crc32c::crc32c(body))),
                 etag: etag(&response),
+                token: token(&response).or_else(|| expected.token.clone()),
             };
+            expected.token = expected.token.take().or_else(|| observed.token.clone());
             expected.etag = expected.etag.take().or_else(|| observed.etag.clone());
             assert_eq!(observed, *expected, "at {}", node.authority());
+            let is_stale = observed.token.is_some_and(|token| self.stale_tokens.contains(&token));
+            assert!(!is_stale, "{expected:?} has kept its token at {}", node.authority());
+        }
+        for stream in &mut self.timed {
+            stream.verify_at(node).await;
         }
     }
 
-    /// After a restore or a forced recovery: accepts new tags, on which all nodes must agree again.
+    /// After a restore or a forced recovery: accepts new tags and requires new tokens, on which all nodes must agree again.
     pub(super) fn forget_etags(&mut self) {
-        self.reads.iter_mut().for_each(|read| read.etag = None);
+        for read in &mut self.reads {
+            read.etag = None;
+            self.stale_tokens.extend(read.token.take());
+        }
+    }
+}
+
+impl TimedStream {
+    async fn write(node: &Node, name: String) -> Self {
+        let status = eventually("the node has a status", async || node.json("/cluster/status").await).await;
+        let json = ("content-type", "application/json");
+        write(node, "PUT", &name, &[json], "").await;
+        for sequence in 0..MESSAGES {
+            let sequence = sequence.to_string();
+            let producer = [("producer-id", "p"), ("producer-epoch", "0")];
+            let headers = [&producer[..], &[json, ("producer-seq", &sequence)]].concat();
+            write(
+                node,
+                "POST",
+                &name,
+                &headers,
+                &format!("\"{sequence:.<APPEND_BYTES$}\""),
+            )
+            .await;
+        }
+        Self {
+            name,
+            has_times: status["log_format"].as_u64().unwrap() >= LOG_FORMAT_HISTORY.into(),
+            times: None,
+        }
+    }
+
+    async fn verify_at(&mut self, node: &Node) {
+        let response = read(node, &format!("{}?envelope=true", self.name), &[]).await;
+        let messages: Vec<serde_json::Value> = serde_json::from_slice(response.body()).unwrap();
+        assert_eq!(messages.len(), MESSAGES, "{response:?}");
+        if token(&response).is_none() {
+            return assert!(!self.has_times, "{} runs an earlier version", node.authority());
+        }
+        let time = |message: &serde_json::Value| message["time"].as_str().map(str::to_owned);
+        let times: Vec<_> = messages.iter().map(time).collect();
+        assert!(times.iter().all(|time| time.is_some() == self.has_times), "{times:?}");
+        let expected = self.times.get_or_insert_with(|| times.clone());
+        assert_eq!(times, *expected, "{} at {}", self.name, node.authority());
     }
 }
 
@@ -218,6 +303,7 @@ impl Dataset {
 pub(super) struct LostAppend {
     stream: String,
     etag: String,
+    token: String,
 }
 
 impl LostAppend {
@@ -229,10 +315,11 @@ impl LostAppend {
         Self {
             stream: stream.to_owned(),
             etag: etag(&response).expect("an ETag"),
+            token: token(&response).expect("a token"),
         }
     }
 
-    /// Writes other bytes at the same offsets, and checks that no node confirms a cached copy of the lost ones.
+    /// Writes other bytes at the same offsets, and checks that no node confirms a cached copy of the lost ones, or accepts their token.
     pub(super) async fn check_etag_is_stale(&self, cluster: &Cluster) {
         append(cluster.started().next().unwrap(), &self.stream, 0, "anew").await;
         for node in cluster.started() {
@@ -242,14 +329,27 @@ impl LostAppend {
             let current = etag(&response).expect("an ETag");
             let revalidated = read(node, &self.stream, &[("if-none-match", &current)]).await;
             assert_eq!(revalidated.status(), 304);
+
+            // The leader's state machine checks the token of a write. This one is a duplicate, so it stores nothing.
+            for (token, status) in [(&self.token, 412), (&token(&response).expect("a token"), 204)] {
+                let producer = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
+                let headers = [&producer[..], &[("stream-incarnation", token)]].concat();
+                let response = respond(node, "POST", &self.stream, &headers, "anew").await;
+                assert_eq!(response.status(), status, "{token} at {}", node.authority());
+            }
         }
     }
 }
 
 /// Repeats a GET while the node is unavailable.
 async fn read(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response<Bytes> {
+    respond(node, "GET", path, headers, "").await
+}
+
+/// Repeats an idempotent request while the node is unavailable.
+async fn respond(node: &Node, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response<Bytes> {
     eventually(&format!("{} serves {path}", node.authority()), async || {
-        let response = send(node, "GET", path, headers, "").await?;
+        let response = send(node, method, path, headers, body).await?;
         ensure(!response.status().is_server_error(), format!("{response:?}")).map(|()| response)
     })
     .await

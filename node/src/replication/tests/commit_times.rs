@@ -2,8 +2,9 @@
 
 use super::one_node::{maintain_until, single_node, single_node_with};
 use super::three_nodes::Three;
-use super::tiering::{move_all, store, term};
+use super::tiering::{move_all, store, term, upload_ahead};
 use super::*;
+use crate::replication::snapshot::view::SnapshotView;
 use crate::stream::{History, IncarnationToken, LOG_FORMAT_HISTORY, ObjectId, PIECE_BYTES, Refusal, Tiered};
 
 const GROUP: GroupId = GroupId(0);
@@ -142,6 +143,36 @@ fn commit_times_survive_crashes_tiering_and_recall() {
 
         // The recalled chunks are joined again.
         tier(&groups, &store, 2).await;
+        check_times(&groups, &expected);
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn journal_compaction_keeps_commit_times_and_an_external_body_gets_one() {
+    run(async {
+        let store = store();
+        let (node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
+        let world = &node.network.world;
+        let mut expected = fill(&groups, world).await;
+        let (tail, _) = expected[expected.len() - 1];
+
+        let view = groups.view(GROUP);
+        let snapshot = SnapshotView::take(view.machine.clone(), 7).unwrap();
+        let mut copies = Vec::new();
+        for located in snapshot.hot_chunks().take(100).await.unwrap() {
+            let bytes = vec![b'x'; located.chunk.len as usize];
+            copies.push((located, bytes.into()));
+        }
+        assert_eq!(view.machine.relocate(0, copies).await.unwrap(), tail);
+
+        let incarnation = view.row(&name("a")).unwrap().unwrap().incarnation;
+        let (term, body) = (term(&groups), vec![b'x'; PIECE_BYTES + 1]);
+        let mut large = append("a", b"");
+        large.external_body = Some(upload_ahead(&store, ObjectId { term, sequence: 0 }, incarnation, &body).await);
+        world.elapsed_ms.fetch_add(7, Ordering::Relaxed);
+        write(&groups, large).await;
+        expected.push((tail + body.len() as u64, Some(world.now_ms())));
         check_times(&groups, &expected);
         groups.shutdown().await;
     });

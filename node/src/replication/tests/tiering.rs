@@ -442,7 +442,7 @@ fn a_full_journal_refuses_appends_until_bytes_have_moved() {
 }
 
 /// Uploads a body before its command.
-async fn upload_ahead(store: &Store, object: ObjectId, incarnation: u64, body: &[u8]) -> Arc<ExternalBody> {
+pub(super) async fn upload_ahead(store: &Store, object: ObjectId, incarnation: u64, body: &[u8]) -> Arc<ExternalBody> {
     let packed = Packed {
         head: Bytes::from_static(b"head"),
         data: vec![Bytes::copy_from_slice(body)],
