@@ -51,7 +51,7 @@ pub struct Reading {
     /// About how many bytes are fetched at once, and at most held.
     piece: u64,
     /// Keeps the bytes where they are.
-    _hold: Option<RetentionGuard>,
+    hold: Option<RetentionGuard>,
     /// Keeps the stream alive.
     _keep_alive: Option<Arc<KeepAlive>>,
 }
@@ -80,7 +80,7 @@ impl Reading {
             fetched: VecDeque::new(),
             plan,
             piece,
-            _hold: None,
+            hold: None,
             _keep_alive: None,
         }
     }
@@ -107,7 +107,7 @@ impl Reading {
             Some(self.plan.incarnation),
             "a read does not retain the bytes that it returns"
         );
-        Self { _hold: hold, ..self }
+        Self { hold, ..self }
     }
 
     /// The same, with what keeps the stream alive until it is read.

@@ -42,7 +42,7 @@ impl Reader {
             since::wait_for_history(&view, deadline).await?;
             identity.has_history = true;
         }
-        let (row, _guards) = match selecting {
+        let (row, guards) = match selecting {
             Some(_) => retained(&view, query, &row)?,
             None => (row, Vec::new()),
         };
@@ -77,7 +77,12 @@ impl Reader {
             Some(page) => ReadPlan::of(&row, page.start, end),
             None => ReadPlan::of(&row, start, Offset(start.0.saturating_add(max_read)).min(end)),
         };
-        let reading = Reading::of(chain, row, plan, config.cache.read_piece, identity).ending_before(before);
+        let mut reading = Reading::of(chain, row, plan, config.cache.read_piece, identity).ending_before(before);
+        // A trim would abort the response. A long one is left to that risk, or a slow client could keep space from being freed.
+        let is_short = (1..=config.cache.read_piece).contains(&plan.len());
+        if let Some(guard) = guards.into_iter().next().filter(|_| is_short) {
+            reading = reading.holding(Some(guard));
+        }
         Ok(match page {
             Some(Page { first_bytes, .. }) => reading.into_page(first_bytes),
             None => reading,

@@ -5,8 +5,14 @@ pub(crate) mod fixture;
 mod replicas;
 mod since;
 
-use net::rng::RngSource;
-use node::config::Config;
+use std::time::Duration;
+
+use net::{rng::RngSource, rt};
+use node::{
+    config::Config,
+    service::Query,
+    stream::{ReadPosition, StreamName, group_of},
+};
 
 use crate::{
     live::Events,
@@ -162,6 +168,53 @@ fn only_the_newest_page_of_a_closed_stream_is_closed() {
                 let response = fixture.check(&model, query, start, end).await;
                 assert_eq!(header(response.headers(), "stream-closed"), closed, "{query}");
             }
+        },
+    );
+}
+
+#[test]
+fn a_short_page_outlives_a_trim_and_then_releases_its_data() {
+    with_fixture(
+        |config| config.cache.tail = 0,
+        async |fixture| {
+            let mut model = fixture.create("bytes", BINARY).await;
+            for _ in 0..3 {
+                fixture.append(&mut model, &["abc"]).await;
+            }
+            let stream = StreamName::in_bucket("chat", "bytes").expect("a name");
+            let groups = fixture.server.node.groups();
+            let view = groups.view(group_of(&stream, groups.count()));
+            let deadline = rt::Instant::now() + Duration::from_secs(20);
+            let mut query = Query::new(stream, ReadPosition::Start, false, deadline);
+            query.window.tail = Some(3);
+            let mut reading = fixture.server.node.read(query).await.expect("a page");
+            let (incarnation, first) = (reading.plan().incarnation, reading.plan().start);
+
+            // Once the data of a stream that was deleted later is collected, the trimmed data would be, too.
+            fixture.trim(&mut model, 6).await;
+            let in_same_group = |name: &String| {
+                let name = StreamName::in_bucket("chat", name).expect("a name");
+                group_of(&name, groups.count()) == group_of(&StreamName::from_parts("chat", "bytes"), groups.count())
+            };
+            let name = (0..)
+                .map(|number| format!("other-{number}"))
+                .take(1000)
+                .find(in_same_group)
+                .expect("a name");
+            let mut other = fixture.create(&name, BINARY).await;
+            fixture.append(&mut other, &["x"]).await;
+            let row = view.row(&StreamName::from_parts("chat", &name)).expect("the index");
+            let deleted = row.expect("a row").incarnation;
+            assert_eq!(fixture.server.call("DELETE", &other.path, &[], b"").await.status(), 204);
+            let collected = async |incarnation| {
+                while view.time_at(incarnation, first).is_ok() {
+                    rt::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            collected(deleted).await;
+            assert_eq!(reading.next().await.expect("the page"), "abcabcabc");
+            drop(reading);
+            collected(incarnation).await;
         },
     );
 }

@@ -67,6 +67,7 @@ impl Reading {
     /// The reader was given the bytes up to there in another way; or not the last of those it was handed.
     pub(crate) fn stand_at(&mut self, at: Offset) {
         self.fetched.clear();
+        drop(self.hold.take());
         self.at = at;
         self.plan.start = at;
         self.plan.end = at;
