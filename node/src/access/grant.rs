@@ -129,6 +129,19 @@ impl Grant {
         Err(MissingPermission { permission, hint })
     }
 
+    /// Its permissions and the anonymous ones, as a scope claim spells them. Some may be repeated.
+    pub(crate) fn permissions(&self) -> impl Iterator<Item = String> {
+        self.all_rights().map(|(right, scope)| match scope {
+            None => right.name().to_owned(),
+            Some(scope) => format!("{}:{scope}", right.name()),
+        })
+    }
+
+    fn all_rights(&self) -> impl Iterator<Item = &(Right, Option<Scope>)> {
+        let anonymous = self.anonymous.iter().flat_map(|grant| &grant.rights);
+        self.rights.iter().chain(anonymous)
+    }
+
     /// The expiry time in RFC 3339 format.
     #[must_use]
     pub fn expiry(&self) -> Option<String> {
@@ -160,9 +173,7 @@ impl Grant {
     /// The buckets in which it includes a right on some streams; `None` for all buckets.
     #[must_use]
     pub fn buckets(&self, right: Right) -> Option<Vec<&str>> {
-        let anonymous = self.anonymous.iter().flat_map(|grant| &grant.rights);
-        let all = self.rights.iter().chain(anonymous);
-        let given = all.filter(|(given, _)| given.includes(right));
+        let given = self.all_rights().filter(|(given, _)| given.includes(right));
         let buckets = given.map(|(_, scope)| scope.as_ref().map(|scope| scope.bucket.as_str()));
         buckets.collect()
     }

@@ -287,6 +287,11 @@ fn streams_are_listed_by_name_in_pages() {
             (&"closed".into(), &"text/plain".into(), &3.into())
         );
         assert!(last["last_write_at_ms"].as_u64() >= last["created_at_ms"].as_u64());
+        assert_eq!(last["earliest_offset"], 0);
+        for (path, body) in [("/demo/z/snapshot/3", &b"state"[..]), ("/demo/z/retention/3", b"")] {
+            assert_eq!(server.call_at("PUT", path, &[], body).await.status(), 204, "{path}");
+        }
+        assert_eq!(list(server, "?prefix=z").await["streams"][0]["earliest_offset"], 3);
 
         assert_eq!(server.call("DELETE", "demo/s00", &[], b"").await.status(), 204);
         assert_eq!(names(&list(server, "?limit=2").await), ["a/deep", "s01"]);

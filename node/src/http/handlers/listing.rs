@@ -27,6 +27,7 @@ pub(super) async fn list(cx: &Context, bucket: &str, listing: Listing) -> HttpRe
                 "stream_id": name,
                 "status": if row.closed.is_some() { "closed" } else { "open" },
                 "content_type": row.content_type,
+                "earliest_offset": row.earliest.0,
                 "tail_offset": row.tail.0,
                 "created_at_ms": row.created_ms,
                 "last_write_at_ms": row.written_ms,
