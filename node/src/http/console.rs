@@ -8,20 +8,34 @@ use super::errors::{ApiError, not_allowed};
 const SANDBOX: HeaderValue =
     HeaderValue::from_static("sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads");
 
+macro_rules! embedded {
+    ($($name:literal),* $(,)?) => { &[$(($name, include_bytes!(concat!("console/", $name)))),*] };
+}
+
 /// The files beside the page, each at `/cluster/` and its name.
-const FILES: [(&str, &[u8]); 12] = [
-    ("buckets.js", include_bytes!("console/buckets.js")),
-    ("cluster.js", include_bytes!("console/cluster.js")),
-    ("console.css", include_bytes!("console/console.css")),
-    ("console.js", include_bytes!("console/console.js")),
-    ("content.js", include_bytes!("console/content.js")),
-    ("formats.js", include_bytes!("console/formats.js")),
-    ("forms.js", include_bytes!("console/forms.js")),
-    ("page.js", include_bytes!("console/page.js")),
-    ("rates.js", include_bytes!("console/rates.js")),
-    ("reader.js", include_bytes!("console/reader.js")),
-    ("server.js", include_bytes!("console/server.js")),
-    ("stream.js", include_bytes!("console/stream.js")),
+const FILES: &[(&str, &[u8])] = embedded![
+    "append.js",
+    "buckets.js",
+    "cluster.js",
+    "console.css",
+    "console.js",
+    "content.js",
+    "download.js",
+    "finder.js",
+    "formats.js",
+    "forms.js",
+    "health.js",
+    "page.js",
+    "position.js",
+    "rates.js",
+    "reader.js",
+    "records.js",
+    "rows.js",
+    "search.js",
+    "server.js",
+    "session.js",
+    "signin.js",
+    "stream.js",
 ];
 
 /// A file of the console.

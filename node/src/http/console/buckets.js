@@ -1,110 +1,174 @@
-// The lists of buckets and of the streams of a bucket, and the dialogs that create them.
-import { explained, field, openDialog } from "./forms.js";
-import { ago, announce, count, counted, element, pageOf, pathOf, remember, size, table, userText } from "./page.js";
-import { get, send } from "./server.js";
+// The lists of streams and buckets, and the dialogs that create them.
+import { findStreams, listBuckets, parseSearch } from "./finder.js";
+import { curlCommand, destructiveButton, explained, field, LITERAL, openDialog, signInLink } from "./forms.js";
+import {
+  ago, announce, button, count, counted, element, fill, pageOf, pathOf, pause, remember, size, table, untilVisible, userText,
+} from "./page.js";
+import { send } from "./server.js";
+import { may, mayAnywhere, scopesOf } from "./session.js";
 
-const PAGE_LENGTH = 100;
 const TYPE_PAUSE_MS = 200;
+/** How often an empty list is read again, so that the first stream appears without a reload. */
+const EMPTY_POLL_MS = 3000;
 
-/** The names that the page at `path` lists: searched by their beginning, and read page by page. `select` takes the rows of a response. */
-async function showList(view, { path, query, signal, caption, columns, select, row, empty }) {
-  const search = element("input", {
-    type: "search", value: query.get("prefix") ?? "", spellcheck: "false", autocomplete: "off", autocapitalize: "none",
-    oninput: () => { clearTimeout(typing); typing = setTimeout(begin, TYPE_PAUSE_MS); },
-  });
-  const place = element("div");
-  const more = element("button", { type: "button", onclick: () => next() }, "Show more");
-  view.append(element("search", {}, field("Filter by prefix", search)), place, more);
-
-  let typing, rows, cursor, reading;
-  signal.addEventListener("abort", () => { clearTimeout(typing); reading.abort(signal.reason); });
-
-  async function begin() {
-    reading?.abort(new DOMException("another search began", "AbortError"));
-    reading = new AbortController();
-    [rows, cursor, more.hidden] = [[], undefined, true];
-    remember({ prefix: search.value });
-    await next();
-  }
-
-  async function next() {
-    const { signal } = reading;
-    const parameters = new URLSearchParams({ limit: PAGE_LENGTH, prefix: search.value });
-    if (cursor) parameters.set("after", cursor);
-    const before = rows.length;
-    more.disabled = true;
-    try {
-      const { body } = await get(`${path}?${parameters}`, { as: "json", signal });
-      signal.throwIfAborted();
-      rows.push(...select(body));
-      cursor = body.next_cursor;
-      more.hidden = !body.has_more;
-      const nothing = search.value ? "No names match this prefix. Prefixes are case-sensitive." : empty;
-      place.replaceChildren(rows.length ? table(caption, columns, rows.map(row)) : element("p", { class: "empty" }, nothing));
-      announce(`${counted(rows.length, "name")}${body.has_more ? "; more available" : ""}`);
-      // Who uses the keyboard goes on in the new rows.
-      if (before) place.querySelectorAll("tbody a")[before]?.focus();
-    } catch (error) {
-      if (signal.aborted) return;
-      more.hidden = true;
-      place.replaceChildren(explained(error));
-      if (error.status === 403) place.append(element("p", {}, "If your token is restricted to a prefix, enter the prefix above."));
-    } finally {
-      more.disabled = false;
-    }
-  }
-
-  await begin();
-}
-
-/** All buckets. */
-export async function showBuckets(view, names, query, signal) {
+/** The first page: the streams of all buckets. */
+export async function showStreams(view, names, query, signal) {
   document.title = "Streams · Holdfast";
   view.append(
     element("div", { class: "title" },
       element("h1", {}, "Streams"),
       element("div", { class: "actions" },
-        element("button", { type: "button", onclick: createBucket }, "New bucket"),
-        element("button", { type: "button", class: "main", onclick: () => createStream() }, "New stream"))));
-  await showList(view, {
-    path: "/cluster/buckets", query, signal,
-    caption: "Buckets",
-    columns: ["Bucket", ["Streams", "number"]],
-    select: (body) => body.buckets,
-    row: ({ bucket_id: name, streams }) => [element("a", { class: "entry", href: pageOf("bucket", name) }, userText(name)), count(streams)],
-    empty: "No streams yet. Create one with New stream, or with PUT /v1/stream/{name}.",
-  });
+        scopesOf("create").some((scope) => !scope.prefix) && button("New bucket", createBucket),
+        mayAnywhere("create") && button("New stream", () => createStream(), { class: "main" }))));
+  if (!mayAnywhere("read")) {
+    view.append(element("p", { class: "empty" }, "You have no permission to read streams. ", signInLink("Sign in with another token.")));
+    return;
+  }
+  const side = element("section", { class: "card", "aria-label": "Buckets" });
+  await showList(view, { query, signal, side });
 }
 
-/** The streams of a bucket. */
+/** The streams of one bucket. */
 export async function showBucket(view, [bucket], query, signal) {
+  if (!bucket) throw new URIError("the address of a bucket has a name");
   document.title = `${bucket} · Holdfast`;
   view.append(
     element("p", { class: "path" }, element("a", { href: "#/" }, "Streams"), " /"),
     element("div", { class: "title" },
       element("h1", {}, userText(bucket)),
       element("div", { class: "actions" },
-        element("button", { type: "button", onclick: () => deleteBucket(bucket) }, "Delete bucket"),
-        element("button", { type: "button", class: "main", onclick: () => createStream(bucket) }, "New stream"))));
-  await showList(view, {
-    path: `/${encodeURIComponent(bucket)}/streams`, query, signal,
-    caption: "Streams",
-    columns: ["Stream", ["Type", "minor"], ["Size", "number"], ["Last append", "time"]],
-    select: (body) => body.streams,
-    row: (stream) => [
-      [element("a", { class: "entry", href: pageOf("stream", bucket, stream.stream_id) }, userText(stream.stream_id)),
-        stream.status === "closed" && element("span", { class: "tag" }, "closed")],
-      stream.content_type, size(stream.tail_offset), ago(stream.last_write_at_ms),
-    ],
-    empty: "This bucket has no streams yet.",
+        may("delete", bucket) && deleteBucketButton(bucket),
+        mayAnywhere("create", bucket) && button("New stream", () => createStream(bucket), { class: "main" }))));
+  await showList(view, { bucket, query, signal });
+}
+
+/**
+ * A search field, and the streams that match it, page by page.
+ * @param {HTMLElement} view
+ * @param {{bucket?: string, query: URLSearchParams, signal: AbortSignal, side?: HTMLElement}} options `side` gets the matching buckets.
+ */
+async function showList(view, { bucket, query, signal, side }) {
+  const input = element("input", {
+    type: "search", value: query.get("prefix") ?? "", placeholder: bucket === undefined && "chat/room-1", ...LITERAL,
+    oninput: () => begin(TYPE_PAUSE_MS),
   });
+  const place = element("div");
+  const list = element("div", {}, place);
+  view.append(
+    element("search", {}, field(bucket === undefined ? "Find streams by path" : "Filter by prefix", input)),
+    side ? element("div", { class: "columns" }, list, side) : list);
+
+  let current;
+  async function begin(delay) {
+    current?.abort();
+    current = new AbortController();
+    const searching = AbortSignal.any([signal, current.signal]);
+    const text = input.value;
+    const search = bucket === undefined ? parseSearch(text) : { bucket, prefix: text };
+    await guarded(place, searching, async () => {
+      await pause(delay, searching);
+      remember({ prefix: text });
+      for (;;) {
+        const streams = [];
+        const pages = findStreams(search, bucket !== undefined, searching);
+        const showMore = async () => {
+          const shown = streams.length;
+          const { value: page } = await pages.next();
+          streams.push(...page.streams);
+          const more = page.hasMore && moreButton(place, searching, showMore);
+          fill(place, streams.length ? streamTable(streams, bucket) : nothingFound(text, bucket, page.hasMore), more);
+          // Keyboard users continue in the new rows.
+          if (shown) place.querySelectorAll("tbody a")[shown]?.focus();
+          if (text || streams.length) announce(`${counted(streams.length, "stream")}${page.hasMore ? "; more available" : ""}`);
+          return page.hasMore;
+        };
+        const [hasMore] = await Promise.all([showMore(), side && showBuckets(side, search, searching)]);
+        if (streams.length || hasMore || text) return;
+        await untilAnyStream(search, searching);
+      }
+    });
+  }
+  await begin(0);
+}
+
+async function untilAnyStream(search, signal) {
+  for (;;) {
+    await pause(EMPTY_POLL_MS, signal);
+    await untilVisible(signal);
+    const { value: page } = await findStreams(search, false, signal).next();
+    if (page.streams.length) return;
+  }
+}
+
+/** Runs an action, and shows its error in `place`. */
+async function guarded(place, signal, action) {
+  try {
+    await action();
+  } catch (error) {
+    if (!signal.aborted) place.replaceChildren(explained(error));
+  }
+}
+
+function moreButton(place, signal, action) {
+  return button("Show more", ({ target }) => {
+    target.disabled = true;
+    guarded(place, signal, action);
+  });
+}
+
+/** @param {import("./finder.js").ListedStream[]} streams */
+function streamTable(streams, bucket) {
+  const rows = streams.map((stream) => [
+    [element("a", { class: "entry", href: pageOf("stream", stream.bucket, stream.name) },
+      bucket === undefined && [userText(stream.bucket), "/"], userText(stream.name)),
+    stream.isClosed && element("span", { class: "tag" }, "closed")],
+    stream.type,
+    size(stream.bytes),
+    stream.writtenAt !== undefined ? ago(stream.writtenAt) : "–",
+  ]);
+  return table("Streams", ["Stream", ["Type", "minor"], ["Size", "number"], ["Last append", "time"]], rows);
+}
+
+function nothingFound(text, bucket, hasMore) {
+  if (hasMore) return element("p", { class: "empty" }, "No streams found in the buckets searched so far.");
+  if (text) return element("p", { class: "empty" }, "No streams match this prefix. Prefixes are case-sensitive.");
+  const example = mayAnywhere("create", bucket) && creatableScope(bucket);
+  return element("div", { class: "card blank" },
+    element("h2", {}, bucket === undefined ? "No streams yet" : "This bucket has no streams yet"),
+    example
+      ? [element("p", {}, "Create a stream with its first message:"),
+        curlCommand("PUT", pathOf(example.bucket, example.isExact ? example.prefix : `${example.prefix}hello`))]
+      : element("p", {}, "Streams that you may read appear here when they are created."));
+}
+
+/** Where the session may create streams: in `bucket`, or else preferably in the default bucket. */
+function creatableScope(bucket) {
+  const preferred = bucket ?? "_default";
+  if (may("create", preferred)) return { bucket: preferred, prefix: "" };
+  return scopesOf("create").find((scope) => bucket === undefined || scope.bucket === bucket);
+}
+
+/** Lists the buckets whose names start like the searched path. */
+async function showBuckets(side, search, signal) {
+  const items = [];
+  const showMore = async (after) => {
+    const page = await listBuckets({ prefix: search.bucket ?? search.prefix, after }, signal);
+    items.push(...page.buckets.map(({ bucket_id: name, streams }) => element("li", {},
+      element("a", { class: "entry", href: pageOf("bucket", name) }, userText(name)),
+      element("span", { class: "note", title: counted(streams, "stream") }, count(streams)))));
+    fill(side,
+      element("h2", {}, "Buckets"),
+      items.length ? element("ul", { class: "buckets" }, items) : element("p", { class: "note" }, "None found."),
+      page.has_more && moreButton(side, signal, () => showMore(page.next_cursor)));
+  };
+  await showMore();
 }
 
 function createBucket() {
   openDialog({
     title: "New bucket",
     content: field("Name", element("input", {
-      name: "name", required: true, pattern: "[a-z0-9_\\-]{4,64}", autocomplete: "off", autocapitalize: "none", spellcheck: "false",
+      name: "name", required: true, pattern: "[a-z0-9_\\-]{4,64}", ...LITERAL,
     }), "4 to 64 characters: lowercase letters, digits, _ and -"),
     action: "Create bucket",
     async submit(form) {
@@ -114,22 +178,21 @@ function createBucket() {
   });
 }
 
-function deleteBucket(bucket) {
-  openDialog({
+function deleteBucketButton(bucket) {
+  return destructiveButton("Delete bucket", () => ({
     title: "Delete this bucket?",
-    content: element("p", {}, "The bucket must be empty: ", userText(bucket)),
-    action: "Delete bucket",
-    isDangerous: true,
+    content: element("p", {}, "This deletes the bucket ", element("strong", {}, userText(bucket)), " and its policy. It must be empty."),
     async submit() {
       await send("DELETE", `/${encodeURIComponent(bucket)}`);
       announce("Bucket deleted.");
       location.hash = "#/";
     },
-  });
+  }));
 }
 
 function createStream(bucket) {
-  const other = element("input", { name: "other", autocomplete: "off", spellcheck: "false", placeholder: "image/png" });
+  const example = creatableScope(bucket);
+  const other = element("input", { name: "other", ...LITERAL, placeholder: "image/png" });
   const otherField = field("Media type", other);
   otherField.hidden = true;
   const type = element("select", {
@@ -144,10 +207,9 @@ function createStream(bucket) {
     title: "New stream",
     content: [
       field("Bucket", element("input", {
-        name: "bucket", value: bucket ?? "_default", readonly: bucket !== undefined, required: true, pattern: "[^\\/]+",
-        autocomplete: "off", autocapitalize: "none", spellcheck: "false",
+        name: "bucket", value: example.bucket, readonly: bucket !== undefined, required: true, pattern: "[^\\/]+", ...LITERAL,
       }), bucket === undefined && "The bucket is created if it does not exist."),
-      field("Name", element("input", { name: "name", required: true, autocomplete: "off", autocapitalize: "none", spellcheck: "false" })),
+      field("Name", element("input", { name: "name", value: example.prefix, required: true, ...LITERAL })),
       field("Content type", type),
       otherField,
     ],

@@ -1,50 +1,40 @@
 // The cluster: what is wrong now, its nodes, groups and operations, and where the bytes of streams are.
-import { ago, count, counted, duration, element, pause, rounded, size, table, untilVisible, update } from "./page.js";
-import { get, send } from "./server.js";
-
-const PAUSE_MS = 3000;
+import { healthUpdates } from "./health.js";
+import { ago, capital, count, counted, duration, element, rounded, size, table, update } from "./page.js";
+import { send } from "./server.js";
 
 /** The cluster as the node that served this page sees it. */
 export async function showCluster(view, names, query, signal) {
   document.title = "Cluster · Holdfast";
-  const content = element("div");
+  const content = element("div", {}, element("p", { class: "note" }, "Collecting reports from the nodes…"));
   view.append(element("h1", {}, "Cluster"), content);
-  for (;;) {
-    await untilVisible(signal);
-    const options = { as: "json", signal };
-    const { body: node } = await get("/cluster/status", options);
+  for await (const health of healthUpdates(signal)) {
+    let sections = [element("section", { class: "card verdict bad", role: "status" },
+      element("h2", {}, "Health unknown"), element("p", {}, "This node did not report the state of the cluster."))];
     try {
-      // Without a majority these answer 503, and say why.
-      const paths = ["/cluster/nodes", "/readyz/cluster", "/cluster/hot-cold-stats"];
-      const answers = await Promise.all(paths.map((path) => send("GET", path, { ...options, accepts: [503] })));
-      const [cluster, ready, storage] = answers.map(({ body }) => body);
-      update(content, element("div", {},
-        health(cluster, node, ready, storage), nodes(cluster, node), groups(cluster, node), stored(storage), operations(cluster)));
+      const paths = ["/cluster/status", "/cluster/hot-cold-stats"];
+      const responses = await Promise.all(paths.map((path) => send("GET", path, { as: "json", signal })));
+      const [node, storage] = responses.map(({ body }) => body);
+      const { cluster } = health;
+      if (cluster) sections = [verdict(health, node), nodes(cluster, node), groups(cluster, node), stored(storage), operations(cluster)];
     } catch (error) {
-      // The node went away in between: the next round waits for it.
       if (!error.passes) throw error;
     }
-    await pause(PAUSE_MS, signal);
+    update(content, element("div", {}, sections));
   }
 }
 
-function health(cluster, node, ready, storage) {
-  const problems = new Set([
-    cluster.error && `cannot list the nodes: ${cluster.error.message}`,
-    ...(cluster.problems ?? []),
-    ...(ready.reasons ?? []),
-    storage.backpressure?.disk_full && "this node's disk is nearly full: the node transfers leadership or rejects appends",
-    storage.backpressure?.cold_behind && "tiering is falling behind: appends are rejected until it catches up",
-  ].filter(Boolean));
-  if (problems.size) {
-    return element("section", { class: "card bad", role: "status" },
-      element("h2", {}, "Unhealthy"),
-      element("ul", {}, [...problems].map((problem) => element("li", {}, capital(problem)))),
-      cluster.writes_available && element("p", {}, tolerance(cluster)));
+/** @param {import("./health.js").Health} health */
+function verdict({ level, title, problems, cluster }, node) {
+  if (level !== "healthy") {
+    return element("section", { class: `card verdict ${level === "degraded" ? "warning" : "bad"}`, role: "status" },
+      element("h2", {}, title),
+      element("ul", {}, problems.map((problem) => element("li", {}, withCode(capital(problem))))),
+      cluster.writes_available && element("p", {}, `Writes are available. ${tolerance(cluster)}`));
   }
   const groups = counted(node.groups.length, "group");
-  return element("section", { class: "card good", role: "status" },
-    element("h2", {}, "Healthy"),
+  return element("section", { class: "card verdict good", role: "status" },
+    element("h2", {}, title),
     element("p", {}, node.members.length > 1
       ? `All ${node.members.length} nodes are reachable, and each of the ${groups} has a leader.`
       : `This is a single node with ${groups}.`),
@@ -52,17 +42,18 @@ function health(cluster, node, ready, storage) {
     (cluster.warnings ?? []).map((warning) => element("p", { class: "note" }, capital(warning))));
 }
 
-const tolerance = ({ tolerated_failures: failures }) =>
-  `The cluster tolerates ${failures ? counted(failures, "failure") : "no failure"}.`;
+/** The node puts commands between backticks. */
+const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? element("code", {}, part) : part));
 
-const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+const tolerance = ({ tolerated_failures: failures }) =>
+  `The cluster tolerates ${failures ? counted(failures, "failure") : "no further failure"}.`;
 
 const PEER_STATES = { connected: "connected", connecting: "connecting", unreachable: "unreachable", closed: "disconnected" };
 const ROLES = { active: "active", drained: "drained (learner)", leaving: "leaving" };
 
 function nodes(cluster, node) {
   const peers = new Map(node.peers.map((peer) => [peer.node_id, peer]));
-  const known = (value, format) => (typeof value === "number" ? format(value) : "");
+  const known = (value, format) => (typeof value === "number" ? format(value) : element("span", { class: "note" }, "unknown"));
   const all = cluster.nodes ?? [
     { node: node.node_id, address: node.advertise }, ...node.peers.map((peer) => ({ node: peer.node_id, address: peer.address })),
   ];
@@ -101,15 +92,17 @@ function voters({ voters, members }) {
 function groups(cluster, node) {
   const known = new Map((cluster.groups ?? []).map((group) => [group.group, group]));
   const rows = node.groups.map((here) => {
-    const group = known.get(here.group) ?? here;
+    // A replica keeps naming its last leader after the quorum is lost; only the survey confirms one.
+    const group = known.get(here.group) ?? { ...here, leader: undefined };
     const isChanging = group.as_wanted === false;
     const behind = (here.committed?.index ?? 0) - (here.applied?.index ?? 0);
+    const lag = behind > 0 ? `${count(behind)} ${behind === 1 ? "entry" : "entries"}` : "none";
     return [
       `Group ${here.group}`,
-      group.leader ? `node ${group.leader}` : element("span", { class: "state" }, "none"),
+      group.leader ? `node ${group.leader}` : element("span", { class: "state" }, "no leader"),
       [voters(group), group.learners?.length > 0 && element("small", {}, `learners: ${group.learners.join(", ")}`)],
       count(here.committed?.index ?? 0),
-      behind ? `${count(behind)} ${behind === 1 ? "entry" : "entries"}` : "none",
+      group.leader ? lag : element("span", { class: "note" }, "unknown"),
       isChanging && `changing${group.waits_for ? `: ${group.waits_for}` : ""}`,
     ];
   });

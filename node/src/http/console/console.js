@@ -1,30 +1,36 @@
-// The console: shows what the page's address (the part after `#`) names, and what requests wait for.
-import { showBucket, showBuckets } from "./buckets.js";
+// The entry point: shows the view that the URL's fragment names, and the state of the session and the connection.
+import { showBucket, showStreams } from "./buckets.js";
 import { showCluster } from "./cluster.js";
 import { explained } from "./forms.js";
+import { watchHealth } from "./health.js";
 import { announce, element } from "./page.js";
 import { keepRates, showRates } from "./rates.js";
-import { events, hasToken, setToken, trouble } from "./server.js";
+import { events, Refused, trouble } from "./server.js";
+import { may, refreshSession, session, sessionEvents } from "./session.js";
+import { showAccount, showSignIn } from "./signin.js";
 import { showStream } from "./stream.js";
 
-/** Views get an element to fill, the names and the query of the address, and a signal that ends them. */
-const VIEWS = { "": showBuckets, bucket: showBucket, stream: showStream, cluster: showCluster, rates: showRates };
+/** A view gets an element to fill, the path segments and the query of the fragment, and a signal that aborts when it is replaced. */
+const VIEWS = { "": showStreams, bucket: showBucket, stream: showStream, cluster: showCluster, rates: showRates, "sign-in": showSignIn };
 
 const main = document.querySelector("#main");
-const signOut = document.querySelector("#sign-out");
+const sections = [...document.querySelectorAll("nav a")];
 let ended = new AbortController();
 
 async function open() {
-  ended.abort(new DOMException("the page shows something else now", "AbortError"));
+  ended.abort();
   ended = new AbortController();
   const { signal } = ended;
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   const view = element("div");
   main.replaceChildren(view);
   try {
-    const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
-    const [name, ...names] = path.split("/").map(decodeURIComponent);
-    markSection(name);
+    const [, path, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s);
+    // The fragment stays as it is, so that its page opens after the sign-in.
+    const [name, ...names] = session.rejection ? ["sign-in"] : path.split("/").map(decodeURIComponent);
+    const right = markSection(name)?.dataset.right;
     if (!Object.hasOwn(VIEWS, name)) throw new URIError("unknown");
+    if (right && !may(right)) throw new Refused(403, "forbidden", `this page requires the permission ${right}`);
     await VIEWS[name](view, names, new URLSearchParams(query), signal);
   } catch (error) {
     if (signal.aborted) return;
@@ -37,38 +43,21 @@ async function open() {
   }
 }
 
+/** Shows the sections that the session may open. Marks and returns the link to that of a view. */
 function markSection(name) {
-  const section = ["cluster", "rates"].includes(name) ? `#/${name}` : "#/";
-  for (const link of document.querySelectorAll("nav a")) {
-    if (link.getAttribute("href") === section) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
+  const current = name === "sign-in" ? undefined : sections.find((link) => link.hash === `#/${name}`) ?? sections[0];
+  for (const link of sections) {
+    const { right } = link.dataset;
+    link.hidden = right ? !may(right) : session.rejection !== undefined;
+    link.ariaCurrent = link === current ? "page" : null;
   }
+  return current;
 }
 
-window.addEventListener("hashchange", () => {
-  open();
-  main.focus({ preventScroll: true });
-  window.scrollTo(0, 0);
-});
-
 document.querySelector(".skip").addEventListener("click", (event) => {
-  // The address says what is shown, so it can't name a place on the page.
+  // The fragment names the view, so it cannot name a place on the page.
   event.preventDefault();
   main.focus();
-});
-
-signOut.addEventListener("click", () => setToken(undefined));
-
-events.addEventListener("token", () => {
-  signOut.hidden = !hasToken();
-  const isTyping = document.querySelector("dialog") || [...document.querySelectorAll("main textarea")].some((area) => area.value);
-  if (hasToken() && isTyping) {
-    for (const form of document.querySelectorAll("form.token")) form.replaceWith(element("p", {}, "Signed in. Submit the form again."));
-    return;
-  }
-  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
-  announce(hasToken() ? "Signed in." : "Signed out.");
-  open();
 });
 
 events.addEventListener("trouble", () => {
@@ -79,6 +68,19 @@ events.addEventListener("trouble", () => {
   place.textContent = text ? `${text} Retrying automatically.` : "";
 });
 
-signOut.hidden = !hasToken();
+// The token may have expired or lost a permission.
+events.addEventListener("denied", refreshSession);
+
+sessionEvents.addEventListener("change", () => {
+  showAccount(document.querySelector("#account"));
+  open();
+});
+
+await refreshSession();
+window.addEventListener("hashchange", () => {
+  main.focus({ preventScroll: true });
+  window.scrollTo(0, 0);
+  open();
+});
+watchHealth(document.querySelector("#health"));
 keepRates();
-open();

@@ -1,93 +1,66 @@
-// Content of streams as people read it: text, JSON messages, and other bytes in hexadecimal digits.
+// Renders the content of a record: a JSON message, a line of text, or a row of bytes.
 import { element, size } from "./page.js";
+import { HEX_ROW, textOf } from "./records.js";
 
-const HEX_ROW = 16;
-/** A message that is longer than this is only shown up to here. */
-const MESSAGE_MAX = 50_000;
+/** Characters of a collapsed JSON message. */
+const PREVIEW_MAX = 300;
+/** Characters of an expanded JSON message that are indented and highlighted, and that are displayed at all. */
+const LAYOUT_MAX = 50_000;
+const DISPLAY_MAX = 500_000;
 /** JSON that fits into this many characters stays on one line. */
-const LINE_MAX = 90;
+const LINE_MAX = 70;
+/** The closing quote is optional, because a preview may end inside a string. */
+const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|[[\]{},:]|[^\s[\]{},:"]+/g;
 
-/** Whether a media type is that of JSON streams. */
-export const isJson = (type) => type.split(";")[0].trim().toLowerCase() === "application/json";
+/**
+ * Whether a record looks different when it is expanded.
+ * @param {import("./records.js").StreamRecord} record
+ */
+export const isExpandable = ({ json }) => json !== undefined && json.length > LINE_MAX;
 
-/** How content of this media type, which begins with these bytes, is shown: `json`, `text` or `hex`. */
-export function kindOf(type, bytes) {
-  if (isJson(type)) return "json";
-  if (/^\s*text\//i.test(type)) return "text";
-  try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes.subarray(0, 4096), { stream: true });
-    // Control characters except for tabs and line ends.
-    return /[\0-\x08\x0b\x0c\x0e-\x1f\x7f]/.test(text) ? "hex" : "text";
-  } catch {
-    return "hex";
-  }
+/**
+ * The content of a record, as children of an element.
+ * @param {import("./records.js").StreamRecord} record
+ * @param {import("./records.js").Kind} kind
+ * @param {boolean} isExpanded
+ */
+export function format(record, kind, isExpanded) {
+  if (kind === "hex") return hexRow(record);
+  if (kind === "text") return textOf(record).replace(/\r?\n$/, "");
+  const { json } = record;
+  const total = () => size(record.next - record.offset);
+  if (!isExpanded) return [oneLine(json.slice(0, PREVIEW_MAX)), json.length > PREVIEW_MAX && note(`… ${total()}`)];
+  if (json.length <= LAYOUT_MAX) return layOut(json);
+  return [json.slice(0, DISPLAY_MAX), json.length > DISPLAY_MAX && note(`… truncated. Copy or download to get all ${total()}.`)];
 }
 
-/** Makes elements of one part after the other. */
-export class Formatter {
-  constructor(kind) {
-    this.kind = kind;
-    this.decoder = new TextDecoder();
-  }
+const note = (text) => element("span", { class: "note" }, text);
 
-  /** An element with the bytes that begin at `offset`. */
-  format(bytes, offset) {
-    if (this.kind === "json") return element("div", {}, splitArray(new TextDecoder().decode(bytes)).map(showMessage));
-    if (this.kind === "hex") return element("div", { class: "hex" }, hexRows(bytes, offset));
-    return element("span", {}, this.decoder.decode(bytes, { stream: true }));
-  }
+function hexRow({ bytes, offset }) {
+  const indent = offset % HEX_ROW;
+  const digits = "   ".repeat(indent) + [...bytes].map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
+  const text = [...bytes].map((byte) => (byte > 0x1f && byte < 0x7f ? String.fromCharCode(byte) : "·")).join("");
+  return `${digits.padEnd(3 * HEX_ROW)} ${" ".repeat(indent)}${text}`;
 }
 
-function hexRows(bytes, offset) {
-  const rows = [];
-  for (let at = 0; at < bytes.length; at += HEX_ROW) {
-    const row = bytes.subarray(at, at + HEX_ROW);
-    const digits = [...row].map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
-    const text = [...row].map((byte) => (byte > 0x1f && byte < 0x7f ? String.fromCharCode(byte) : "·")).join("");
-    rows.push(`${String(offset + at).padStart(8)}  ${digits.padEnd(3 * HEX_ROW)} ${text}`);
-  }
-  return `${rows.join("\n")}\n`;
-}
+const scalarOf = (token, isKey) => element("span", { class: isKey ? "key" : token.startsWith('"') ? "string" : "literal" }, token);
 
-/** The texts of an array's elements, as they were stored: parsing them would round large numbers and sort keys. */
-export function splitArray(text) {
-  const found = [];
-  let depth = 0, begin = 1;
-  for (let at = 0; at < text.length; at++) {
-    const sign = text[at];
-    if (sign === '"') {
-      while (text[++at] !== '"') if (text[at] === "\\") at++;
-    } else if (sign === "[" || sign === "{") depth++;
-    else if (sign === "]" || sign === "}") depth--;
-    if ((sign === "," && depth === 1) || depth === 0) {
-      const one = text.slice(begin, at).trim();
-      if (one) found.push(one);
-      begin = at + 1;
-      if (depth === 0) break;
-    }
-  }
-  return found;
-}
-
-function showMessage(text) {
-  const isLong = text.length > MESSAGE_MAX;
-  return element("div", { class: "message" },
-    isLong ? text.slice(0, MESSAGE_MAX) : layOut(text),
-    isLong && element("p", { class: "note" }, `Truncated for display. The full message is ${size(new Blob([text]).size)}.`));
+/** Highlighted JSON without line breaks. The text may be incomplete. */
+function oneLine(text) {
+  return (text.match(JSON_TOKEN) ?? []).map((token, at, tokens) => {
+    if (token === "," || token === ":") return `${token} `;
+    return "[]{}".includes(token) ? token : scalarOf(token, tokens[at + 1] === ":");
+  });
 }
 
 /** JSON with line breaks, indentation and colours where it is long. */
 function layOut(text) {
-  const tokens = text.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{},:]|[^\s[\]{},:"]+/g) ?? [];
+  const tokens = text.match(JSON_TOKEN);
   const parts = [];
   let at = 0;
 
   const plain = (text) => (typeof parts.at(-1) === "string" ? (parts[parts.length - 1] += text) : parts.push(text));
-  const scalar = (isKey) => {
-    const token = tokens[at++];
-    const kind = isKey ? "key" : token.startsWith('"') ? "string" : "number";
-    parts.push(element("span", { class: kind }, token));
-  };
+  const scalar = (isKey) => parts.push(scalarOf(tokens[at++], isKey));
   /** Where the array or object ends that begins at `at`, if it fits into a line. */
   const endOnLine = () => {
     let depth = 0, length = 0;

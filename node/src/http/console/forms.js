@@ -1,68 +1,117 @@
-// Forms: inputs, dialogs, and errors with what to do about them.
-import { element } from "./page.js";
-import { hasToken, inWords, setToken } from "./server.js";
+// Forms and controls: inputs, dialogs, errors, and copying to the clipboard.
+import { announce, button, element } from "./page.js";
+import { inWords } from "./server.js";
+import { session } from "./session.js";
 
-/** Opens a dialog with a form. `submit` gets the form's data; what it throws is shown in the dialog, which stays open then. */
+/** Attributes of an input for names and other literal text. */
+export const LITERAL = { autocomplete: "off", autocapitalize: "none", spellcheck: "false" };
+
+const COPIED_MS = 1500;
+
+/**
+ * Opens a dialog with a form. `submit` gets the form's data, and a signal that aborts when the dialog closes. If it throws, the dialog
+ * stays open and shows the error.
+ */
 export function openDialog({ title, content, action, isDangerous = false, submit }) {
+  const closed = new AbortController();
   const problem = element("div", { role: "alert" });
-  const button = element("button", { class: isDangerous ? "danger" : "main" }, action);
+  const confirm = element("button", { class: isDangerous ? "danger main" : "main" }, action);
   const form = element("form", {
     onsubmit: async (event) => {
       event.preventDefault();
       problem.replaceChildren();
-      button.disabled = true;
+      confirm.disabled = true;
       try {
-        await submit(new FormData(form));
+        await submit(new FormData(form), closed.signal);
         dialog.close();
       } catch (error) {
         problem.replaceChildren(explained(error));
       } finally {
-        button.disabled = false;
+        confirm.disabled = false;
       }
     },
   },
     element("h2", { id: "dialog-title" }, title),
     content,
     problem,
-    element("div", { class: "actions" },
-      element("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-      button));
-  const dialog = element("dialog", { "aria-labelledby": "dialog-title", onclose: () => dialog.remove() }, form);
+    element("div", { class: "actions" }, button("Cancel", () => dialog.close(), { autofocus: isDangerous }), confirm));
+  const dialog = element("dialog", { "aria-labelledby": "dialog-title", onclose: () => { closed.abort(); dialog.remove(); } }, form);
   document.body.append(dialog);
   dialog.showModal();
 }
+
+/**
+ * A button for an irreversible action, which it runs only after a confirmation.
+ * @param {string} action
+ * @param {() => {title: string, content: unknown, submit: () => Promise<void>}} confirmation
+ */
+export const destructiveButton = (action, confirmation) =>
+  button(action, () => openDialog({ ...confirmation(), action, isDangerous: true }), { class: "danger", "aria-haspopup": "dialog" });
 
 /** An input with its label and a hint. */
 export function field(label, input, hint) {
   return element("label", { class: "field" }, element("span", {}, label), input, hint && element("small", {}, hint));
 }
 
-/** An error as a part of the page. If a token would help, it asks for one. */
+/** An error as a part of the page. */
 export function explained(error) {
-  if (error.status === 401) return tokenForm(hasToken() ? inWords(error) : "Authentication required.");
-  const hint = error.status === 403 && hasToken() && "Sign out to use another token.";
-  return element("p", { class: "problem" }, inWords(error), hint && ` ${hint}`);
+  const isDenied = error.status === 401 || error.status === 403;
+  return element("p", { class: "problem" }, inWords(error), isDenied && [" ", signInLink("Sign in with another token.")]);
 }
 
-/** Asks for a token. */
-function tokenForm(reason) {
-  const input = element("input", { type: "password", name: "token", autocomplete: "off", spellcheck: "false", required: true });
-  const problem = element("p", { class: "problem", role: "alert", hidden: true },
-    "Invalid token: it must consist of printable ASCII characters, without spaces.");
-  const use = (event) => {
-    event.preventDefault();
-    // Dialogs have a form of their own around this.
-    event.stopPropagation();
-    const token = input.value.trim();
-    problem.hidden = /^[\x21-\x7e]+$/.test(token);
-    if (!problem.hidden) return;
-    input.value = "";
-    setToken(token);
-  };
-  return element("form", { class: "token card", onsubmit: use },
-    element("p", {}, reason),
-    element("label", { class: "field" }, element("span", {}, "Token"), input,
-      element("small", {}, "The token is stored in this tab until you close the tab or sign out.")),
-    problem,
-    element("button", { class: "main" }, "Sign in"));
+/**
+ * A link to the sign-in page, which returns to the current page.
+ * @param {string} label
+ */
+export function signInLink(label) {
+  const onclick = () => (link.href = `#/sign-in?${new URLSearchParams({ next: location.hash })}`);
+  const link = element("a", { href: "#/sign-in", onclick }, label);
+  return link;
+}
+
+/**
+ * A button that copies a text to the clipboard.
+ * @param {() => string} text
+ * @param {Record<string, unknown>} [attributes]
+ */
+export function copyButton(text, attributes) {
+  const control = button("Copy", async () => {
+    control.textContent = (await copy(text())) ? "Copied" : "Copy failed";
+    announce(control.textContent);
+    setTimeout(() => (control.textContent = "Copy"), COPIED_MS);
+  }, attributes);
+  return control;
+}
+
+/** @param {string} text */
+async function copy(text) {
+  try {
+    await navigator.clipboard.writeText(text);
+    return true;
+  } catch {
+    // Pages on plain HTTP have no Clipboard API, except on localhost.
+    const oncopy = (event) => { event.clipboardData.setData("text/plain", text); event.preventDefault(); };
+    document.addEventListener("copy", oncopy);
+    const isCopied = document.execCommand("copy");
+    document.removeEventListener("copy", oncopy);
+    return isCopied;
+  }
+}
+
+/**
+ * A curl command that writes to a stream of this node, with a button that copies it.
+ * @param {"PUT" | "POST"} method
+ * @param {string} path
+ * @param {string} type
+ * @param {boolean} isJson
+ */
+export function curlCommand(method, path, type = "application/json", isJson = true) {
+  const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
+  const command = [
+    `curl -X ${method} ${quoted(location.origin + path)}`,
+    // The token itself never appears in the page.
+    session.hasAccessControl && '-H "Authorization: Bearer $HOLDFAST_TOKEN"',
+    `-H ${quoted(`Content-Type: ${type}`)} -d ${quoted(isJson ? '{"text":"hello"}' : "hello")}`,
+  ].filter(Boolean).join(" \\\n  ");
+  return element("div", { class: "command" }, element("pre", {}, command), copyButton(() => command, { title: "Copy the command" }));
 }

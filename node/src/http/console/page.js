@@ -37,6 +37,15 @@ export function update(shown, wanted) {
   for (const old of before.slice(wanted.childNodes.length)) old.remove();
 }
 
+/** Replaces the children of an element. Accepts what `element` accepts as children. */
+export function fill(node, ...children) {
+  node.replaceChildren();
+  filled(node, {}, children);
+}
+
+/** A button that submits no form. */
+export const button = (label, onclick, attributes = {}) => element("button", { type: "button", onclick, ...attributes }, label);
+
 /** A name that users chose. Its writing direction has no effect on the text around it. */
 export const userText = (text) => element("bdi", {}, text);
 
@@ -110,20 +119,41 @@ export function ago(milliseconds) {
     seconds < 5 ? "just now" : `${duration(seconds)} ago`);
 }
 
-/** Waits; ends early, with an exception, when the signal is given. */
-export function pause(milliseconds, signal) {
+/**
+ * A time in the browser's time zone, such as "2026-12-01 08:15:02.114".
+ * @param {number} milliseconds
+ */
+export function localTime(milliseconds) {
+  const shifted = new Date(milliseconds - 60_000 * new Date(milliseconds).getTimezoneOffset());
+  return shifted.toISOString().slice(0, -1).replace("T", " ");
+}
+
+/** @param {string} text */
+export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/**
+ * Waits for one event. Rejects if the signal aborts first.
+ * @param {EventTarget} target
+ * @param {string} name
+ * @param {AbortSignal} [signal]
+ */
+export function nextEvent(target, name, signal) {
   return new Promise((done, failed) => {
-    const timer = setTimeout(done, milliseconds);
-    signal?.addEventListener("abort", () => { clearTimeout(timer); failed(signal.reason); }, { once: true });
-    if (signal?.aborted) failed(signal.reason);
+    signal?.throwIfAborted();
+    const abort = () => failed(signal.reason);
+    signal?.addEventListener("abort", abort, { once: true });
+    target.addEventListener(name, () => { signal?.removeEventListener("abort", abort); done(); }, { once: true, signal });
   });
 }
 
+/** Waits. Rejects if the signal aborts first. */
+export function pause(milliseconds, signal) {
+  const timer = new EventTarget();
+  setTimeout(() => timer.dispatchEvent(new Event("elapsed")), milliseconds);
+  return nextEvent(timer, "elapsed", signal);
+}
+
 /** Waits until the page is visible. */
-export function untilVisible(signal) {
-  if (!document.hidden) return undefined;
-  return new Promise((done, failed) => {
-    document.addEventListener("visibilitychange", () => done(), { once: true, signal });
-    signal?.addEventListener("abort", () => failed(signal.reason), { once: true });
-  });
+export async function untilVisible(signal) {
+  while (document.hidden) await nextEvent(document, "visibilitychange", signal);
 }

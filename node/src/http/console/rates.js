@@ -1,6 +1,7 @@
 // Rates of the last minutes, drawn from the node's metrics. They are only kept in this page.
-import { duration, element, pause, rounded, shape, size, untilVisible, update } from "./page.js";
-import { events, get } from "./server.js";
+import { duration, element, nextEvent, pause, rounded, shape, size, untilVisible, update } from "./page.js";
+import { get } from "./server.js";
+import { may, sessionEvents } from "./session.js";
 
 const PAUSE_MS = 3000;
 const WINDOW_MS = 5 * 60_000;
@@ -11,30 +12,27 @@ const GAP_MS = 4 * PAUSE_MS;
 const samples = [];
 const changes = new EventTarget();
 let refusal;
-let tokenChanged = Promise.withResolvers();
 
-events.addEventListener("token", () => {
+sessionEvents.addEventListener("change", () => {
   samples.length = 0;
   refusal = undefined;
-  tokenChanged.resolve();
-  tokenChanged = Promise.withResolvers();
 });
 
 /** Reads the metrics every few seconds, while the page is visible. */
 export async function keepRates() {
   for (;;) {
     await untilVisible();
+    while (!may("metrics")) await nextEvent(sessionEvents, "change");
     try {
       const { body } = await get("/metrics", { as: "text" });
       samples.push({ at: Date.now(), ...read(body) });
       while (samples[0].at < Date.now() - WINDOW_MS - GAP_MS) samples.shift();
-      changes.dispatchEvent(new Event("sample"));
-      await pause(PAUSE_MS);
+      refusal = undefined;
     } catch (error) {
       refusal = error;
-      changes.dispatchEvent(new Event("sample"));
-      await tokenChanged.promise;
     }
+    changes.dispatchEvent(new Event("sample"));
+    await pause(PAUSE_MS);
   }
 }
 
@@ -175,7 +173,10 @@ function path(points, line, top) {
   let isDrawing = false;
   return points.map(({ x, values }) => {
     const value = values[line];
-    if (value === undefined) return (isDrawing = false) || "";
+    if (value === undefined) {
+      isDrawing = false;
+      return "";
+    }
     const place = `${x.toFixed(1)} ${(98 - (94 * value) / (top || 1)).toFixed(1)}`;
     // A line of no length shows a single value as a dot.
     const step = isDrawing ? `L${place}` : `M${place}L${place}`;

@@ -1,11 +1,12 @@
 // Requests to the node that served this page, the token that they carry, and their errors in plain words.
-import { pause } from "./page.js";
+import { capital, pause } from "./page.js";
 
 const TOKEN_KEY = "holdfast-token";
+export const PERMISSIONS_PATH = "/cluster/permissions";
 const TIMEOUT_MS = 20_000;
 const PAUSES_MS = [300, 1000, 2000, 4000];
 
-/** Sends `token` when the token changes, and `trouble` when requests begin or cease to wait for the node. */
+/** Dispatches `denied` after a 401 or 403, and `trouble` when requests start or stop being retried. */
 export const events = new EventTarget();
 
 /** The token is kept for this tab, until it is closed. */
@@ -15,7 +16,6 @@ export const hasToken = () => sessionStorage.getItem(TOKEN_KEY) !== null;
 export function setToken(token) {
   if (token === undefined) sessionStorage.removeItem(TOKEN_KEY);
   else sessionStorage.setItem(TOKEN_KEY, token);
-  events.dispatchEvent(new Event("token"));
 }
 
 /** A request that was refused, or got no answer (status 0). */
@@ -27,7 +27,7 @@ export class Refused extends Error {
 
   /** Whether the same request may succeed later without any change. */
   get passes() {
-    return this.status === 0 || this.status === 429 || this.status === 503;
+    return this.status === 0 || this.status === 429 || (this.status === 503 && this.code !== "upgrade_unfinished");
   }
 }
 
@@ -39,6 +39,7 @@ const SENTENCES = {
   stream_gone: "This stream has been deleted. Its data is retained only for its forks.",
   stream_closed: "This stream is closed and accepts no more appends.",
   stream_exists: "A stream with this name already exists with different properties.",
+  incarnation_mismatch: "This stream has been deleted and recreated since it was opened.",
   bucket_not_found: "Bucket not found. It may have been deleted.",
   bucket_exists: "A bucket with this name already exists.",
   bucket_not_empty: "The bucket is not empty. Delete its streams first.",
@@ -52,13 +53,17 @@ const SENTENCES = {
 /** An error in plain words. */
 export function inWords(error) {
   if (!(error instanceof Refused)) return `Console error: ${error.message}`;
-  const sentence = SENTENCES[error.code] ?? `${error.message.charAt(0).toUpperCase()}${error.message.slice(1)}`;
+  const sentence = SENTENCES[error.code] ?? capital(error.message);
   return /[.!?]$/.test(sentence) ? sentence : `${sentence}.`;
 }
 
-/** Sends a request once. `as` says how to read the response's body: `json`, `text` or `arrayBuffer`. */
-export async function send(method, path, { headers = {}, body, as, signal, timeout = TIMEOUT_MS, accepts = [] } = {}) {
-  const token = sessionStorage.getItem(TOKEN_KEY);
+/**
+ * Sends a request once. `as` says how to read the response's body: `json`, `text` or `arrayBuffer`. `token` is sent instead of the
+ * stored one.
+ */
+export async function send(method, path, options = {}) {
+  const { body, as, signal, timeout = TIMEOUT_MS, accepts = [], token = sessionStorage.getItem(TOKEN_KEY) } = options;
+  let { headers = {} } = options;
   if (token !== null) headers = { ...headers, authorization: `Bearer ${token}` };
   const signals = [AbortSignal.timeout(timeout), signal].filter(Boolean);
   const isRead = method === "GET" || method === "HEAD";
@@ -67,6 +72,7 @@ export async function send(method, path, { headers = {}, body, as, signal, timeo
     const redirect = isRead ? "follow" : "manual";
     const response = await fetch(path, { method, headers, body, redirect, cache: "no-store", signal: AbortSignal.any(signals) });
     if (response.type === "opaqueredirect") throw new Refused(307, "not_leader", "this node is not the leader");
+    if ([401, 403].includes(response.status) && path !== PERMISSIONS_PATH) events.dispatchEvent(new Event("denied"));
     if (!response.ok && !accepts.includes(response.status)) throw await refusal(response);
     const result = { status: response.status, headers: response.headers };
     if (as) result.body = await response[as]();
@@ -84,9 +90,10 @@ async function refusal(response) {
   try {
     ({ error } = JSON.parse(text));
   } catch {
-    // A proxy may answer in the node's place, with a page of its own.
+    // The response to a HEAD has no body, and that of a proxy may have any.
   }
-  const message = error?.message ?? `unexpected response: ${response.status} ${response.statusText}`.trim();
+  const fallback = { 429: "a rate limit is exceeded", 503: "the node cannot serve this request now" }[response.status];
+  const message = error?.message ?? fallback ?? `unexpected response: ${response.status} ${response.statusText}`.trim();
   return new Refused(response.status, error?.code, message, response.headers);
 }
 
@@ -100,6 +107,42 @@ function setTrouble(request, text) {
   if (text) troubles.set(request, text);
   else troubles.delete(request);
   events.dispatchEvent(new Event("trouble"));
+}
+
+let isLocal = false;
+/** Aborts the reads that wait for a quorum. */
+let linearizableReads = new AbortController();
+
+/**
+ * Switches `read` between the node's default consistency and its own replica.
+ * @param {boolean} wanted
+ */
+export function readLocally(wanted) {
+  isLocal = wanted;
+  if (!wanted) return;
+  linearizableReads.abort();
+  linearizableReads = new AbortController();
+}
+
+/**
+ * Like `get`, for streams and listings. Falls back to the node's replica while there is no quorum.
+ * @param {string} path
+ * @param {Record<string, string | number | boolean | undefined>} query
+ * @param {{signal: AbortSignal}} options Those of `get`.
+ */
+export async function read(path, query, options) {
+  for (;;) {
+    const entries = Object.entries({ ...query, consistency: isLocal ? "local" : undefined });
+    const parameters = new URLSearchParams(entries.filter(([, value]) => value !== undefined));
+    const signal = isLocal ? options.signal : AbortSignal.any([options.signal, linearizableReads.signal]);
+    try {
+      const response = await get(parameters.size ? `${path}?${parameters}` : path, { ...options, signal });
+      options.signal.throwIfAborted();
+      return response;
+    } catch (error) {
+      if (options.signal.aborted || !signal.aborted) throw error;
+    }
+  }
 }
 
 /**
@@ -119,7 +162,7 @@ export async function get(path, { method = "GET", waits = false, ...options } = 
         await pause(asked_ms || PAUSES_MS[Math.min(attempt, PAUSES_MS.length - 1)], options.signal);
         if (waits) {
           // The answer to the next attempt would tell too late that the node is back.
-          await get("/readyz/serving", { signal: options.signal });
+          await get("/healthz", { signal: options.signal });
           setTrouble(request, undefined);
         }
       }

@@ -1,13 +1,20 @@
-// One stream: its content, its properties, and what can be done with it.
+// The page of one stream: its content, its properties, and its actions.
+import { appendForm } from "./append.js";
 import { ContentView } from "./content.js";
-import { isJson } from "./formats.js";
-import { explained, field, openDialog } from "./forms.js";
-import { announce, count, duration, element, pageOf, pathOf, size, update, userText } from "./page.js";
+import { findStream } from "./finder.js";
+import { curlCommand, destructiveButton } from "./forms.js";
+import {
+  ago, announce, button, count, duration, element, fill, pageOf, pathOf, pause, remember, size, untilVisible, update, userText,
+} from "./page.js";
 import { StreamReader } from "./reader.js";
-import { send } from "./server.js";
+import { may } from "./session.js";
 
-/** The stream that the address names. */
-export async function showStream(view, [bucket, name], query, signal) {
+/** How often the metadata is read. That detects a trim or a deletion while no live read is in flight. */
+const POLL_MS = 3000;
+
+/** The stream that the URL names. */
+export async function showStream(view, [bucket, ...segments], query, signal) {
+  const name = segments.join("/");
   if (!bucket || !name) throw new URIError("the address of a stream has a bucket and a name");
   document.title = `${name} · Holdfast`;
   view.append(
@@ -16,115 +23,111 @@ export async function showStream(view, [bucket, name], query, signal) {
     element("h1", {}, userText(name)));
 
   const reader = new StreamReader(pathOf(bucket, name));
+  await reader.refresh(signal).catch(async (error) => {
+    // The response to a HEAD has no message.
+    if (error.status && !error.code) await reader.after(0, { kind: "hex", signal });
+    throw error;
+  });
+  const mayAppend = may("append", bucket, name);
+  const whenEmpty = () => element("div", { class: "blank" },
+    element("p", {}, "The stream is empty."),
+    mayAppend && !reader.isClosed && curlCommand("POST", reader.path, reader.type, reader.isJson));
+  const content = new ContentView(reader, { name: `${bucket}/${name}`, page: pageOf("stream", bucket, name), whenEmpty, signal });
+  const ending = element("div", { role: "alert" });
+  const append = mayAppend ? appendForm(reader) : undefined;
+  const closed = element("p", { class: "note" }, "This stream is closed and accepts no more appends.");
   const properties = element("dl");
-  const append = element("div");
-  const close = element("button", { type: "button", onclick: () => closeStream(reader.path, readProperties) }, "Close stream");
-  const readProperties = async () => showProperties(await reader.readProperties(signal));
-  let shown;
-  const showProperties = (found) => {
-    shown = found;
-    update(properties, element("dl", {}, propertyRows(reader.path, found)));
-    close.hidden = found.isClosed;
-    if (found.isClosed) append.replaceChildren(element("p", { class: "note" }, "This stream is closed and accepts no more appends."));
+  const close = mayAppend ? closeButton(reader, signal) : undefined;
+  const remove = may("delete", bucket, name) ? deleteButton(reader, bucket, name) : undefined;
+  const actions = element("div", { class: "actions destructive" }, element("h2", {}, "Irreversible actions"), close, remove);
+  view.append(ending, element("div", { class: "columns" },
+    element("section", { "aria-label": "Content" }, content.element, append, closed),
+    element("section", { "aria-label": "Properties", class: "card" }, properties, actions)));
+
+  let listed, ended;
+  const showState = () => {
+    update(properties, element("dl", {}, propertyRows(reader, listed)));
+    const isWritable = !reader.isClosed && !reader.ended;
+    for (const control of [append, close]) if (control) control.hidden = !isWritable;
+    closed.hidden = !reader.isClosed;
+    actions.hidden = reader.ended !== undefined || !(remove || (close && isWritable));
+    if (reader.ended !== ended) fill(ending, endNotice((ended = reader.ended)));
   };
-  await readProperties();
-  if (!shown.isClosed) append.append(appendForm(reader));
-  const content = new ContentView(reader, signal, ({ isClosed }) =>
-    showProperties({ ...shown, tail: reader.tail, isClosed: shown.isClosed || isClosed }));
-  view.append(element("div", { class: "columns" },
-    element("section", { "aria-label": "Content" }, content.element, append),
-    element("section", { "aria-label": "Properties", class: "card" }, properties,
-      element("div", { class: "actions" },
-        close,
-        element("button", { type: "button", onclick: () => deleteStream(reader.path, bucket, name) }, "Delete stream")))));
-  const from = Number.parseInt(query.get("from"), 10);
-  await content.show(from >= 0 ? from : undefined);
+  reader.addEventListener("change", showState);
+  showState();
+  content.open(query);
+
+  for (let listedState; reader.ended !== "recreated"; ) {
+    const state = `${reader.tail} ${reader.isClosed}`;
+    if (!reader.ended && state !== listedState) {
+      [listed, listedState] = [await findStream(bucket, name, signal), state];
+      showState();
+    }
+    await pause(POLL_MS, signal);
+    await untilVisible(signal);
+    await reader.refresh(signal).catch((error) => { if (!reader.ended) throw error; });
+  }
 }
 
-function propertyRows(path, { type, tail, isClosed, ttl, expires, keptSeconds, keptBytes, snapshot }) {
+/** @param {"deleted" | "recreated" | undefined} ended */
+function endNotice(ended) {
+  const reopen = () => {
+    remember({});
+    window.dispatchEvent(new HashChangeEvent("hashchange"));
+  };
+  const what = {
+    deleted: "This stream has been deleted or has expired.",
+    recreated: "This stream has been deleted and recreated, or restored from a backup.",
+  }[ended];
+  return what && element("p", { class: "notice" },
+    `${what} The data below is older.`,
+    ended === "recreated" && button("Open the new stream", reopen));
+}
+
+/**
+ * @param {StreamReader} reader
+ * @param {import("./finder.js").ListedStream} [listed]
+ */
+function propertyRows({ path, type, earliest, tail, isClosed, ended, incarnation, policy }, listed) {
+  const { ttl, expires, keptSeconds, keptBytes, snapshot } = policy;
   const kept = [keptSeconds && duration(keptSeconds), keptBytes && size(keptBytes)].filter(Boolean);
   const rows = {
-    State: isClosed ? "closed" : "open",
+    State: ended ? "deleted" : isClosed ? "closed" : "open",
     Type: type,
-    Size: tail < 1024 ? size(tail) : `${size(tail)} (${count(tail)} bytes)`,
+    Size: size(tail - earliest),
+    Offsets: `${count(earliest)} to ${count(tail)}`,
+    "Last append": listed?.writtenAt && ago(listed.writtenAt),
+    Created: listed && ago(listed.createdAt),
     Expires: ttl !== undefined ? `${duration(ttl)} after the last read or write` : expires && new Date(expires).toLocaleString(),
     Retention: kept.length > 0 && `last ${kept.join(", at most ")}`,
     Snapshot: snapshot !== undefined && `at offset ${count(snapshot)}`,
+    Incarnation: element("code", {}, incarnation),
     Path: element("code", {}, path),
   };
   const shown = Object.entries(rows).filter(([, value]) => value);
   return shown.map(([name, value]) => element("div", {}, element("dt", {}, name), element("dd", {}, value)));
 }
 
-function appendForm(reader) {
-  const takesJson = isJson(reader.type);
-  const text = element("textarea", {
-    rows: 3, spellcheck: "false", oninput: () => problem.replaceChildren(),
-    onkeydown: (event) => { if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) form.requestSubmit(); },
-  });
-  const endsLine = element("input", { type: "checkbox", checked: true });
-  const problem = element("div", { role: "alert" });
-  const button = element("button", { class: "main" }, "Append");
-  const form = element("form", {
-    class: "append",
-    onsubmit: async (event) => {
-      event.preventDefault();
-      problem.replaceChildren();
-      button.disabled = true;
-      try {
-        const body = takesJson ? checkedJson(text.value) : text.value + (endsLine.checked ? "\n" : "");
-        await send("POST", reader.path, { headers: { "content-type": reader.type }, body });
-        text.value = "";
-        problem.replaceChildren(element("p", { class: "note" }, "Appended."));
-      } catch (error) {
-        problem.replaceChildren(error instanceof SyntaxError ? element("p", { class: "problem" }, error.message) : explained(error));
-      } finally {
-        button.disabled = false;
-      }
-    },
-  },
-    field(takesJson ? "Append JSON" : "Append text", text, takesJson && "Each element of an array is appended as a separate message."),
-    problem,
-    element("div", { class: "actions" },
-      !takesJson && element("label", {}, endsLine, " Add a trailing newline"),
-      button));
-  return form;
-}
-
-/** A text that is JSON. The browser says where it is not. */
-function checkedJson(text) {
-  if (!text.trim()) throw new SyntaxError("Enter a JSON value to append.");
-  try {
-    JSON.parse(text);
-  } catch (error) {
-    throw new SyntaxError(`Invalid JSON: ${error.message}.`);
-  }
-  return text;
-}
-
-function closeStream(path, closed) {
-  openDialog({
+function closeButton(reader, signal) {
+  return destructiveButton("Close stream", () => ({
     title: "Close this stream?",
     content: element("p", {}, "The stream remains readable, but accepts no more appends. This cannot be undone."),
-    action: "Close stream",
-    isDangerous: true,
     async submit() {
-      await send("POST", path, { headers: { "stream-closed": "true" } });
-      await closed();
+      await reader.write("POST", { headers: { "stream-closed": "true" } });
+      await reader.refresh(signal);
     },
-  });
+  }));
 }
 
-function deleteStream(path, bucket, name) {
-  openDialog({
+function deleteButton(reader, bucket, name) {
+  return destructiveButton("Delete stream", () => ({
     title: "Delete this stream?",
-    content: element("p", {}, "This permanently deletes the stream and its data: ", userText(name)),
-    action: "Delete stream",
-    isDangerous: true,
+    content: element("p", {}, "This deletes ", element("strong", {}, userText(`${bucket}/${name}`)),
+      ` and its ${size(reader.tail - reader.earliest)} of data. This cannot be undone.`),
     async submit() {
-      await send("DELETE", path);
+      await reader.write("DELETE");
       announce("Stream deleted.");
       location.hash = pageOf("bucket", bucket);
     },
-  });
+  }));
 }

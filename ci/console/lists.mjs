@@ -1,0 +1,100 @@
+// Checks of the first page and the page of a bucket.
+import assert from "node:assert/strict";
+
+import { button, copied, eventually, JSON_TYPE, link, picture, shows } from "./harness.mjs";
+import { Program } from "./programs.mjs";
+
+/**
+ * The offered commands work as they are copied. Needs a node without streams.
+ * @param {import("./harness.mjs").Node} node
+ */
+export async function emptyState(node) {
+  const page = await node.open("");
+  const runCommand = async () => new Program(`${await copied(page, page.locator(".command"))} --fail`, node.folder, process.env).succeeds();
+  await shows(page, "main", "No streams yet");
+  await picture(page, "empty");
+  await runCommand();
+  await shows(page, "tbody", "_default/hello");
+
+  await node.call("PUT", "/v1/stream/first/it's", undefined, JSON_TYPE);
+  await page.goto(`${node.url}/#/stream/first/it's`);
+  await shows(page, ".content", "The stream is empty.");
+  await picture(page, "empty-stream");
+  await runCommand();
+  await shows(page, ".value", '{"text": "hello"}');
+}
+
+/** @param {import("./harness.mjs").Node} node */
+export async function lists(node) {
+  const page = await node.open("", { expected: /status of 409/ });
+  await button(page, "New bucket").click();
+  await page.getByLabel("Name", { exact: false }).last().fill("shelf");
+  await button(page, "Create bucket").click();
+  await shows(page, "main", "This bucket has no streams yet");
+  await Promise.all(Array.from({ length: 130 }, (_, at) => node.call("PUT", `/v1/stream/shelf/item-${String(at).padStart(3, "0")}`)));
+  await node.call("PUT", "/v1/stream/shelf/other");
+  await page.reload();
+  await shows(page, "tbody", "item-099");
+  assert.equal(await page.locator("tbody tr").count(), 100);
+  await button(page, "Show more").click();
+  await shows(page, "tbody", "other");
+  assert.equal(await page.locator("tbody tr").count(), 131);
+  await page.getByLabel("Filter by prefix").fill("item-12");
+  await eventually(async () => await page.locator("tbody tr").count() === 10);
+  await page.reload();
+  await eventually(async () => await page.locator("tbody tr").count() === 10);
+  await picture(page, "bucket");
+  await page.getByLabel("Filter by prefix").fill("nothing");
+  await shows(page, "main", "No streams match this prefix.");
+  await button(page, "Delete bucket").click();
+  await button(page.getByRole("dialog"), "Delete bucket").click();
+  await shows(page, page.getByRole("dialog"), "The bucket is not empty.");
+  await button(page, "Cancel").click();
+  await page.getByRole("link", { name: "Streams" }).first().click();
+  await shows(page, ".buckets", /shelf\s+131/);
+}
+
+/** @param {import("./harness.mjs").Node} node */
+export async function finding(node) {
+  for (const path of ["chat/room-1", "chat/room-10", "chat/room-2", "chatter/news", "other/room-1"]) {
+    await node.call("PUT", `/v1/stream/${path}`, "x".repeat(2048));
+  }
+  const page = await node.open("", { expected: /status of 404/ });
+  const finds = async (text, ...paths) => {
+    await page.getByLabel("Find streams by path").fill(text);
+    await eventually(async () => String(await page.locator("tbody a").allTextContents()) === String(paths));
+  };
+  await shows(page, "tbody", "chatter/news");
+  await finds("chat/room-1", "chat/room-1", "chat/room-10");
+  await shows(page, "tbody tr", /chat\/room-1\s+text\/plain\s+2 KiB\s+(just now|\d+ \w+ ago)/);
+  await finds("room-1", "chat/room-1", "chat/room-10", "other/room-1");
+  await finds("chat", "chat/room-1", "chat/room-10", "chat/room-2", "chatter/news");
+  await picture(page, "streams");
+  await finds("missing/room");
+  await shows(page, "main", "No streams match this prefix.");
+  await finds("http://localhost:4437/v1/stream/chat/room%2D2?offset=-1", "chat/room-2");
+  await link(page, "chat/room-2").click();
+  await shows(page, "h1", "room-2");
+}
+
+/** @param {import("./harness.mjs").Node} node */
+export async function hostileNames(node) {
+  const names = [
+    "<img src=x onerror=alert(1)>", "\"quotes\" & 'more' <script>alert(1)</script>", "\u202Eright to left אבג", "🎉 %2F ?#&",
+    "n".repeat(1000),
+  ];
+  for (const name of names) await node.call("PUT", `/v1/stream/names/${encodeURIComponent(name)}`, `<img src=x onerror=alert(1)> ${name}`);
+  const page = await node.open("#/bucket/names");
+  for (const name of names) {
+    await page.getByRole("link", { name, exact: true }).click();
+    await shows(page, ".content", name);
+    assert.equal(await page.locator("h1").textContent(), name);
+    await button(page, "Delete stream").click();
+    await shows(page, page.getByRole("dialog"), name.trim());
+    await button(page, "Cancel").click();
+    await page.goBack();
+    await shows(page, "h1", "names");
+  }
+  assert.equal(await page.locator("main img, main script").count(), 0);
+  await picture(page, "names");
+}

@@ -1,0 +1,76 @@
+// The permissions of the current token. They decide only what the console offers: the node authorizes every request.
+import { get, hasToken, PERMISSIONS_PATH } from "./server.js";
+
+/**
+ * The streams that a permission covers.
+ * @typedef {object} Scope
+ * @property {string} [bucket] Absent for all streams.
+ * @property {string} prefix
+ * @property {boolean} isExact Whether `prefix` is the whole name.
+ */
+
+/** Dispatches `change` when `session` changes. */
+export const sessionEvents = new EventTarget();
+
+export const session = {
+  hasAccessControl: false,
+  /** @type {string | undefined} The name of the token, or the subject of a JWT. */
+  name: undefined,
+  /** @type {string[]} Spelled as JWT scopes. */
+  permissions: [],
+  /** @type {import("./server.js").Refused | undefined} Why the node accepts no request of this session. */
+  rejection: undefined,
+};
+
+/** Assumed if a load balancer routes the request to a node of an earlier version. */
+const UNREPORTED = { permissions: ["read", "append", "create", "delete", "metrics"] };
+
+let latest, fingerprint;
+
+/** Reads the permissions again. */
+export async function refreshSession() {
+  const request = (latest = Symbol());
+  let found, rejection;
+  try {
+    const { status, body } = await get(PERMISSIONS_PATH, { as: "text", accepts: [404] });
+    found = status === 404 ? { ...UNREPORTED, access_control: hasToken() } : JSON.parse(body);
+  } catch (error) {
+    [found, rejection] = [{ access_control: true, permissions: [] }, error];
+  }
+  const next = JSON.stringify([found, rejection?.message, hasToken()]);
+  if (request !== latest || next === fingerprint) return;
+  fingerprint = next;
+  const { access_control: hasAccessControl, name, permissions } = found;
+  Object.assign(session, { hasAccessControl, name: name ?? undefined, permissions, rejection });
+  sessionEvents.dispatchEvent(new Event("change"));
+}
+
+/**
+ * @param {string} right
+ * @returns {Scope[]}
+ */
+export function scopesOf(right) {
+  return session.permissions.flatMap((permission) => {
+    const [, given, exact, bucket, prefix = ""] = permission.match(/^(\w+)(?::(=?)([^/]*)(?:\/(.*))?)?$/s);
+    return given === right || (given === "operate" && right === "metrics") ? [{ bucket, prefix, isExact: exact === "=" }] : [];
+  });
+}
+
+/**
+ * Whether the session has a right on a stream; without `name`, on a whole bucket; without `bucket`, on everything.
+ * @param {string} right
+ * @param {string} [bucket]
+ * @param {string} [name]
+ */
+export function may(right, bucket, name = "") {
+  return scopesOf(right).some((scope) =>
+    scope.bucket === undefined || (scope.bucket === bucket && (scope.isExact ? name === scope.prefix : name.startsWith(scope.prefix))));
+}
+
+/**
+ * Whether the session has a right on any stream, or on any stream of a bucket.
+ * @param {string} right
+ * @param {string} [bucket]
+ */
+export const mayAnywhere = (right, bucket) =>
+  scopesOf(right).some((scope) => bucket === undefined || scope.bucket === undefined || scope.bucket === bucket);
