@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { fileURLToPath } from "node:url"
 import { promisify } from "node:util"
-import { stream } from "@durable-streams/client"
+import { stream } from "released-client"
 import { Server } from "./client.mjs"
 
 /** @typedef {{messages: number[], status?: number}} Result */
