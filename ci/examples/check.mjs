@@ -6,6 +6,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { chromium } from "playwright-core";
 
+import { chat } from "./chat.mjs";
 import { Server } from "./client.mjs";
 import { perUserStreams } from "./per-user-streams.mjs";
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
@@ -339,7 +340,7 @@ try {
     await Promise.all([
       // The node of the quickstart is open.
       run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(perUser),
-      run({ "shared-document": sharedDocument, "job-progress": jobProgress }),
+      run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open, shows }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
       clients(node),
     ]);
