@@ -39,6 +39,8 @@ class Guide:
 
 GUIDES = (
     Guide("forks.md"),
+    Guide("reading.md"),
+    Guide("follow.md"),
     Guide("snapshots.md"),
     Guide("retention.md"),
     Guide("backup.md", "Back up a single node"),

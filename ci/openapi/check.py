@@ -21,6 +21,7 @@ import re
 import sys
 import time
 
+import jsonschema_rs
 import requests
 import schemathesis
 from hypothesis import HealthCheck, Phase, given, seed, settings
@@ -142,10 +143,15 @@ def check_operation(operation, examples):
             if operation.path.count("{") and rng.random() < 0.5:
                 there = prepare(operation.method.lower() != "put" or rng.random() < 0.2)
                 case.path_parameters = {name: there[name] for name in case.path_parameters}
+                if operation.path.startswith(("/v1/snapshot/", "/v1/retention/")):
+                    case.query = {"offset": there["offset"]}
             # An event stream has no end: see `events` and `open_events`.
             query = case.query if isinstance(case.query, dict) else {}
             if query.get("live") == "sse":
                 case.query = {**query, "live": "long-poll"}
+            if operation.path == "/v1/follow":
+                # Only rejections end: see `followed`.
+                case.query = {**query, "stream": "openapi/log", "prefix": "openapi/"}
             answer = case.call(base_url=URL, timeout=20, allow_redirects=False)
             statuses[answer.status_code] += 1
             wrong.extend(errors_in(operation, answer))
@@ -268,6 +274,19 @@ def events(path, operation):
     requests.delete(url, timeout=10)
 
 
+def followed():
+    """Checks the first event of /v1/follow against the schemas of its items and envelopes."""
+    there = prepare(False)
+    query = {"stream": there["path"], "offset": "-1", "envelope": "true"}
+    with requests.get(f"{URL}/v1/follow", params=query, timeout=10, stream=True) as answer:
+        lines = answer.iter_lines(chunk_size=1, decode_unicode=True)
+        [item] = json.loads(next(line for line in lines if line.startswith("data:")).removeprefix("data:"))
+    schemas = described.json()["components"]["schemas"]
+    for name, value in (("FollowItem", item), ("Envelope", item["data"][0])):
+        strict = {**schemas[name], "additionalProperties": False}
+        yield from (f"{name}: {error.message}" for error in jsonschema_rs.Draft202012Validator(strict).iter_errors(value))
+
+
 passed = failed = 0
 began = time.monotonic()
 
@@ -303,6 +322,8 @@ for path, item in described.json()["paths"].items():
     if {"$ref": "#/components/parameters/live"} in item.get("get", {}).get("parameters", []):
         report(f"GET {path} by events", list(events(path, item["get"])))
         report(f"GET {path} by events, open", list(open_events(path, item["get"])))
+
+report("GET /v1/follow by events", list(followed()))
 
 alive = requests.get(f"{URL}/healthz", timeout=10)
 report("the server is alive", [] if alive.ok else [alive.text])

@@ -7,16 +7,18 @@
 //! | 6: pipeline | `server` | [`Http`], which takes a request through the layers below |
 //! | 5: handlers | `handlers` | executes a request against the service |
 //! | | `live` | cursors and server-sent events |
+//! | | `follow` | several streams in one response |
 //! | 4: access | `authorization`, `usage` | tokens and permissions; rate limits |
 //! | | `admission` | requests that the listener does not admit |
 //! | 3: responses | `response`, `response_body` | status, headers and body for each outcome |
 //! | | `refusal` | maps rejections and service errors to error responses |
+//! | | `envelope` | messages with their offsets and times |
 //! | | `gzip`, `date`, `counts` | compression; the `Date` header; metrics |
 //! | 2: requests | `routes`, `request` | parse the path, and the rest of the request head |
 //! | | `body`, `json` | read request bodies within their limits; JSON mode |
 //! | | `framing`, `cors` | checks of every request head |
 //! | 1: protocol | `errors` | error codes, and the format of errors |
-//! | | `headers`, `query`, `lifetime`, `restored_tags` | header names and values; query parameters; expiry and retention; entity tags |
+//! | | `headers`, `query`, `offsets`, `lifetime`, `restored_tags` | header names and values; query parameters; qualified offsets; expiry and retention; entity tags |
 //! | | `connection`, `console` | properties of the connection; the files of the console |
 
 mod admission;
@@ -27,7 +29,9 @@ mod console;
 mod cors;
 mod counts;
 mod date;
+mod envelope;
 mod errors;
+mod follow;
 mod framing;
 mod gzip;
 mod handlers;
@@ -35,6 +39,7 @@ mod headers;
 mod json;
 mod lifetime;
 mod live;
+mod offsets;
 mod query;
 mod refusal;
 mod request;
