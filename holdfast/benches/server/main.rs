@@ -25,6 +25,7 @@ mod load;
 mod moto;
 mod null;
 mod processes;
+mod reads;
 mod replace;
 mod scaling;
 mod sink;
@@ -46,7 +47,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 18] = [
+const ALL: [&str; 20] = [
     "null",
     "append-one",
     "append-three",
@@ -56,7 +57,9 @@ const ALL: [&str; 18] = [
     "replace",
     "slow-readers",
     "fan-out",
+    "follow",
     "catch-up",
+    "long-streams",
     "idle-streams",
     "scaling",
     "flush",
@@ -84,6 +87,8 @@ fn main() {
                 "replace" => replace::replace(1024, &spread).await,
                 "slow-readers" => slow_readers(8, 1024).await,
                 "fan-out" => fan_out(1000).await,
+                "follow" => reads::follow(10, 200).await,
+                "long-streams" => reads::long_streams([1_000, 100_000, 1_000_000]).await,
                 "catch-up" => catch_up(64).await,
                 "idle-streams" => idle_streams(100_000).await,
                 "scaling" => scaling::scaling(10_000, 100_000).await,
