@@ -1,7 +1,7 @@
 //! Forks of streams, within a group and across groups.
 
 use crate::{
-    cluster::{end, three},
+    cluster::{end, three, until_status},
     server::{Server, TEXT, code, header, with_server, within},
 };
 
@@ -162,8 +162,8 @@ fn fork_chains_across_groups_work_on_every_node() {
         assert_eq!(servers[2].read("level-7").await, expected);
         assert_eq!(status(&servers[2], "DELETE", "level-7").await.0, 204);
         for level in 0..8 {
-            let path = format!("level-{level}");
-            assert_eq!(status(&servers[level % 3], "GET", &path).await.0, 404, "{path}");
+            // The deletion waits only briefly for the sources. Reconciliation releases the rest.
+            until_status(&servers[level % 3], &format!("/v1/stream/level-{level}"), 404).await;
         }
         end(servers).await;
     });

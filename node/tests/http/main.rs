@@ -4,6 +4,10 @@
 //! |---|---|
 //! | `methods` | every method, as the protocol specifies |
 //! | `catch_up`, `live` | reads of existing data, and of new data |
+//! | `pages`, `envelope` | the last records, earlier pages and `since`; messages with offsets and commit times |
+//! | `follow` | several streams on one connection |
+//! | `identity` | readers of a stream that is recreated |
+//! | `write_options` | incarnations as preconditions, JSON mode, creation on append, changes of retention |
 //! | `stalled_readers` | readers that stop reading |
 //! | `framing`, `content_encoding` | how request bodies are sent |
 //! | `connections` | slow, half-closed and disconnected clients |
@@ -14,7 +18,7 @@
 //! | `cold_data` | data in an object store |
 //! | `access`, `quotas` | rights and limits |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
-//! | `permissions` | exact names and templates |
+//! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
 //! | `cluster` | three nodes that answer alike |
 //! | `full_disk` | a cluster in which some disks are full |
 //! | `admin` | health, metrics, shutdown |
@@ -30,13 +34,18 @@ mod cold_data;
 mod compression;
 mod connections;
 mod content_encoding;
+mod envelope;
 mod expiry;
+mod follow;
 mod forks;
 mod framing;
 mod full_disk;
+mod identity;
 mod invalid_requests;
 mod live;
 mod methods;
+mod own_permissions;
+mod pages;
 mod permissions;
 #[path = "../../../storage/tests/ports/mod.rs"]
 mod ports;
@@ -45,3 +54,4 @@ mod server;
 mod snapshots;
 mod stalled_readers;
 mod unusual_data;
+mod write_options;

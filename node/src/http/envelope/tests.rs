@@ -1,3 +1,5 @@
+//! The envelope encoder against a naive model.
+
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 

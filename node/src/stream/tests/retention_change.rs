@@ -1,7 +1,5 @@
 //! Changes of retention: nothing is deleted early, and at most an eighth more is kept than the new policy asks for.
 
-use std::convert::Infallible;
-
 use proptest::prelude::*;
 
 use super::codec::hex;
@@ -46,7 +44,7 @@ impl Recorded {
             lookups += 1;
             let at = self.appends.partition_point(|(end, _)| *end <= offset);
             let (end, ms) = self.appends[at];
-            Ok::<_, Infallible>(Some((end, (at >= self.untimed.0).then_some(ms))))
+            Ok::<_, ()>(Some((end, (at >= self.untimed.0).then_some(ms))))
         });
         let set = SetRetention {
             incarnation: row.incarnation,
