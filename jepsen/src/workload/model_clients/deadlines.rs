@@ -11,7 +11,8 @@ use rand::RngExt;
 
 use super::{ClientTask, read};
 use crate::client::BEGINNING;
-use crate::history::{Action, Answer, Ending, NewStream, OwnCall, Policy, Producer, Source, Write};
+use crate::history::extensions::{Call, Limit, Operation, Reply, Support};
+use crate::history::{Action, Answer, Ending, NewStream, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, PREFIX, max_age_ms, max_idle_ms};
 
 /// Lifetimes in seconds. From 960 s on, the time by which a stream may outlive its TTL is capped.
@@ -33,22 +34,26 @@ struct Probe<'a> {
     prefix: String,
     /// The duration of the last request.
     latency_ms: u64,
+    /// Whether the last response had a token, so that its node supports PATCH.
+    has_token: bool,
 }
 
 pub(in crate::workload) async fn run(mut task: ClientTask) {
     while task.next_turn().await {
         let lifetime_s = LIFETIMES_S[task.rng.random_range(0..LIFETIMES_S.len())];
-        let kind = task.rng.random_range(0..12);
+        let kind = task.rng.random_range(0..14);
         let mut probe = Probe {
             // The checker treats each turn as another client, so an indeterminate request affects only its own turn.
             prefix: format!("{PREFIX}{}g{}-", task.client.id, task.turn),
             task: &mut task,
             latency_ms: 0,
+            has_token: false,
         };
         match kind {
             0..6 => probe.ttl(lifetime_s).await,
             6..8 => probe.expires_at(lifetime_s).await,
             8..11 => probe.age_retention(lifetime_s).await,
+            11..13 => probe.changed_retention(lifetime_s).await,
             _ => probe.idle_producer().await,
         };
     }
@@ -119,6 +124,28 @@ impl Probe<'_> {
         self.append_and_read().await
     }
 
+    /// An age limit that is set later applies to each append from its own commit time.
+    async fn changed_retention(&mut self, age_s: u32) -> Option<()> {
+        let age_ms = u64::from(age_s) * 1000;
+        let options = self.options();
+        let first = self.send(Action::Create(options)).await?;
+        // The response shows whether the next append gets a commit time.
+        self.send(read(BEGINNING.into())).await?;
+        let pause_ms = self.task.rng.random_range(0..age_ms / 5);
+        self.wait_until(first.start + pause_ms).await?;
+        let append = Action::Append(self.write());
+        let last = self.send(append).await.filter(|_| self.has_token)?;
+        let change = Call::of_operation(Operation::SetRetention {
+            age_s: Limit::Set(age_s),
+            bytes: Limit::Keep,
+        });
+        self.send_to(0, change).await?;
+        self.wait_until_before(last.start + age_ms, 2).await?;
+        self.append_and_read().await?;
+        self.wait_until_after(last.end + max_age_ms(age_s)).await?;
+        self.append_and_read().await
+    }
+
     /// Only a stream with 65,536 producers may evict an idle one, so a retry remains a duplicate.
     async fn idle_producer(&mut self) -> Option<()> {
         let options = self.options();
@@ -162,21 +189,25 @@ impl Probe<'_> {
                 (1, Action::Create(fork))
             }
         };
-        self.send_to(number, action).await.map(drop)
+        self.send_to(number, Call::of(action)).await.map(drop)
     }
 
     async fn send(&mut self, action: Action) -> Option<Range<u64>> {
-        self.send_to(0, action).await
+        self.send_to(0, Call::of(action)).await
     }
 
     /// Sends a request. If it succeeds, returns the wall-clock times of its start and its end.
-    async fn send_to(&mut self, number: u32, action: Action) -> Option<Range<u64>> {
-        let (name, call) = (self.name(number), OwnCall::of(action));
+    async fn send_to(&mut self, number: u32, mut call: Call) -> Option<Range<u64>> {
+        call.options.support = Support::Unknown;
+        let (name, call) = (self.name(number), call.pack());
         let (began_ms, began_ns) = (self.now_ms(), self.now_ns());
         let (_, ending) = self.task.client.own(self.task.node, &name, &call).await;
         self.latency_ms = (self.now_ns() - began_ns).div_ceil(1_000_000);
-        let has_succeeded = matches!(ending, Ending::Done(Answer::Own(reply)) if reply.status < 400);
-        has_succeeded.then(|| began_ms..self.now_ms())
+        let Ending::Done(Answer::Own(reply)) = ending else {
+            return None;
+        };
+        self.has_token = Reply::unpack(&reply).details.token.is_some();
+        (reply.status < 400).then(|| began_ms..self.now_ms())
     }
 
     /// Waits until this many requests can just end before a deadline.
