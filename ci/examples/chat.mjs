@@ -17,7 +17,7 @@ async function send(page, text) {
   await until(async () => (await page.inputValue("form input")) === "");
 }
 
-export async function chat({ node, folder, open, shows }) {
+export async function chat({ node, folder, open }) {
   const { env, commands: [start] } = await node.example("chat");
   const server = node.run(start, folder, { ...env, PORT: await freePort() });
   const [, url] = await server.says(/Open (http\S+)/, 120);
@@ -37,8 +37,7 @@ export async function chat({ node, folder, open, shows }) {
   const writer = await open(url);
   await writer.click("nav button:nth-child(2)");
   await send(writer, "<b>help</b>");
-  await shows(reader, "nav button:nth-child(2)", /^support \(1\)$/);
-  await reader.click("nav button:nth-child(2)");
+  await reader.getByRole("button", { name: "support (1)" }).click();
   await lists(reader, ["<b>help</b>"]);
 
   // The new room grows beyond the reader's old offset.

@@ -340,7 +340,7 @@ try {
     await Promise.all([
       // The node of the quickstart is open.
       run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(perUser),
-      run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open, shows }) }),
+      run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
       clients(node),
     ]);

@@ -182,6 +182,8 @@ def other_methods(path, methods):
     there = prepare(True)
     for name, value in there.items():
         path = path.replace("{" + name + "}", value)
+    if path.startswith("/v1/snapshot/"):
+        path += f"?offset={there['offset']}"
     for method in {"put", "post", "get", "delete", "patch"} - methods:
         answer = requests.request(method, URL + path, timeout=10)
         allowed = {word.strip().lower() for word in answer.headers.get("allow", "").split(",")}

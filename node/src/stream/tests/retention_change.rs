@@ -40,12 +40,13 @@ impl Recorded {
     /// The command for a new policy, and the number of lookups that it took.
     fn sample(&self, retention: Retention, now_ms: u64) -> (Command, usize) {
         let (row, mut lookups) = (self.row(), 0);
-        let Ok(marks) = sample_marks(row, retention, now_ms, self.untimed.1, |offset| {
+        let marks = sample_marks(row, retention, now_ms, self.untimed.1, |offset| {
             lookups += 1;
             let at = self.appends.partition_point(|(end, _)| *end <= offset);
             let (end, ms) = self.appends[at];
             Ok::<_, ()>(Some((end, (at >= self.untimed.0).then_some(ms))))
         });
+        let marks = marks.unwrap();
         let set = SetRetention {
             incarnation: row.incarnation,
             previous: row.retention,
