@@ -236,6 +236,9 @@ impl Suspects {
                 Outcome::Intact { repaired } => state.close(&tracked, repaired),
                 Outcome::Corrupt | Outcome::Unknown => state.retry_later(tracked),
             }
+        } else if outcome == (Outcome::Intact { repaired: true }) {
+            // It became part of a larger suspect during the attempt, whose own attempt may find nothing left to repair.
+            note_repaired(&mut state.counters, extent);
         }
         drop(guard);
         self.attempted.notify_waiters();
