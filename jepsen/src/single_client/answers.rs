@@ -52,8 +52,9 @@ impl Stream {
     fn store(&mut self, write: &Write, Exchange { name, moment, .. }: Exchange<'_>) {
         if !write.stored.is_empty() {
             self.delete_overdue(moment.span, moment.clocks);
-            let is_unframed = has_json_suffix(&self.content_type) && !self.json_mode;
-            let bytes = if is_unframed { &write.sent } else { &write.stored };
+            // A JSON body can also reach a stream of bytes: one with a `+json` type, or one that the append has created.
+            let is_framed = self.kind() == Kind::Json;
+            let bytes = if is_framed { &write.stored } else { &write.sent };
             self.push(bytes.clone(), moment.span);
             self.appends.push(Appended {
                 end: self.tail,

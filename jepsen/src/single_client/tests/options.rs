@@ -473,6 +473,9 @@ fn an_append_creates_only_a_missing_stream() {
             .send(A, creating_append(), tokened(status(204, 1)))
             .is_err()
     );
+    let mut unframed = creating_append();
+    unframed.base.action = Action::Append(typed("application/x-other", "[ 1 ]", "1\n"));
+    assert_eq!(Play::new().send(A, unframed, tokened(status(204, 5))), Ok(()));
     let not_found = Reply::unpack(&refused(404, "stream_not_found"));
     assert!(Play::new().send(A, creating_append(), not_found).is_err());
 }
