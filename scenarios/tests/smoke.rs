@@ -20,7 +20,7 @@ const SEEDS: u64 = 2;
 const SEEDS_AFTER: u64 = 40;
 
 /// Rare events that a few seeds of every scenario don't show, and where they were seen: a scenario and a seed.
-const SEEN: [(&str, &str, u64); 7] = [
+const SEEN: [(&str, &str, u64); 8] = [
     ("bucket deletion finished by another node", "bucket-deletion-race", 141),
     ("failed fork released its source", "forks-under-partitions", 125),
     ("drain timed out", "tiering", 104),
@@ -28,6 +28,7 @@ const SEEN: [(&str, &str, u64); 7] = [
     ("snapshot restarted", "snapshot-catch-up", 150),
     ("upload of a stream snapshot abandoned", "snapshot-trim-race", 102),
     ("disk damage found", "disk-corruption", 103),
+    ("index of an earlier version migrated", "rolling-upgrade", 102),
 ];
 
 /// The run of the same seed in another process, if it differs.

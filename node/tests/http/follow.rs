@@ -360,11 +360,12 @@ fn any_node_resumes_and_one_without_a_majority_does_not_guess() {
         // The node can tell that its state matches the last id, but not whether it missed a deletion before the others.
         let mut follower = Follower::resume(&alone, query, &ids[5]).await;
         assert!(follower.event().await.iter().all(|item| item["data"] == ""));
-        let earlier = format!("{query}&last_event_id={}", ids[4]);
-        assert_eq!(rejection(&alone, &earlier).await, (503, "no_leader".to_owned()));
         while Follower::open(&alone, query).await.event().await[0]["upToDate"] == true {
             rt::sleep(Duration::from_millis(50)).await;
         }
+        // Until now it may have held the lease of every group.
+        let earlier = format!("{query}&last_event_id={}", ids[4]);
+        assert_eq!(rejection(&alone, &earlier).await, (503, "no_leader".to_owned()));
         alone.node.shutdown(Duration::ZERO).await;
     });
 }

@@ -269,7 +269,8 @@ fn reads_repair_different_records_on_all_nodes() {
         corrupt_all_nodes(&t, part);
         assert_all_serve(&t, &log, &acked, &case).await;
         for node in 0..3 {
-            assert!(integrity(&t, node).repaired > 0, "{case}");
+            let status = integrity(&t, node);
+            assert!(status.repaired > 0, "{case}, node {node}: {status:?}");
         }
     });
 }
@@ -509,7 +510,8 @@ fn random_damage_on_a_majority_is_repaired_or_reported() {
             t.inject(Fault::PowerLoss(Target::Everyone));
             t.pass_ms(200).await;
             t.inject(Fault::Restart(Target::Everyone));
-            t.pass_ms(8000).await;
+            // A start waits up to 15 s for a copy of an entry that it has yet to apply.
+            t.pass_ms(17_000).await;
             for node in 0..3 {
                 match t.read(node, &log).await {
                     Ok(seen) => assert_eq!(seen, acked, "seed {seed}: lost data was not reported"),
