@@ -56,6 +56,10 @@ fn expect_status(request: &str, reply: Reply, expected: u16) -> Checked<String> 
     }
 }
 
+fn parse_scrub(body: &str) -> ClusterScrub {
+    serde_json::from_str(body).expect("the response has its documented format")
+}
+
 fn to_json(order: &Order) -> String {
     serde_json::to_string(order).expect("an order can be written as JSON")
 }
@@ -149,12 +153,17 @@ impl Cluster {
 
     /// A scrub that one node starts must finish on all of them. All journals have just been repaired.
     async fn check_scrub(&self, id: u32) -> Checked {
-        self.expect(id, "POST scrub", "", 202).await?;
-        let mut body = String::new();
+        let (mut body, mut has_started) = (String::new(), false);
         for _ in 0..COMPLETES_WITHIN.as_millis() / POLL.as_millis() {
+            // A connection may not be restored yet after a partition. The response then names the node as unreachable.
+            if !has_started {
+                let started = parse_scrub(&self.expect(id, "POST scrub", "", 202).await?);
+                let is_unreachable = |state: &ScrubState| matches!(state, ScrubState::Unreachable { .. });
+                has_started = !started.nodes.iter().any(|node| is_unreachable(&node.state));
+            }
             self.wait_for("the requested scrub has not finished").await;
             body = self.expect(self.any_node(0), "GET scrub", "", 200).await?;
-            let scrub: ClusterScrub = serde_json::from_str(&body).expect("the response has its documented format");
+            let scrub = parse_scrub(&body);
             let intact = scrub
                 .nodes
                 .iter()

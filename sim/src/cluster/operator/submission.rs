@@ -166,7 +166,10 @@ impl Cluster {
                 let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
                 let has_leaders = views[0].leaders.iter().all(|(_, leader)| leader.is_some());
                 let is_stable = old.version == new.version && views[0].leaders == views[1].leaders;
-                let is_healthy = is_undisturbed && is_connected && has_leaders && is_stable;
+                // A node that a procedure has just lost still looks connected.
+                let deployed = self.deployed();
+                let is_complete = old.nodes.keys().all(|node| deployed.contains(&(node.0 as u32)));
+                let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
                 self.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
             }
             OrderRefused::Harmful(Infeasible::DiskFull(..)) => self.has_filled_disks(),
