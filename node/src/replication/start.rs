@@ -1,9 +1,11 @@
 //! Start of all groups of a node: opens journal and index, recovers the logs, repairs them, and starts openraft and the tasks.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use futures_util::FutureExt;
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use storage::disk::Disk;
@@ -64,7 +66,7 @@ impl Groups {
     pub async fn start(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
         OpenedGroups::open(settings, dependencies)
             .await?
-            .start(WithoutCopy::Fail)
+            .start(WithoutCopy::Fail, async { Ok(()) })
             .await
     }
 }
@@ -127,13 +129,6 @@ impl OpenedGroups {
         })
     }
 
-    /// Whether the journal is corrupt. Then [`OpenedGroups::start`] needs connections to the other nodes, and these may need this node's
-    /// [`RepairSource`] at the same time.
-    #[must_use]
-    pub fn needs_repair(&self) -> bool {
-        !self.repairer.suspects.all().is_empty()
-    }
-
     /// What serves other nodes' repairs, before and after the start.
     #[must_use]
     pub fn repair_source(&self) -> RepairSource {
@@ -142,17 +137,28 @@ impl OpenedGroups {
 
     /// Repairs what the groups need, and starts them. Committed entries that the index lacks are applied again before this returns.
     ///
+    /// `connect` is awaited before the first repair, and only then. It must connect to the other nodes, and serve the [`RepairSource`],
+    /// because they may be starting with corruption of their own.
+    ///
     /// # Errors
-    /// If corrupt data cannot be repaired, or openraft rejects a group; see [`StartError`].
-    pub async fn start(self, without_copy: WithoutCopy) -> Result<Groups, StartError> {
+    /// If corrupt data cannot be repaired, or openraft rejects a group; see [`StartError`]. Those of `connect`.
+    pub async fn start<E: From<StartError>>(
+        self,
+        without_copy: WithoutCopy,
+        connect: impl Future<Output = Result<(), E>>,
+    ) -> Result<Groups, E> {
+        let mut connect = pin!(connect.fuse());
+        if !self.repairer.suspects.all().is_empty() {
+            connect.as_mut().await?;
+        }
         let journal = self.repairer.journal.clone();
         if let Err(error) = self.repairer.repair_before_start(without_copy).await {
             // The caller may move the files.
             journal.close();
             let _ended = self.commit_loop.await;
-            return Err(error);
+            return Err(error.into());
         }
-        let groups = self.start_groups().await?;
+        let groups = self.repairer.repair_during(self.start_groups(), connect).await??;
         tracing::info!(groups = groups.len(), entries = self.entries, took = ?self.began.elapsed(), "groups recovered");
 
         let comparisons = Comparisons::new(self.repairer.transport.clone(), self.settings.raft.rpc_deadline);

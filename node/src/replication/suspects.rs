@@ -110,7 +110,7 @@ struct State {
 pub(crate) struct Suspects {
     state: Mutex<State>,
     /// There is work for the worker.
-    pub(crate) reported: Notify,
+    reported: Notify,
     attempted: Notify,
 }
 
@@ -207,10 +207,20 @@ impl Suspects {
     }
 
     /// The suspect whose attempt is due first, and when.
-    pub(crate) fn next(&self) -> Option<(Suspect, Instant)> {
+    fn next(&self) -> Option<(Suspect, Instant)> {
         let state = self.state();
         let first = state.tracked.values().min_by_key(|tracked| tracked.due)?;
         Some((first.suspect, first.due))
+    }
+
+    /// A suspect whose attempt is due. Without one, this waits until one may be due or something is reported, and returns `None`.
+    pub(crate) async fn due_or_wait(&self) -> Option<Suspect> {
+        match self.next() {
+            None => self.reported.notified().await,
+            Some((_, due)) if due > Instant::now() => drop(rt::timeout_at(due, self.reported.notified()).await),
+            Some((suspect, _)) => return Some(suspect),
+        }
+        None
     }
 
     pub(crate) fn all(&self) -> Vec<Suspect> {

@@ -182,24 +182,25 @@ fn open_store(config: &Config, membership: &ClusterMembership, world: &Environme
 /// Starts the groups, after repairing the journal from the peers if it is corrupt.
 async fn start_groups(opened: OpenedGroups, checked: &Preflight, port: &mut Port) -> Result<Groups, StartError> {
     let (membership, peers) = (&checked.membership, &checked.peers);
-    if opened.needs_repair() && membership.status().members.len() > 1 {
-        membership.persist().await?;
-        // The other nodes may be starting, too, and need this one's data as it needs theirs.
-        port.early_listener = Some(port.listen(&checked.config, peers).await?);
-        let record = membership.bootstrap_record();
-        for (member, address) in record.iter().flat_map(BootstrapRecord::addresses) {
-            peers.set_address(member, &address);
+    let connect = async {
+        if membership.status().members.len() > 1 {
+            membership.persist().await?;
+            port.early_listener = Some(port.listen(&checked.config, peers).await?);
+            let record = membership.bootstrap_record();
+            for (member, address) in record.iter().flat_map(BootstrapRecord::addresses) {
+                peers.set_address(member, &address);
+            }
         }
-    }
+        Ok::<(), StartError>(())
+    };
     let without_copy = match membership.last_restore() {
         Some(_) => WithoutCopy::Start,
         None => WithoutCopy::Fail,
     };
-    let started = opened.start(without_copy).await.inspect_err(|_| {
+    opened.start(without_copy, connect).await.inspect_err(|_| {
         port.early_listener.iter().for_each(Listener::cut);
         peers.shutdown();
-    });
-    Ok(started?)
+    })
 }
 
 /// What a starting node needs to listen.

@@ -312,6 +312,40 @@ fn nodes_that_start_together_exchange_entries_that_none_has_applied() {
     }
 }
 
+/// After each read of the start in turn. In some cases recovery has verified the record, and the node has no connections yet when Raft
+/// reads it again.
+#[test]
+fn a_record_that_is_corrupted_during_a_start_is_repaired() {
+    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
+    let late_cases = Arc::new(AtomicU32::new(0));
+    for reads in 1.. {
+        let late = late_cases.clone();
+        DirectedTest::seed(0xf9e).set(never_flushed).run(move |t| async move {
+            let (log, acked) = filled(&t).await;
+            // Not the last batch, whose corruption is indistinguishable from a torn write.
+            let records = appends(&t, 2)[..36].to_vec();
+            t.inject(Fault::PowerLoss(t.at(2)));
+            t.pass_ms(200).await;
+            t.inject(Fault::Restart(t.at(2)));
+            for _ in 0..reads {
+                let before = t.disk(2).bytes_read();
+                while t.disk(2).bytes_read() == before && !t.runs(2) {
+                    net::rt::sleep(Duration::from_micros(10)).await;
+                }
+            }
+            late.fetch_add(t.runs(2).into(), Relaxed);
+            records.iter().for_each(|record| corrupt(&t, 2, record, Part::Body));
+            t.pass_ms(4000).await;
+            assert!(t.runs(2), "after {reads} reads: it is still starting");
+            assert_all_serve(&t, &log, &acked, &format!("after {reads} reads")).await;
+        });
+        if late_cases.load(Relaxed) > 0 {
+            assert!(reads > 2, "the start read nothing");
+            break;
+        }
+    }
+}
+
 #[test]
 fn the_scrubber_repairs_what_nothing_reads() {
     for part in PARTS {

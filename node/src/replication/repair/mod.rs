@@ -5,7 +5,7 @@
 //! | `attempt` | one attempt: finds what refers to a range, fetches it, verifies it, and rewrites it |
 //! | `exchange` | the request to other replicas, and its response |
 //! | `worker` | makes the attempts of a running node; purges unreadable entries; transfers leadership |
-//! | `startup` | makes those before the groups start, and decides whether they can |
+//! | `startup` | makes those until the groups have started, and decides whether they can |
 //! | `scrubber` | verifies the whole journal, in the background and on demand |
 //!
 //! Readers and the scrubber only report [suspects](super::suspects). One task repairs them, so that each is fetched once.
@@ -16,12 +16,17 @@ pub(super) mod scrubber;
 pub(super) mod startup;
 pub(super) mod worker;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use storage::journal::Journal;
 
-use crate::replication::{state_machine::StateMachine, suspects::Suspects, transport::Transport};
+use crate::replication::{
+    state_machine::StateMachine,
+    suspects::{Outcome, Suspect, Suspects},
+    transport::Transport,
+};
 
 /// What repairs need of a node. None of it depends on openraft, so it works before the groups start.
 pub(super) struct Repairer {
@@ -34,4 +39,15 @@ pub(super) struct Repairer {
     pub(super) suspects: Arc<Suspects>,
     /// Held during a scrub on demand.
     pub(super) scrubbing: tokio::sync::Mutex<()>,
+}
+
+impl Repairer {
+    /// Records the result of an attempt.
+    fn settle(&self, suspect: Suspect, result: io::Result<Outcome>) {
+        let outcome = result.unwrap_or_else(|error| {
+            tracing::warn!(%error, "journal repair failed; retrying");
+            Outcome::Unknown
+        });
+        self.suspects.settle(suspect.extent, outcome);
+    }
 }

@@ -1,7 +1,9 @@
-//! Repair at startup: before openraft reads the logs, and while other nodes may be starting with corruption of their own.
+//! Repair at startup: before and while openraft reads the logs. Other nodes may be starting with corruption of their own.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{Either, FusedFuture, select};
 use net::rt::{self, Instant};
 use storage::journal::{JournalError, Position};
 
@@ -113,6 +115,39 @@ impl Repairer {
             self.suspects.settle(suspect.extent, findings.outcome());
         }
         Ok(())
+    }
+
+    /// Makes the attempts that are due while `starting` runs. It reads the logs again, and waits for the repair of an entry that was
+    /// corrupted after recovery. Nothing is purged, because openraft may know the log by then.
+    ///
+    /// # Errors
+    /// Those of `connect`, which is awaited before the first attempt unless it has completed.
+    pub(in crate::replication) async fn repair_during<T, E>(
+        &self,
+        starting: impl Future<Output = T>,
+        mut connect: impl FusedFuture<Output = Result<(), E>> + Unpin,
+    ) -> Result<T, E> {
+        let mut starting = pin!(starting);
+        loop {
+            let suspect = match select(starting.as_mut(), pin!(self.suspects.due_or_wait())).await {
+                Either::Left((started, _)) => return Ok(started),
+                Either::Right((None, _)) => continue,
+                Either::Right((Some(suspect), _)) => suspect,
+            };
+            let repairing = async {
+                if !connect.is_terminated() {
+                    (&mut connect).await?;
+                }
+                let outcome = self.attempt(suspect, None).await.map(|findings| findings.outcome());
+                self.settle(suspect, outcome);
+                Ok(())
+            };
+            // An attempt is not cancelled: it may be rewriting the record.
+            match select(starting.as_mut(), pin!(repairing)).await {
+                Either::Left((started, repairing)) => return repairing.await.map(|()| started),
+                Either::Right((repaired, _)) => repaired?,
+            }
+        }
     }
 }
 

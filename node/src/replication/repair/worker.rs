@@ -48,16 +48,8 @@ impl Worker {
                     transferred.insert(group, Instant::now());
                 }
             }
-            match suspects.next() {
-                None => suspects.reported.notified().await,
-                Some((_, due)) if due > Instant::now() => drop(rt::timeout_at(due, suspects.reported.notified()).await),
-                Some((suspect, _)) => {
-                    let outcome = self.repair(suspect).await.unwrap_or_else(|error| {
-                        tracing::warn!(%error, "journal repair failed; retrying");
-                        Outcome::Unknown
-                    });
-                    suspects.settle(suspect.extent, outcome);
-                }
+            if let Some(suspect) = suspects.due_or_wait().await {
+                self.repairer.settle(suspect, self.repair(suspect).await);
             }
         }
     }
