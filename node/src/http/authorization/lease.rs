@@ -51,15 +51,15 @@ impl Lease {
         }))
     }
 
-    /// Runs `read` until the lease ends. The lease is polled first, so that no data is returned after its end.
-    pub(in crate::http) async fn guard<T>(
-        mut self,
-        read: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
+    /// Runs `read` until the lease ends. The lease is polled after it, so that nothing is returned that was read after its end.
+    pub(in crate::http) async fn guard<T>(&mut self, read: impl Future<Output = T>) -> Result<T, ApiError> {
         let mut read = pin!(read);
-        poll_fn(|cx| match Pin::new(&mut self).poll(cx) {
-            Poll::Ready(error) => Poll::Ready(Err(error)),
-            Poll::Pending => read.as_mut().poll(cx),
+        poll_fn(|cx| {
+            let result = read.as_mut().poll(cx);
+            match Pin::new(&mut *self).poll(cx) {
+                Poll::Ready(error) => Poll::Ready(Err(error)),
+                Poll::Pending => result.map(Ok),
+            }
         })
         .await
     }
@@ -84,5 +84,23 @@ async fn changed_or_expired(access: &Access, version: u64, clock: &dyn Clock, ex
         if rt::timeout(pause, &mut changed).await.is_ok() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::http::errors::ErrorCode;
+
+    #[test]
+    fn a_read_during_which_the_lease_ends_returns_nothing() {
+        let (end, ended) = oneshot::channel();
+        let mut lease = Lease(Box::pin(ended.map(|_| ErrorCode::Unauthorized.with_message("expired"))));
+        assert!(matches!(lease.guard(async { "data" }).now_or_never(), Some(Ok("data"))));
+        let slow_read = async { end.send(()).map(|()| "data") };
+        assert!(matches!(lease.guard(slow_read).now_or_never(), Some(Err(_))));
     }
 }

@@ -109,7 +109,7 @@ impl Events {
         }
         let deadline = self.follower.deadline();
         for _ in 0..self.follower.ready_count() {
-            // Slow reads must not delay the check of the authorization for long.
+            // Slow reads must not delay the event, or the end of the response, for long.
             if Instant::now() >= deadline {
                 round.budget = 0;
             }

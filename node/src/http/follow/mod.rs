@@ -110,7 +110,11 @@ impl Session {
                 Due::Event if Instant::now() < self.not_before => rt::sleep_until(self.not_before).await,
                 Due::Event => {
                     // Boxed to keep an idle follower small.
-                    let event = Box::pin(self.events.next_event()).await;
+                    let event = Box::pin(self.events.next_event());
+                    let event = match &mut self.lease {
+                        Some(lease) => lease.guard(event).await.ok()?,
+                        None => event.await,
+                    };
                     if event.is_some() && !self.events.has_backlog {
                         self.not_before = Instant::now() + EVENT_INTERVAL;
                     } else {

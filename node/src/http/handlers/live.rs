@@ -47,7 +47,7 @@ pub(super) async fn live_read(
     let input_end = head.extensions.get::<InputEnd>();
     match (options.mode, lease) {
         (Mode::LongPoll, None) => long_poll(cx, stream, read, input_end).await,
-        (Mode::LongPoll, Some(lease)) => Box::pin(lease.guard(long_poll(cx, stream, read, input_end))).await,
+        (Mode::LongPoll, Some(mut lease)) => Box::pin(lease.guard(long_poll(cx, stream, read, input_end))).await?,
         (Mode::Sse, lease) => events(cx, stream, read, options.reconnects, input_end.cloned(), lease).await,
     }
 }

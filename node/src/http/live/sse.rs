@@ -221,6 +221,8 @@ impl EventStream {
                     Poll::Ready((_, Err(broken))) => self.log_error(&broken),
                 },
                 State::Between(reading) => match self.next(reading, cx) {
+                    // After the step, which may have chosen bytes that were appended after the end of the lease.
+                    _ if self.has_lease_ended(cx) => self.state = State::Over,
                     Next::Send(bytes) => return Poll::Ready(Some(bytes)),
                     Next::Continue => {}
                     Next::Wait => return Poll::Pending,
@@ -229,19 +231,17 @@ impl EventStream {
         }
     }
 
+    fn has_lease_ended(&mut self, cx: &mut Context<'_>) -> bool {
+        let lease = self.lease.as_mut();
+        lease.is_some_and(|lease| Pin::new(lease).poll(cx).is_ready())
+    }
+
     fn log_error(&self, broken: &Broken) {
         tracing::debug!(stream = ?self.waiter.stream(), %broken, "SSE response ended by a read error");
     }
 
     /// The step after an event. The response ends unless this sets a state.
     fn next(&mut self, mut reading: Box<Reading>, cx: &mut Context<'_>) -> Next {
-        if self
-            .lease
-            .as_mut()
-            .is_some_and(|lease| Pin::new(lease).poll(cx).is_ready())
-        {
-            return Next::Continue;
-        }
         let reached = |input_end: &InputEnd| input_end.poll_reached(cx).is_ready();
         if self.sent_position && self.input_end.as_ref().is_some_and(reached) {
             self.input_end = None;
