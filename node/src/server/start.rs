@@ -25,7 +25,7 @@ use crate::{
     operations::Operations,
     peer::Peers,
     replication::{self, Groups, OpenedGroups, WithoutCopy},
-    service::{Resources, Service, subscriptions::Subscriptions},
+    service::{Resources, Service, waiters::Waiters},
 };
 
 impl Node {
@@ -59,7 +59,7 @@ async fn start(checked: Preflight, world: Environment) -> Result<Node, StartErro
         checked.membership.persist().await?;
     }
     let max_waiters = usize::try_from(checked.config.http.max_waiters).unwrap_or(usize::MAX);
-    let tails = Arc::new(Subscriptions::new(max_waiters));
+    let tails = Arc::new(Waiters::new(max_waiters));
     let (opened, cold) = open_groups(&checked, &world, tails.clone()).await?;
     let mut port = Port {
         handler: Arc::new(StagedHandler::new(opened.repair_source())),
@@ -124,7 +124,7 @@ async fn start(checked: Preflight, world: Environment) -> Result<Node, StartErro
 async fn open_groups(
     checked: &Preflight,
     world: &Environment,
-    tails: Arc<Subscriptions>,
+    tails: Arc<Waiters>,
 ) -> Result<(OpenedGroups, Option<Arc<Store>>), StartError> {
     let (config, membership) = (&checked.config, &checked.membership);
     let settings = replication::Settings {

@@ -18,7 +18,7 @@
 //! | `quotas` | room for new streams and bytes where those are limited |
 //! | `reservations` | what requests hold |
 //! | `scrub` | scrubs that an operator requests |
-//! | `subscriptions` | readers that wait for a stream to change |
+//! | `waiters` | readers that wait for a stream to change |
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
 //!
@@ -46,8 +46,8 @@ mod reservations;
 pub(crate) mod retention;
 pub(crate) mod scrub;
 pub(crate) mod snapshots;
-pub(crate) mod subscriptions;
 mod upload_ahead;
+pub(crate) mod waiters;
 mod window;
 pub(crate) mod write;
 
@@ -74,8 +74,8 @@ use log_format::UpgradeUnfinished;
 use quotas::Quotas;
 use reader::Reader;
 use scrub::Scrubs;
-use subscriptions::Subscriptions;
 use upload_ahead::Uploads;
+use waiters::Waiters;
 use write::Writer;
 
 /// The parts of a node that serve requests.
@@ -86,7 +86,7 @@ pub(crate) struct Service {
     pub(crate) membership: ClusterMembership,
     pub(crate) groups: Groups,
     pub(crate) peers: Peers,
-    pub(crate) tails: Arc<Subscriptions>,
+    pub(crate) tails: Arc<Waiters>,
     /// The object store, if cold data moves there.
     pub(crate) cold: Option<Arc<objects::Store>>,
     /// What its objects are called.
@@ -110,7 +110,7 @@ pub(crate) struct Resources {
     pub(crate) membership: ClusterMembership,
     pub(crate) groups: Groups,
     pub(crate) peers: Peers,
-    pub(crate) tails: Arc<Subscriptions>,
+    pub(crate) tails: Arc<Waiters>,
     pub(crate) cold: Option<Arc<objects::Store>>,
     pub(crate) names: objects::Names,
     pub(crate) shutdown: Shutdown,

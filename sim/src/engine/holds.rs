@@ -71,8 +71,8 @@ impl Event {
             Some(Self::Apply)
         } else if locks_group_in(lock, "state_machine/garbage.rs") {
             Some(Self::GarbageCollection)
-        } else if poll.has_received_snapshot && lock.type_name.contains("subscriptions::Watched") {
-            // Of all steps of a transfer, only the installation goes on to the subscriptions.
+        } else if poll.has_received_snapshot && lock.type_name.contains("waiters::Watched") {
+            // Of all steps of a transfer, only the installation goes on to the waiters.
             Some(Self::Installation)
         } else if poll.has_changed_state && lock.type_name.ends_with("topic::Changes") {
             Some(Self::Notification)

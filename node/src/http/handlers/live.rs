@@ -30,7 +30,7 @@ use crate::{
     service::{
         Service,
         read::Reading,
-        subscriptions::{StreamChange, TooMany, Waiter},
+        waiters::{StreamChange, TooMany, Waiter},
     },
     stream::{StreamName, group_of},
 };

@@ -1,6 +1,6 @@
 //! Server-sent events: a response that goes on with the stream, and ends with it or after a while.
 //!
-//! Readers at the tail share events that are encoded once ([`crate::service::subscriptions`]). A reader that is behind encodes
+//! Readers at the tail share events that are encoded once ([`crate::service::waiters`]). A reader that is behind encodes
 //! its own from bounded pieces of the stream, one event at a time, and only when the connection has taken the one before: a
 //! slow reader falls behind in the stream, not in memory. The connection cuts off one that takes nothing at all.
 //!
@@ -44,7 +44,7 @@ use crate::{
         Broken,
         leaders::Leaders,
         read::Reading,
-        subscriptions::{Event, EventPlace, StreamChange, Waiter},
+        waiters::{Event, EventPlace, StreamChange, Waiter},
     },
     stream::{Offset, StreamPosition},
 };

@@ -34,7 +34,7 @@ use super::{
     listing::{self, Listing},
     read::{Identity, Reading},
     reader::Reader,
-    subscriptions::{Created, PrefixWaiter, Subscriptions, TooMany, Waiter},
+    waiters::{Created, PrefixWaiter, TooMany, Waiter, Waiters},
 };
 use crate::{
     ids::GroupId,
@@ -89,7 +89,7 @@ pub(crate) enum Update {
 /// A reader of many streams.
 pub(crate) struct Follower {
     reader: Arc<Reader>,
-    tails: Arc<Subscriptions>,
+    tails: Arc<Waiters>,
     selection: Selection,
     local: bool,
     /// The follower resumed without a barrier, so this node may still apply the creation of a stream whose deletion the client has seen.

@@ -15,7 +15,7 @@ use crate::{
         error::{Bound, ReadError},
         read::{Identity, MESSAGE_END},
         reader::{Query, Reader, Window},
-        subscriptions::Subscriptions,
+        waiters::Waiters,
     },
     stream::{IncarnationToken, Offset, ReadPosition, StreamName, StreamRow},
 };
@@ -104,7 +104,7 @@ impl Follower {
     /// If there are too many streams or waiters, an offset is invalid, or the streams cannot be read.
     pub(crate) async fn start(
         reader: Arc<Reader>,
-        tails: Arc<Subscriptions>,
+        tails: Arc<Waiters>,
         query: FollowQuery,
         deadline: Instant,
     ) -> Result<Self, FollowError> {

@@ -6,8 +6,8 @@ use super::*;
 use crate::ids::GroupId;
 use crate::stream::Offset;
 
-fn tails() -> Arc<Subscriptions> {
-    Arc::new(Subscriptions::new(1000))
+fn tails() -> Arc<Waiters> {
+    Arc::new(Waiters::new(1000))
 }
 
 fn name(path: &str) -> StreamName {
@@ -25,7 +25,7 @@ fn poll(waiter: &mut Waiter) -> Poll<()> {
     waiter.poll_change(&mut Context::from_waker(Waker::noop()))
 }
 
-fn topics(tails: &Subscriptions) -> usize {
+fn topics(tails: &Waiters) -> usize {
     tails.shards.iter().map(|shard| shard.lock().unwrap().len()).sum()
 }
 
@@ -99,7 +99,7 @@ fn a_shutdown_ends_all_waits() {
 
 #[test]
 fn readers_are_bounded_and_a_dropped_one_leaves_nothing_behind() {
-    let tails = Arc::new(Subscriptions::new(3));
+    let tails = Arc::new(Waiters::new(3));
     let mut waiters: Vec<Waiter> = (0..3)
         .map(|n| tails.wait(GroupId(0), &name(["a", "b"][n % 2])).unwrap())
         .collect();

@@ -1,4 +1,4 @@
-//! Subscriptions: readers that wait for a stream to change.
+//! Readers that wait for a stream to change.
 //!
 //! Every change applied on this node, leader or follower, wakes the readers of that stream and no others. A stream
 //! without waiting readers takes no memory. No change is lost between a read and the wait after it, because a
@@ -41,7 +41,7 @@ use topic::Topic;
 const SHARDS: u32 = 64;
 
 /// All waiting readers of a node. Bounded by `http.max_waiters`.
-pub(crate) struct Subscriptions {
+pub(crate) struct Waiters {
     shards: Vec<Mutex<BTreeMap<StreamName, Watched>>>,
     prefixes: Prefixes,
     waiters: AtomicUsize,
@@ -61,7 +61,7 @@ struct Watched {
 
 /// A reader that waits for a stream, until it is dropped.
 pub(crate) struct Waiter {
-    tails: Arc<Subscriptions>,
+    tails: Arc<Waiters>,
     topic: Arc<Topic>,
     /// Its slot among the topic's wakers.
     slot: usize,
@@ -73,7 +73,7 @@ pub(crate) struct Waiter {
 
 /// A reader that waits for streams with a prefix to be created, until it is dropped.
 pub(crate) struct PrefixWaiter {
-    tails: Arc<Subscriptions>,
+    tails: Arc<Waiters>,
     watch: Arc<PrefixWatch>,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct PrefixWaiter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TooMany;
 
-impl Subscriptions {
+impl Waiters {
     pub(crate) fn new(waiters_max: usize) -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
@@ -202,7 +202,7 @@ impl Subscriptions {
     }
 }
 
-impl Observer for Subscriptions {
+impl Observer for Waiters {
     fn changed(&self, _group: GroupId, stream: &StreamName, row: Option<&StreamRow>) {
         let topic = self.shard(stream).get(stream).map(|watched| watched.topic.clone());
         if let Some(topic) = topic {
