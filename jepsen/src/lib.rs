@@ -52,7 +52,8 @@
 //!
 //! Every property can be checked of every server. The report lists one as `not exercised` if the history has no relevant request (buckets, snapshots,
 //! forks, retention). Checks that calculate with offsets are skipped if offsets are opaque. Appends with `If-Match`
-//! ([`workload::conditional`]) and `consistency=local` ([`workload::local_readers`]) are extensions of Holdfast.
+//! ([`workload::conditional`]) and `consistency=local` ([`workload::local_readers`]) are extensions of Holdfast. [`subscriptions`] have their own
+//! workload, history and properties.
 //!
 //! The crate is not on crates.io. With a clone of Holdfast beside your own project:
 //!
@@ -89,6 +90,7 @@ pub mod record;
 pub mod report;
 mod single_client;
 pub mod snapshots;
+pub mod subscriptions;
 pub mod timeline;
 pub mod transport;
 pub mod verdict;

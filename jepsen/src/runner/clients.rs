@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join};
 use jepsen::client::Client;
 use jepsen::history::{History, Recorder};
+use jepsen::subscriptions::{self, Subscribers};
 use jepsen::transport::Transport;
 use jepsen::workload::{
     self, RunState, Workload, appenders, bucket_churn, closers, conditional, expiring_streams, fenced_producers,
@@ -87,6 +88,18 @@ impl Clients {
         for workload in self.workloads.iter_mut().filter(|_| factor > 1.0) {
             workload.think = workload.think.start.mul_f64(factor)..workload.think.end.mul_f64(factor);
         }
+    }
+
+    /// The subscription workload for a run of this length. It has its own history, and shares the stop signal.
+    pub(super) fn subscribers(&self, webhook_url: &str, lasts: Duration) -> Subscribers {
+        let options = subscriptions::Options {
+            webhook_url: Some(webhook_url.to_owned()),
+            deadline: self.deadline,
+            pace: lasts.div_duration_f64(FULL_PACE).ceil() as u32,
+        };
+        // The other clients have the streams from 1 on.
+        let rng = Box::new(ChaCha8Rng::seed_from_u64(self.seed));
+        Subscribers::new(Arc::clone(&self.transport), self.state.clone(), rng, options)
     }
 
     fn client(&self, id: u32) -> Client {

@@ -21,6 +21,7 @@ use super::nemesis::{Nemesis, OLD_DISK_IS_REFUSED};
 use super::options::Options;
 use super::outcome::{Outcome, described};
 use super::prefixed::Prefixed;
+use super::receiver::Receiver;
 use super::record::Record;
 
 /// After all faults were healed, every node must serve again.
@@ -54,6 +55,8 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
 
     let mut clients = Clients::new(cluster.transport.clone(), cluster.nodes.len(), of_holdfast(), seed);
     clients.pace(options.minutes);
+    let receiver = Receiver::bind(&cluster.network, cluster.nodes.len()).await?;
+    let subscribers = clients.subscribers(&receiver.url, options.minutes);
     let phases = async {
         inject(&cluster, &faults, options.minutes, seed).await?;
         cluster.start_all().await?;
@@ -71,13 +74,19 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
         recover(&clients).await;
         Ok(())
     };
+    let subscribed = async {
+        match select(pin!(subscribers.run()), pin!(receiver.serve(&subscribers))).await {
+            Either::Left(((), _)) => Ok(()),
+            Either::Right((failure, _)) => failure.map(|never| match never {}),
+        }
+    };
     let watched = async {
-        match select(pin!(clients.run(phases)), pin!(cluster.watch())).await {
+        match select(pin!(try_join(clients.run(phases), subscribed)), pin!(cluster.watch())).await {
             Either::Left((history, _)) => history,
             Either::Right((never, _)) => match never {},
         }
     };
-    let mut history = watched.await?;
+    let (mut history, ()) = watched.await?;
 
     let mut record = cluster.record.take();
     record.all_ended(cluster.now_ns());
@@ -90,6 +99,7 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
     let program = options.program.display();
     let outcome = Outcome {
         history,
+        subscriptions: Some(subscribers.history()),
         node_results: record.results(&properties),
         record,
         again: format!(
@@ -165,6 +175,7 @@ pub(super) async fn running_cluster(options: &Options, seed: u64, folder: &Path)
     let streams = history.streams();
     let outcome = Outcome {
         history,
+        subscriptions: None,
         record: Record::default(),
         node_results: Vec::new(),
         again: format!(

@@ -8,6 +8,7 @@
 //! | `network`, `disk`, `clock` | what the nodes run on, each with its faults |
 //! | `nemesis` | when which fault is injected, and where |
 //! | `clients`, `http`, `prefixed` | workloads over real sockets |
+//! | `receiver` | the webhook receiver |
 //! | `record`, `outcome` | what happened, and whether it was right |
 
 mod clients;
@@ -24,6 +25,7 @@ mod node;
 mod options;
 mod outcome;
 mod prefixed;
+mod receiver;
 mod record;
 
 use std::io;
@@ -38,9 +40,9 @@ use options::{Command, CommandLine, Options};
 const COULD_NOT_RUN: u8 = 2;
 
 pub(crate) fn main() -> ExitCode {
-    let Command::Test(options) = CommandLine::parse().command;
+    let command = CommandLine::parse().command;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.and_then(|runtime| runtime.block_on(run(&options))) {
+    match runtime.and_then(|runtime| runtime.block_on(run(command))) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error}");
@@ -49,7 +51,14 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-async fn run(options: &Options) -> io::Result<ExitCode> {
+async fn run(command: Command) -> io::Result<ExitCode> {
+    match command {
+        Command::Test(options) => test(&options).await,
+        Command::Relay { receiver } => match receiver::relay(receiver).await? {},
+    }
+}
+
+async fn test(options: &Options) -> io::Result<ExitCode> {
     let seed = options.seed.unwrap_or_else(any_seed);
     let holds = match &options.folder {
         Some(folder) => {

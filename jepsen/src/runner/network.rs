@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::net::Ipv4Addr;
 use std::process::Stdio;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,6 +20,9 @@ const BAD_LINKS: [(&str, &str); 2] = [
         "tbf rate 256kbit burst 8kb limit 32kb",
     ),
 ];
+
+/// The address of the bridge, where the clients are.
+const HUB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
 /// The port of each node in its namespace.
 const PORT: u16 = 4437;
@@ -46,8 +50,8 @@ impl Network {
             let ports = (0..nodes).map(|_| harness::ports::free_port()).collect();
             return Ok(Self::Loopback { ports });
         }
-        let hub = "link set lo up\nlink add hub0 type bridge\nlink set hub0 up\naddr add 10.77.0.254/24 dev hub0\n";
-        ip(None, hub).await?;
+        let hub = format!("link set lo up\nlink add hub0 type bridge\nlink set hub0 up\naddr add {HUB}/24 dev hub0\n");
+        ip(None, &hub).await?;
         let mut keepers = Vec::new();
         for node in 0..nodes {
             let keeper = new_namespace().await?;
@@ -76,6 +80,14 @@ impl Network {
         match self {
             Self::Namespaces { .. } => format!("10.77.0.{}:{PORT}", node + 1),
             Self::Loopback { ports } => format!("127.0.0.1:{}", ports[node]),
+        }
+    }
+
+    /// The address at which nodes reach the clients.
+    pub(super) fn client_address(&self) -> Ipv4Addr {
+        match self {
+            Self::Namespaces { .. } => HUB,
+            Self::Loopback { .. } => Ipv4Addr::LOCALHOST,
         }
     }
 

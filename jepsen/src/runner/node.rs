@@ -15,7 +15,7 @@ use super::network::Network;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Settings that show more within minutes than the defaults: requests end before clients give up, a node that was away soon needs a
-/// snapshot, and a full disk soon lacks room for the next segment.
+/// snapshot, and a full disk soon lacks room for the next segment. The webhook receiver is on loopback.
 const SETTINGS: &str = r#"
 [http]
 long_poll_timeout = "4s"
@@ -27,6 +27,8 @@ segment = "2MiB"
 snapshot_entries = 1000
 keep_entries = 100
 hold_bytes = "1MiB"
+[subscriptions]
+webhook_networks = ["127.0.0.1/32"]
 "#;
 
 /// See the [module](self).

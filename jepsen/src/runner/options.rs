@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -21,6 +22,10 @@ pub(super) enum Command {
     ///
     /// The exit code is 0 if all properties hold, 1 if one is violated, and 2 if the test could not run.
     Test(Options),
+
+    /// Forward webhook requests to this address. The program starts itself with it in the namespace of each node, see `receiver`.
+    #[command(hide = true)]
+    Relay { receiver: SocketAddr },
 }
 
 #[derive(Args, Clone)]

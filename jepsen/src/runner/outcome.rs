@@ -10,8 +10,9 @@ use jepsen::checker::PROPERTIES;
 use jepsen::history::History;
 use jepsen::names::{Aliases, PROPERTY_NAMES};
 use jepsen::report::{RunInfo, to_text_with};
+use jepsen::subscriptions;
 use jepsen::timeline::Timeline;
-use jepsen::verdict::{CheckResult, check};
+use jepsen::verdict::{CheckResult, Verdict, check};
 
 use super::clients::Clients;
 use super::cluster::NODES_KEEP_RUNNING;
@@ -27,9 +28,13 @@ const NAMES: Aliases = PROPERTY_NAMES.extended(&[
     ("stale-disk-rejection", OLD_DISK_IS_REFUSED),
 ]);
 
+/// Without wakes of both types, the properties of subscriptions would hold vacuously.
+const SUBSCRIPTION_ACTIVITY: &str = "subscription-activity";
+
 /// What a run left to check.
 pub(super) struct Outcome {
     pub(super) history: History,
+    pub(super) subscriptions: Option<subscriptions::History>,
     pub(super) record: Record,
     /// Properties of nodes, which no history shows.
     pub(super) node_results: Vec<CheckResult>,
@@ -51,8 +56,20 @@ impl Outcome {
         let began = Instant::now();
         let mut results = std::mem::take(&mut self.node_results);
         results.extend(check(&PROPERTIES, &self.history));
+        if let Some(history) = &self.subscriptions {
+            results.extend(subscriptions::check(history));
+            results.push(subscription_activity(history));
+        }
         let calls = self.history.events.len() + self.history.forks.len();
         println!("\nchecked {calls} operations in {:.1} s", began.elapsed().as_secs_f64());
+        if let Some(history) = &self.subscriptions {
+            println!(
+                "  {} webhook deliveries, {} claims, {} fenced requests",
+                history.deliveries(),
+                history.claims(),
+                history.fenced()
+            );
+        }
         let faults = self.record.marks.iter();
         let info = RunInfo {
             blows: faults
@@ -69,6 +86,11 @@ impl Outcome {
             let path = folder.join("history.jsonl");
             write(&path, &self.history.for_file(&path))?;
             println!("  history {}", path.display());
+            if let Some(history) = &self.subscriptions {
+                let path = folder.join("subscriptions.jsonl");
+                write(&path, &history.to_json_lines())?;
+                println!("  history {}", path.display());
+            }
             if pages.is_empty() {
                 pages.push(folder.join("report.html"));
             }
@@ -82,6 +104,18 @@ impl Outcome {
             println!("  report  {}", path.display());
         }
         Ok(holds)
+    }
+}
+
+fn subscription_activity(history: &subscriptions::History) -> CheckResult {
+    let verdict = match (history.deliveries(), history.claims()) {
+        (0, _) => Verdict::broken(SUBSCRIPTION_ACTIVITY, "no webhook was delivered", []),
+        (_, 0) => Verdict::broken(SUBSCRIPTION_ACTIVITY, "no claim succeeded", []),
+        _ => Verdict::Holds,
+    };
+    CheckResult {
+        law: SUBSCRIPTION_ACTIVITY.into(),
+        verdict,
     }
 }
 

@@ -1,0 +1,124 @@
+//! A generation has one holder and ends once. After its end, or the deletion of its subscription, no ack is accepted or moves a cursor.
+
+use std::collections::BTreeMap;
+
+use super::by_subject;
+use super::links::{Cause, links};
+use super::maxima::Maxima;
+use crate::subscriptions::history::{Event, History, Op};
+
+pub(super) fn check(history: &History) -> Result<(), String> {
+    for era in history.eras() {
+        for (id, events) in by_subject(era) {
+            check_subscription(&events).map_err(|violation| format!("{id}: {violation}"))?;
+        }
+    }
+    for link in links(history) {
+        if let Some(overrun) = link.first_overrun()
+            && let Cause::FencedAck(ack) = overrun.cause
+        {
+            return Err(format!("{link}: {overrun}, except in the fenced {ack}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_subscription(events: &[&Event]) -> Result<(), String> {
+    let fences = events
+        .iter()
+        .filter_map(|&event| Some((event.returned, lowest_valid_generation(event)?, event)));
+    let fences = Maxima::new(fences);
+    let mut holders = BTreeMap::new();
+    let mut endings = BTreeMap::new();
+    for &event in events.iter().filter(|event| event.is_done()) {
+        let Some(generation) = event.generation() else { continue };
+        if let Op::Claim { worker } = &event.op {
+            let (holder, other) = *holders.entry(generation).or_insert((worker, event));
+            if holder != worker {
+                return Err(format!("{other} of {holder} and {event} of {worker} both succeeded"));
+            }
+        }
+        if event.ended_generation().is_some()
+            && let Some(other) = endings.insert(generation, event)
+        {
+            return Err(format!("{other} and {event} both ended the wake"));
+        }
+        if matches!(event.op, Op::Ack { .. })
+            && let Some((lowest, fence)) = fences.before(event.invoked.order)
+            && generation < lowest
+        {
+            return Err(format!("{event} was accepted after {fence}"));
+        }
+    }
+    Ok(())
+}
+
+/// The lowest generation that can be in flight after the event. The workload never reuses the id of a deleted subscription.
+fn lowest_valid_generation(event: &Event) -> Option<u64> {
+    if event.op == Op::Unsubscribe && event.is_done() {
+        return Some(u64::MAX);
+    }
+    let after_end = event.ended_generation().map(|generation| generation + 1);
+    after_end.or(event.wake().map(|wake| wake.generation))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history_builder::{HistoryBuilder, fenced};
+    use super::check;
+    use crate::subscriptions::history::{Op, Outcome};
+
+    fn claimed() -> HistoryBuilder {
+        let mut run = HistoryBuilder::subscribed();
+        run.append(1).claim("a", 1, 0..16);
+        run
+    }
+
+    #[test]
+    fn a_fenced_ack_without_effect_is_valid() {
+        let mut run = claimed();
+        run.claim("b", 2, 0..16).ack(1, 0..16, fenced()).inspect(0);
+        run.ack(2, 0..16, Outcome::Accepted).inspect(16);
+        assert_eq!(check(&run.history), Ok(()));
+    }
+
+    #[test]
+    fn an_ack_that_overlaps_the_next_claim_is_valid() {
+        let mut run = claimed();
+        run.ack(1, 0..16, Outcome::Accepted).claim("b", 2, 16..32).overlap();
+        assert_eq!(check(&run.history), Ok(()));
+    }
+
+    #[test]
+    fn two_holders_are_found() {
+        assert!(check(&claimed().claim("b", 1, 0..16).history).is_err());
+    }
+
+    #[test]
+    fn two_concurrent_endings_are_found() {
+        let mut run = claimed();
+        run.ack(1, 0..16, Outcome::Accepted);
+        run.ack(1, 0..16, Outcome::Accepted).overlap();
+        assert!(check(&run.history).is_err());
+    }
+
+    #[test]
+    fn an_ack_after_the_next_wake_is_found() {
+        let mut run = claimed();
+        run.claim("b", 2, 0..16).ack(1, 0..16, Outcome::Accepted);
+        assert!(check(&run.history).is_err());
+    }
+
+    #[test]
+    fn an_ack_after_the_deletion_is_found() {
+        let mut run = claimed();
+        run.call(Op::Unsubscribe, Outcome::Accepted);
+        run.ack(1, 0..16, Outcome::Accepted);
+        assert!(check(&run.history).is_err());
+    }
+
+    #[test]
+    fn a_fenced_ack_that_moves_the_cursor_is_found() {
+        assert!(check(&claimed().ack(1, 0..16, fenced()).inspect(16).history).is_err());
+    }
+}

@@ -1,0 +1,133 @@
+//! Builds histories of one subscription and one stream for tests. Events are sequential, unless they are made to overlap.
+
+use std::ops::Range;
+
+use crate::subscriptions::history::{Ack, History, Op, Outcome, RECORD_LEN, Wake};
+
+const ID: &str = "subscription";
+const STREAM: &str = "feeds/a";
+
+#[derive(Default)]
+pub(super) struct HistoryBuilder {
+    pub(super) history: History,
+    tail: u64,
+}
+
+pub(super) fn fenced() -> Outcome {
+    Outcome::Rejected("FENCED".into())
+}
+
+impl HistoryBuilder {
+    pub(super) fn subscribed() -> Self {
+        let mut run = Self::default();
+        run.subscribe(Outcome::Created);
+        run
+    }
+
+    /// Adds an event of the subscription.
+    pub(super) fn call(&mut self, op: Op, outcome: Outcome) -> &mut Self {
+        self.add(ID, op, outcome)
+    }
+
+    pub(super) fn subscribe(&mut self, outcome: Outcome) -> &mut Self {
+        let op = Op::Subscribe {
+            pattern: Some("feeds/*".into()),
+            streams: Vec::new(),
+        };
+        self.call(op, outcome)
+    }
+
+    pub(super) fn append(&mut self, record: u64) -> &mut Self {
+        self.tail += RECORD_LEN;
+        self.add(STREAM, Op::Append { record }, Outcome::Appended(self.tail))
+    }
+
+    pub(super) fn delete_stream(&mut self) -> &mut Self {
+        self.tail = 0;
+        self.add(STREAM, Op::DeleteStream, Outcome::Accepted)
+    }
+
+    pub(super) fn read_all(&mut self, records: &[u64]) -> &mut Self {
+        let contents = [(STREAM.to_owned(), records.to_vec())];
+        self.add("", Op::ReadAll, Outcome::Contents(contents.into()))
+    }
+
+    pub(super) fn inspect(&mut self, cursor: u64) -> &mut Self {
+        self.call(Op::Inspect, Outcome::Cursors([(STREAM.to_owned(), cursor)].into()))
+    }
+
+    pub(super) fn claim(&mut self, worker: &str, generation: u64, pending: Range<u64>) -> &mut Self {
+        self.call(Op::Claim { worker: worker.into() }, wake(generation, pending))
+    }
+
+    pub(super) fn find_no_work(&mut self) -> &mut Self {
+        let op = Op::Claim { worker: "a".into() };
+        self.call(op, Outcome::Rejected("NO_PENDING_WORK".into()))
+    }
+
+    pub(super) fn deliver(&mut self, generation: u64, pending: Range<u64>) -> &mut Self {
+        self.call(Op::Delivery, wake(generation, pending))
+    }
+
+    /// An ack that ends the wake.
+    pub(super) fn ack(&mut self, generation: u64, read: Range<u64>, outcome: Outcome) -> &mut Self {
+        let op = Op::Ack {
+            generation,
+            acks: acks(read),
+            ends_wake: true,
+        };
+        self.call(op, outcome)
+    }
+
+    pub(super) fn respond_done(&mut self, generation: u64, read: Range<u64>) -> &mut Self {
+        let acks = acks(read);
+        self.call(Op::DoneResponse { generation, acks }, Outcome::Unknown)
+    }
+
+    pub(super) fn roll_back(&mut self) -> &mut Self {
+        self.history.begin_rollback();
+        self.history.end_rollback();
+        self
+    }
+
+    /// Makes the last two events concurrent.
+    pub(super) fn overlap(&mut self) -> &mut Self {
+        let [.., first, second] = &mut self.history.events[..] else {
+            panic!("there are fewer than two events");
+        };
+        std::mem::swap(&mut first.returned, &mut second.invoked.order);
+        self
+    }
+
+    /// Changes the wake of the last event.
+    pub(super) fn with_wake_id(&mut self, wake_id: &str) -> &mut Self {
+        let Some(Outcome::Wake(wake)) = self.history.events.last_mut().map(|event| &mut event.outcome) else {
+            panic!("the last event has no wake");
+        };
+        wake.wake_id = wake_id.into();
+        self
+    }
+
+    fn add(&mut self, subject: &str, op: Op, outcome: Outcome) -> &mut Self {
+        self.history.record(subject, op, outcome, 0);
+        self
+    }
+}
+
+fn wake(generation: u64, pending: Range<u64>) -> Outcome {
+    Outcome::Wake(Wake {
+        generation,
+        wake_id: format!("w_{generation}"),
+        token: String::new(),
+        streams: [(STREAM.to_owned(), pending)].into(),
+    })
+}
+
+/// The acks of a worker that has read this range of a stream whose records are numbered from 1.
+fn acks(read: Range<u64>) -> Vec<Ack> {
+    vec![Ack {
+        stream: STREAM.into(),
+        offset: read.end,
+        records: (read.start / RECORD_LEN + 1..=read.end / RECORD_LEN).collect(),
+    }]
+}

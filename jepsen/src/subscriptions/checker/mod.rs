@@ -1,0 +1,76 @@
+//! Properties of a subscription history: one per file.
+
+mod ack_coverage;
+mod fencing;
+mod generations;
+#[cfg(test)]
+mod history_builder;
+mod link_start;
+mod links;
+mod maxima;
+mod wake_delivery;
+
+use std::collections::BTreeMap;
+
+use super::history::{Event, History};
+use crate::verdict::{CheckResult, Verdict};
+
+/// A property of subscription histories.
+#[derive(Clone, Copy, Debug)]
+pub struct Property {
+    /// The name in reports.
+    pub name: &'static str,
+    /// The checker. It returns the description of a violation.
+    pub check: fn(&History) -> Result<(), String>,
+}
+
+/// All properties. A lost wake comes last, because it is often a consequence of another violation.
+pub const PROPERTIES: [Property; 5] = [
+    Property {
+        name: "generations-grow",
+        check: generations::check,
+    },
+    Property {
+        name: "stale-workers-are-fenced",
+        check: fencing::check,
+    },
+    Property {
+        name: "links-start-at-the-tail",
+        check: link_start::check,
+    },
+    Property {
+        name: "acks-cover-only-delivered-bytes",
+        check: ack_coverage::check,
+    },
+    Property {
+        name: "no-wake-is-lost",
+        check: wake_delivery::check,
+    },
+];
+
+/// Checks all [`PROPERTIES`] of the history of a finished run.
+#[must_use]
+pub fn check(history: &History) -> Vec<CheckResult> {
+    let result = |property: &Property| CheckResult {
+        law: property.name.into(),
+        verdict: match (property.check)(history) {
+            Ok(()) => Verdict::Holds,
+            Err(because) => Verdict::broken(property.name, because, []),
+        },
+    };
+    PROPERTIES.iter().map(result).collect()
+}
+
+/// Whether the final reads show that every record is acknowledged.
+pub(super) fn is_drained(history: &History) -> bool {
+    wake_delivery::check_final_state(history).is_ok()
+}
+
+/// The events of each stream and subscription. Their names are distinct.
+fn by_subject<'a>(events: impl IntoIterator<Item = &'a Event>) -> BTreeMap<&'a str, Vec<&'a Event>> {
+    let mut subjects: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
+    for event in events {
+        subjects.entry(event.subject.as_str()).or_default().push(event);
+    }
+    subjects
+}

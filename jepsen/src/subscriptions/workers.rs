@@ -1,0 +1,216 @@
+//! Pull-wake workers and the webhook receiver. They misbehave at random until the run is stopped.
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use http::{Response, StatusCode};
+use serde_json::Value;
+
+use super::Subscribers;
+use super::api::{Page, Route, parse_wake};
+use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
+use super::managers::{LEASE_MS, wake_stream};
+use super::writers::RECREATED;
+
+/// An offset beyond the tail of every stream.
+const BEYOND_TAIL: u64 = 1 << 40;
+
+/// How much of a stream a worker acknowledges.
+#[derive(Clone, Copy)]
+enum Extent {
+    /// The first half of what the wake lists.
+    Half,
+    /// What the wake lists.
+    Listed,
+    /// Also what was appended since.
+    All,
+}
+
+impl Subscribers {
+    /// Handles the body of a webhook request, and returns the response. It may take longer than the lease, and may be cancelled.
+    pub async fn receive(&self, body: &[u8]) -> Response<Bytes> {
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        let (Some(id), Some(wake)) = (body["subscription_id"].as_str(), parse_wake(&body, "callback_token")) else {
+            return response(StatusCode::BAD_REQUEST, "{}");
+        };
+        self.record(id, Op::Delivery, Outcome::Wake(wake.clone()));
+        if self.misbehaves(12) {
+            return response(StatusCode::INTERNAL_SERVER_ERROR, r#"{"done":true}"#);
+        }
+        if self.one_in(3) {
+            self.shared().callbacks.push_back((id.to_owned(), wake));
+            return response(StatusCode::OK, "{}");
+        }
+        let Some(acks) = self.process(&wake, Extent::Listed).await else {
+            return response(StatusCode::SERVICE_UNAVAILABLE, "{}");
+        };
+        if self.misbehaves(12) {
+            self.stall().await;
+        } else if self.misbehaves(2) {
+            self.pause(0..400).await;
+        }
+        let generation = wake.generation;
+        self.record(id, Op::DoneResponse { generation, acks }, Outcome::Unknown);
+        response(StatusCode::OK, r#"{"done":true}"#)
+    }
+
+    /// Works on the wakes that the receiver has accepted. It never returns.
+    pub(super) async fn call_back(&self) {
+        loop {
+            self.pause(50..400).await;
+            // The newest first: older ones have probably lost their lease.
+            let next = self.shared().callbacks.pop_back();
+            if let Some((id, wake)) = next {
+                self.work(&id, &wake, Route::Callback).await;
+            }
+        }
+    }
+
+    /// Claims and works on the wakes of a subscription. It never returns.
+    ///
+    /// After the run was stopped it claims only after a wake event, so that polling does not hide a lost event.
+    pub(super) async fn pull(&self, id: &str, number: u32) {
+        let worker = format!("worker-{number}");
+        let wakes = wake_stream(id);
+        let mut era = self.era();
+        let mut offset = 0;
+        let mut is_woken = false;
+        loop {
+            self.pause(50..500).await;
+            if era != self.era() {
+                era = self.era();
+                offset = 0;
+            }
+            match self.read_page(&wakes, offset).await {
+                Some(Page::Data { next, .. }) => {
+                    is_woken |= next > offset;
+                    offset = next;
+                }
+                Some(Page::Gone) => offset = 0,
+                None => {}
+            }
+            if !is_woken && !self.misbehaves(8) {
+                continue;
+            }
+            match self.claim(id, &worker).await {
+                Outcome::Wake(wake) => {
+                    is_woken = false;
+                    self.work(id, &wake, Route::Ack).await;
+                }
+                Outcome::Rejected(code) if code == "ALREADY_CLAIMED" || code == "NO_PENDING_WORK" => is_woken = false,
+                _ => {}
+            }
+        }
+    }
+
+    /// Processes a wake, and reports on it.
+    async fn work(&self, id: &str, wake: &Wake, route: Route) {
+        let extent = match (self.misbehaves(6), self.one_in(4)) {
+            (true, _) => Extent::Half,
+            (false, true) => Extent::All,
+            (false, false) => Extent::Listed,
+        };
+        let Some(acks) = self.process(wake, extent).await else {
+            self.give_up(id, wake, route).await;
+            return;
+        };
+        if !self.misbehaves(2) {
+            self.report(id, wake, route, &acks, true).await;
+            return;
+        }
+        match self.random(0..10) {
+            // A crash.
+            0 => {}
+            1 => {
+                self.give_up(id, wake, route).await;
+            }
+            2 => {
+                self.stall().await;
+                self.report(id, wake, route, &acks, true).await;
+            }
+            // A heartbeat, the end, and a late repetition.
+            3 | 4 => {
+                self.report(id, wake, route, &acks, false).await;
+                self.report(id, wake, route, &acks, true).await;
+                self.report(id, wake, route, &acks, false).await;
+            }
+            5 => {
+                self.report_nonsense(id, wake, route, &acks).await;
+                self.report(id, wake, route, &acks, true).await;
+            }
+            // Both may be proposed before either is applied.
+            _ => {
+                join(self.give_up(id, wake, route), self.report(id, wake, route, &acks, true)).await;
+            }
+        }
+    }
+
+    /// Ends a wake without progress.
+    async fn give_up(&self, id: &str, wake: &Wake, route: Route) -> Outcome {
+        let route = if route == Route::Ack { Route::Release } else { route };
+        self.report(id, wake, route, &[], true).await
+    }
+
+    /// Reports with a wrong token, and with an offset beyond the tail.
+    async fn report_nonsense(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack]) {
+        let with_wrong_token = Wake {
+            token: wake.token.chars().rev().collect(),
+            ..wake.clone()
+        };
+        self.report_invalid(id, &with_wrong_token, route, acks).await;
+        // The server ignores an ack for a link that was replaced.
+        if let Some(ack) = acks.iter().find(|ack| !ack.stream.starts_with(RECREATED)) {
+            let beyond_tail = Ack {
+                offset: BEYOND_TAIL,
+                ..ack.clone()
+            };
+            self.report_invalid(id, wake, route, &[beyond_tail]).await;
+        }
+    }
+
+    /// Reads the pending records of a wake, and returns their acks. `None` if a read failed.
+    async fn process(&self, wake: &Wake, extent: Extent) -> Option<Vec<Ack>> {
+        let pending: Vec<_> = wake.streams.iter().filter(|(_, range)| !range.is_empty()).collect();
+        let reads = pending
+            .iter()
+            .map(|(stream, range)| self.read_records(stream, range.start));
+        let contents = join_all(reads).await;
+        let mut acks = Vec::new();
+        for ((stream, range), records) in pending.into_iter().zip(contents) {
+            let mut records = records?;
+            let listed = ((range.end - range.start) / RECORD_LEN) as usize;
+            match extent {
+                Extent::Half => records.truncate(listed.div_ceil(2)),
+                Extent::Listed => records.truncate(listed),
+                Extent::All => {}
+            }
+            if !records.is_empty() {
+                acks.push(Ack {
+                    stream: stream.clone(),
+                    offset: range.start + records.len() as u64 * RECORD_LEN,
+                    records,
+                });
+            }
+        }
+        Some(acks)
+    }
+
+    /// Waits until about the end of the lease, or longer.
+    async fn stall(&self) {
+        self.pause(LEASE_MS * 3 / 4..LEASE_MS * 2).await;
+    }
+
+    fn misbehaves(&self, one_in: u64) -> bool {
+        !self.state.is_stopped() && self.one_in(one_in)
+    }
+
+    fn record(&self, id: &str, op: Op, outcome: Outcome) {
+        let now_ns = self.transport.now_ns();
+        self.shared().history.record(id, op, outcome, now_ns);
+    }
+}
+
+fn response(status: StatusCode, body: &'static str) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::from_static(body.as_bytes()));
+    *response.status_mut() = status;
+    response
+}
