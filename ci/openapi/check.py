@@ -11,15 +11,22 @@ The same seed makes the same requests. Prints a line for each operation, and `N 
 
 Server-sent events are checked separately, because an open stream has no end: of a closed stream the whole response, of an open one the
 existing data and an append during the read.
+
+Generated webhook URLs are never sent: they are replaced with that of a receiver on loopback, so the server connects to nothing else.
 """
 
 import collections
+import http.server
 import json
 import os
+import queue
 import random
 import re
 import sys
+import threading
 import time
+import urllib.parse
+from collections.abc import Iterator
 
 import jsonschema_rs
 import requests
@@ -41,6 +48,28 @@ described.raise_for_status()
 schema = schemathesis.openapi.from_dict(described.json())
 schema.config.update(base_url=URL)
 rng = random.Random(1)
+SUBSCRIPTION = "/v1/stream/__ds/subscriptions/{id}"
+
+
+class Receiver(http.server.BaseHTTPRequestHandler):
+    """Keeps the bodies of webhooks, and leaves their wakes open for a callback."""
+
+    wakes: queue.Queue[dict] = queue.Queue()
+
+    def do_POST(self) -> None:
+        self.wakes.put(json.loads(self.rfile.read(int(self.headers["content-length"]))))
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+receiver = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver)
+threading.Thread(target=receiver.serve_forever, daemon=True).start()
+# A server on another host cannot reach the receiver, and rejects an empty URL.
+IS_LOCAL = urllib.parse.urlsplit(URL).hostname in ("127.0.0.1", "localhost")
+WEBHOOK = {"url": f"http://127.0.0.1:{receiver.server_port}/" if IS_LOCAL else ""}
 
 
 def documented_codes():
@@ -63,7 +92,24 @@ def prepare(publish):
     if publish:
         requests.put(f"{log}/snapshot/{offset}", data=b"one", timeout=10)
     # There is no operation on the cluster: the node takes orders at its other listener.
-    return {"path": "openapi/log", "bucket": "openapi", "stream": "log", "offset": offset, "number": "1"}
+    return {"path": "openapi/log", "bucket": "openapi", "stream": "log", "offset": offset, "number": "1", "id": "openapi"}
+
+
+def subscribe(**config: object) -> None:
+    """Recreates the subscription of `prepare`, by default as pull-wake, and appends to its stream."""
+    url = URL + SUBSCRIPTION.format(id="openapi")
+    requests.delete(url, timeout=10)
+    config = config or {"type": "pull-wake", "wake_stream": "openapi/wakes"}
+    requests.put(url, json={"streams": ["openapi/log"], **config}, timeout=10)
+    prepare(False)
+
+
+def with_own_receiver(body: object) -> object:
+    """A generated request body without its webhook URL."""
+    if isinstance(body, dict):
+        return {**body, "webhook": WEBHOOK} if "webhook" in body else body
+    # Text may be sent as it is, and could spell an object.
+    return "text" if isinstance(body, str | bytes) else body
 
 
 def resolved(node):
@@ -145,6 +191,10 @@ def check_operation(operation, examples):
                 case.path_parameters = {name: there[name] for name in case.path_parameters}
                 if operation.path.startswith(("/v1/snapshot/", "/v1/retention/")):
                     case.query = {"offset": there["offset"]}
+                if operation.path.startswith(SUBSCRIPTION):
+                    subscribe()
+            if operation.path == SUBSCRIPTION:
+                case.body = with_own_receiver(case.body)
             # An event stream has no end: see `events` and `open_events`.
             query = case.query if isinstance(case.query, dict) else {}
             if query.get("live") == "sse":
@@ -153,6 +203,8 @@ def check_operation(operation, examples):
                 # Only rejections end: see `followed`.
                 case.query = {**query, "stream": "openapi/log", "prefix": "openapi/"}
             answer = case.call(base_url=URL, timeout=20, allow_redirects=False)
+            if operation.path == SUBSCRIPTION and answer.status_code == 201:
+                requests.delete(answer.request.url, timeout=10)
             statuses[answer.status_code] += 1
             wrong.extend(errors_in(operation, answer))
             if str(answer.status_code) in operation.definition.raw["responses"] and "date" in answer.headers:
@@ -289,6 +341,41 @@ def followed():
         yield from (f"{name}: {error.message}" for error in jsonschema_rs.Draft202012Validator(strict).iter_errors(value))
 
 
+def wakes() -> Iterator[str]:
+    """Checks the successful responses that generated requests do not reach: most of them need a wake token."""
+    errors: list[str] = []
+
+    def call(method: str, resource: str, status: int, body: dict, token: str = "") -> dict:
+        operation = schema[SUBSCRIPTION + resource][method]
+        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        case = operation.Case(path_parameters={"id": "openapi"}, headers=headers, body=body, media_type="application/json")
+        answer = case.call(base_url=URL, timeout=20)
+        if answer.status_code != status:
+            raise AssertionError(f"{method} {resource}: {answer.status_code} {answer.text}")
+        errors.extend([*errors_in(operation, answer), *schema_violations(case, answer)])
+        return answer.json() if answer.content else {}
+
+    def named(wake: dict) -> dict:
+        return {"wake_id": wake["wake_id"], "generation": wake["generation"]}
+
+    url = URL + SUBSCRIPTION.format(id="openapi")
+    subscribe()
+    lease = call("POST", "/claim", 200, {"worker": "openapi"})
+    call("POST", "/ack", 200, named(lease), lease["token"])
+    call("POST", "/release", 204, named(lease), lease["token"])
+    requests.delete(url, timeout=10)
+    config = {"type": "webhook", "streams": ["openapi/log"], "webhook": WEBHOOK}
+    # Only a server that admits loopback can deliver to the receiver.
+    if requests.put(url, json=config, timeout=10).status_code != 400:
+        call("PUT", "", 200, config)
+        Receiver.wakes = queue.Queue()
+        prepare(False)
+        wake = Receiver.wakes.get(timeout=10)
+        call("POST", "/callback", 200, {**named(wake), "done": True}, wake["callback_token"])
+        requests.delete(url, timeout=10)
+    yield from errors
+
+
 passed = failed = 0
 began = time.monotonic()
 
@@ -326,6 +413,8 @@ for path, item in described.json()["paths"].items():
         report(f"GET {path} by events, open", list(open_events(path, item["get"])))
 
 report("GET /v1/follow by events", list(followed()))
+
+report("wakes of subscriptions", list(wakes()))
 
 alive = requests.get(f"{URL}/healthz", timeout=10)
 report("the server is alive", [] if alive.ok else [alive.text])

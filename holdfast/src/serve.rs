@@ -5,6 +5,7 @@ use std::{future, io, path::Path, sync::Arc, time::Duration};
 use net::{
     clock::SystemClock,
     encryption::Encryption,
+    entropy::SystemEntropy,
     rng::RngSource,
     rt::{self, Either},
 };
@@ -37,6 +38,7 @@ use crate::{
     s3,
     settings::{ConfigArgs, start_log},
     traces::Exporter,
+    webhooks::SystemWebhooks,
 };
 
 /// How long the tasks that remain after the shutdown may take to close files. A lookup of a host that is gone takes longer, and isn't waited for.
@@ -245,6 +247,8 @@ fn environment(
         cold,
         clock: Arc::new(SystemClock),
         rng,
+        entropy: Arc::new(SystemEntropy),
+        webhooks: Arc::new(SystemWebhooks::new()),
         access: connections.access,
         encryption: connections.encryption,
         traces: connections.traces,

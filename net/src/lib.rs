@@ -14,6 +14,7 @@ mod compat;
 pub mod clock;
 pub mod conn;
 pub mod encryption;
+pub mod entropy;
 pub mod rng;
 pub mod rt;
 pub mod serve;

@@ -6,6 +6,8 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
+use crate::entropy::{Entropy, SystemEntropy};
+
 /// A stream of random numbers; implements `rand::Rng`.
 pub type RngStream = ChaCha8Rng;
 
@@ -56,17 +58,10 @@ impl RngSource {
 }
 
 /// Eight bytes from the operating system's generator.
-#[expect(clippy::disallowed_methods, reason = "the implementation that the lint points to")]
 pub(crate) fn os_random_u64() -> u64 {
     let mut bytes = [0_u8; 8];
-    loop {
-        // Up to 256 bytes are returned in one piece; only a signal before the pool is ready can interrupt the call.
-        match rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty()) {
-            Ok(8) => return u64::from_ne_bytes(bytes),
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("cannot read random numbers from the operating system: {error}"),
-        }
-    }
+    SystemEntropy.fill(&mut bytes);
+    u64::from_ne_bytes(bytes)
 }
 
 #[cfg(test)]

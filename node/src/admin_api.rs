@@ -8,6 +8,8 @@
 //! | `POST operations/{number}/pause`, `resume`, `cancel` | | [`Accepted`] |
 //! | `GET scrub`, `POST scrub` | | [`ClusterScrub`] |
 //! | `POST transfer-leader`, `trigger-snapshot`, `purge-log` | | [`Acknowledged`] |
+//! | `GET subscriptions` | | [`SubscriptionPage`] |
+//! | `POST rotate-webhook-key` | | [`Rotation`] |
 //! | `GET status` | | [`NodeProgress`] is a part of it |
 //!
 //! A client may be older or newer than the server. So responses have defaults for the fields that earlier versions lack, and accept unknown
@@ -21,6 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::cluster::roster::{OperationState, Order, Role, Turn};
 use crate::ids::{GroupId, MemberId, NodeId};
 pub use crate::replication::ScrubReport;
+pub use crate::webhook::Rotation;
 use crate::{cluster::roster, identity::UniqueId};
 
 /// A value of an enum that later versions may extend.
@@ -379,6 +382,69 @@ pub struct NodeProgress {
 pub struct ReplicaProgress {
     /// Stream bytes received in Raft snapshots since the node started.
     pub snapshot_bytes: u64,
+}
+
+/// A page of the cluster's subscriptions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SubscriptionPage {
+    /// The subscriptions, by ascending id.
+    pub subscriptions: Vec<SubscriptionReport>,
+    /// The value of `after` for the next page.
+    pub next_cursor: Option<String>,
+    /// Whether there is a next page.
+    pub has_more: bool,
+}
+
+/// The state of a subscription. It contains no secrets, stream names or URLs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SubscriptionReport {
+    /// Its id.
+    pub id: String,
+    /// How it delivers wakes.
+    #[serde(rename = "type")]
+    pub kind: Extensible<SubscriptionType>,
+    /// Its status.
+    pub status: Extensible<SubscriptionStatus>,
+    /// Its backlog: the number of streams with unacknowledged data.
+    pub pending_streams: u64,
+    /// The generation of its latest wake.
+    pub generation: u64,
+    /// The worker that holds the lease of a pull-wake subscription.
+    pub lease_holder: Option<String>,
+    /// When the lease expires, in Unix milliseconds.
+    pub lease_expires_at_ms: Option<u64>,
+    /// Consecutive failed deliveries.
+    pub failed_attempts: u64,
+    /// When a failed delivery is retried, in Unix milliseconds.
+    pub next_attempt_at_ms: Option<u64>,
+    /// Why the last delivery failed.
+    pub last_error: Option<String>,
+}
+
+/// How a subscription delivers wakes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SubscriptionType {
+    /// By a signed request to a URL.
+    Webhook,
+    /// By an event in a wake stream, after which a worker claims the wake.
+    PullWake,
+}
+
+/// The status of a subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SubscriptionStatus {
+    /// Its watches are being installed.
+    Installing,
+    /// It delivers wakes.
+    Active,
+    /// Its last delivery failed, and will be retried.
+    Failed,
+    /// It is deleted, and its watches and links are being removed.
+    Deleting,
 }
 
 #[cfg(test)]

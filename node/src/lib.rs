@@ -14,6 +14,7 @@
 //! | [`cluster`], [`peer`], [`identity`] | membership and bootstrap; connections between nodes; what a node says of itself |
 //! | [`access`] | who may do what: tokens, rights and limits |
 //! | [`config`], [`keys`], `eviction`, `ticks`, `timestamp`, [`traces`] | settings; layout of the index; the map behind the caches; when background tasks wake; times as text; steps of requests |
+//! | [`webhook`] | outgoing webhooks: address policy, signatures, delivery |
 //! | [`stream`] | the stream state machine: pure |
 //! | [`ids`] | identifiers of nodes, members and groups |
 //!
@@ -44,6 +45,7 @@ mod ticks;
 mod tiering;
 mod timestamp;
 pub mod traces;
+pub mod webhook;
 
 pub use admin::{ProcessFigures, credential_warnings};
 pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};

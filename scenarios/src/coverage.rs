@@ -15,11 +15,16 @@ const PROPERTY: &str = "required-coverage";
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
-const OF_EACH_RUN: [Requirement; 6] = [
+const OF_EACH_RUN: [Requirement; 7] = [
     (
         "extended-reads",
         |met| (met.rejected_resumptions.min(met.pages)).min(met.timed_records.min(met.followed_records)),
         "there was no rejected resumption, no backward page, no commit time or no followed record",
+    ),
+    (
+        "subscriptions",
+        |met| met.completed_wakes.min(met.webhooks),
+        "no worker completed a wake, or no webhook arrived",
     ),
     ("lifecycle", |met| met.procedures, "the operator completed no procedure"),
     ("snapshot-catch-up", |met| met.snapshots, NO_SNAPSHOT),
@@ -41,7 +46,8 @@ const OF_EACH_RUN: [Requirement; 6] = [
 ];
 
 /// Required of several runs together.
-const OF_SEVERAL_RUNS: [Requirement; 15] = [
+const OF_SEVERAL_RUNS: [Requirement; 16] = [
+    ("subscriptions", |met| met.leader_changes, NO_NEW_LEADER),
     ("tailing-across-raft-snapshot", |met| met.snapshots, NO_SNAPSHOT),
     (
         "disk-rollback",

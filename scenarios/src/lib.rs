@@ -12,6 +12,7 @@
 //! | `one_history` | the property that no two nodes serve different histories |
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
 //! | `extended_reads` | clients that check paging, commit times, resumption and `/v1/follow` |
+//! | `subscribers` | the subscription workload of `jepsen`, with its webhook receiver on the simulated network |
 //! | [`names`] | current and original names of scenarios and properties |
 //! | [`exemptions`] | why checks are skipped |
 //! | [`engine`] | the engines that run the simulation |
@@ -45,6 +46,7 @@ pub mod run;
 pub mod runner;
 pub mod scenario;
 pub mod shrink;
+mod subscribers;
 mod tenants;
 pub mod transport;
 

@@ -54,6 +54,9 @@ pub struct Parameters {
     /// Whether the extended readers run, too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub extended_readers: bool,
+    /// Whether the subscribers run, too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub subscribers: bool,
     /// Settings of the network and the executor, where they are not the defaults.
     #[serde(default, skip_serializing_if = "is_default", alias = "habits")]
     pub simulation: Option<SimulationSettings>,
@@ -153,6 +156,7 @@ impl Parameters {
             turns: scenario.turns.clone(),
             clients: scenario.clients.iter().cloned().map(ClientGroup).collect(),
             extended_readers: scenario.has_extended_readers,
+            subscribers: scenario.has_subscribers,
             simulation: Some(SimulationSettings::of(net, engine)).filter(|settings| !is_default(settings)),
             settings,
         }
@@ -174,6 +178,7 @@ impl Parameters {
         Ok(Scenario {
             has_tenants: crate::tenants::are_configured(&config),
             has_extended_readers: self.extended_readers,
+            has_subscribers: self.subscribers,
             shape: Shape {
                 config,
                 cold: scenario.shape.cold,
@@ -280,8 +285,9 @@ impl fmt::Display for Parameters {
             f.write_str(", starts as a single node")?;
         }
         let readers = self.extended_readers.then(|| "extended readers".to_owned());
+        let subscribers = self.subscribers.then(|| "subscribers".to_owned());
         let clients = self.clients.iter().map(ToString::to_string);
-        f.write_str(&titled("clients", clients.chain(readers)))?;
+        f.write_str(&titled("clients", clients.chain(readers).chain(subscribers)))?;
         let turns = self.turns.chunk_by(|one, next| one.0 == next.0);
         let turns = turns.map(|turns| format!("client {}: {}", turns[0].0, describe_turns(turns)));
         f.write_str(&titled("turns", turns))?;

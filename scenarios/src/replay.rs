@@ -46,6 +46,7 @@ impl Replay {
             turns: Vec::new(),
             clients: Vec::new(),
             extended_readers: false,
+            subscribers: false,
             simulation: None,
             settings: [].into(),
             ..Parameters::of(&like)
@@ -153,6 +154,13 @@ impl Replay {
         self
     }
 
+    /// The subscribers run, too.
+    #[must_use]
+    pub fn with_subscribers(mut self) -> Self {
+        self.parameters.subscribers = true;
+        self
+    }
+
     /// Each client stops after so many calls.
     #[must_use]
     pub fn calls(mut self, calls: u32) -> Self {
@@ -235,6 +243,9 @@ pub fn source(failure: &Failure) -> Option<String> {
     }
     if parameters.extended_readers {
         call(format_args!("with_extended_readers()"));
+    }
+    if parameters.subscribers {
+        call(format_args!("with_subscribers()"));
     }
     for (key, value) in &parameters.settings {
         match value {

@@ -235,6 +235,12 @@ pub struct Coverage {
     /// Records that `/v1/follow` delivered.
     #[serde(default)]
     pub followed_records: u64,
+    /// Wakes of subscriptions that workers completed.
+    #[serde(default)]
+    pub completed_wakes: u64,
+    /// Webhooks that arrived.
+    #[serde(default)]
+    pub webhooks: u64,
 }
 
 impl std::fmt::Display for Coverage {
@@ -255,6 +261,8 @@ impl std::fmt::Display for Coverage {
             (self.pages, "backward pages"),
             (self.timed_records, "commit times"),
             (self.followed_records, "records followed"),
+            (self.completed_wakes, "wakes completed"),
+            (self.webhooks, "webhooks received"),
         ];
         let counts = counts.iter().filter(|(count, _)| *count > 0);
         let words: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();

@@ -66,6 +66,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         has_ledger: scenario.has_ledger,
         has_tenants: scenario.has_tenants,
         has_extended_readers: scenario.has_extended_readers,
+        has_subscribers: scenario.has_subscribers,
         record: record.clone(),
     };
     let execution = execution.run(
@@ -256,6 +257,8 @@ fn coverage_of(
         pages: record.extended_reads.pages,
         timed_records: record.extended_reads.timed_records,
         followed_records: record.extended_reads.followed_records,
+        completed_wakes: record.subscribers.completed_wakes,
+        webhooks: record.subscribers.webhooks,
         stayed_down: record.stayed_down,
         procedures: cluster.completed_procedures().values().sum(),
         ..guarantees
@@ -281,6 +284,7 @@ fn check(
         properties = vec![minimum_activity::PROPERTY];
     }
     results.extend(record.one_history.check());
+    results.extend(record.subscribers.results(record.converged_after.is_some()));
 
     results.push(CheckResult {
         law: availability_without_faults::NAME.into(),

@@ -47,6 +47,8 @@ pub struct Scenario {
     pub has_tenants: bool,
     /// Whether the extended readers run beside the clients, and check paging, commit times, resumption and `/v1/follow`.
     pub has_extended_readers: bool,
+    /// Whether the subscribers run beside the clients: writers, workers and a webhook receiver.
+    pub has_subscribers: bool,
     /// Settings of the simulated network.
     pub net: NetOptions,
     /// Settings of the executor.
@@ -96,6 +98,7 @@ impl Scenario {
             has_ledger: false,
             has_tenants: false,
             has_extended_readers: false,
+            has_subscribers: false,
             net: NetOptions::default(),
             engine: engine::Options::default(),
         }

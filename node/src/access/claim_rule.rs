@@ -51,8 +51,14 @@ impl ClaimRule {
         let templates = |texts: Vec<&str>| texts.into_iter().map(template).collect::<Result<Vec<_>, _>>();
         let on = scope_texts(&table.on)?.map(templates).transpose()?;
         let rights: Vec<Right> = table.rights.iter().map(|name| name.parse()).collect::<Result<_, _>>()?;
-        if let Some(right) = rights.iter().find(|right| on.is_some() && !right.is_on_streams()) {
+        if let Some(right) = rights.iter().find(|right| on.is_some() && !right.is_scoped()) {
             return Err(EntryError::ScopedClusterRight(*right));
+        }
+        if let Some(templates) = &on {
+            let has_scope = |right: Right| templates.iter().any(|template| right.applies_in(template.bucket()));
+            if let Some(right) = rights.iter().find(|right| !has_scope(**right)) {
+                return Err(EntryError::NoScopeFor(*right));
+            }
         }
         Ok(Self { conditions, on, rights })
     }
@@ -69,9 +75,10 @@ impl ClaimRule {
         };
         for template in templates {
             match template.expand(claims) {
-                Ok(scope) => grant
-                    .rights
-                    .extend(self.rights.iter().map(|right| (*right, Some(scope.clone())))),
+                Ok(scope) => {
+                    let rights = self.rights.iter().filter(|right| right.applies_in(&scope.bucket));
+                    grant.rights.extend(rights.map(|right| (*right, Some(scope.clone()))));
+                }
                 Err(unusable) => grant.hint = grant.hint.take().or_else(|| Some(unusable.to_string())),
             }
         }

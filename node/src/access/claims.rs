@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::{
     grant::{Grant, Right},
-    scope::{Misspelling, Scope},
+    scope::{Misspelling, SUBSCRIPTIONS, Scope},
 };
 
 /// The claims that OAuth defines as space-separated lists.
@@ -66,9 +66,10 @@ pub fn permission(word: &str) -> Option<(Right, Option<Scope>)> {
     match word.split_once(':') {
         None => Some((Right::named(word)?, None)),
         Some((right, on)) => {
+            let scope = Scope::parse(on).ok()?;
             // `operate:chat` must not grant the whole cluster.
-            let right = Right::named(right).filter(|right| right.is_on_streams())?;
-            Some((right, Some(Scope::parse(on).ok()?)))
+            let right = Right::named(right).filter(|right| right.applies_in(&scope.bucket))?;
+            Some((right, Some(scope)))
         }
     }
 }
@@ -85,7 +86,13 @@ pub fn hint(word: &str, prefix: &str) -> Option<String> {
             "the scope {word:?} is ignored: write one permission per scope, separated by spaces"
         ));
     }
-    Right::named(rights).filter(|right| right.is_on_streams())?;
+    let right = Right::named(rights).filter(|right| right.is_scoped())?;
+    if right == Right::Subscribe && permission(unprefixed).is_none() {
+        return Some(format!(
+            "the scope {word:?} is ignored: limit it to a prefix of subscription ids, as in \
+             {prefix}{rights}:{SUBSCRIPTIONS}/chat-"
+        ));
+    }
     let all = format!("write {prefix}{rights}");
     let remedy = Misspelling::of(on)?.remedy(&all, |on| format!("{prefix}{rights}:{on}"), " ");
     Some(format!("the scope {word:?} is matched literally; {remedy}"))

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 
 use super::{
     limits::Account,
-    scope::{Scope, Target},
+    scope::{SUBSCRIPTIONS, Scope, Target},
 };
 use crate::timestamp;
 
@@ -23,17 +23,20 @@ pub enum Right {
     Operate,
     /// Read metrics and the state of nodes.
     Metrics,
+    /// Create, read, change and delete subscriptions, and claim their wakes.
+    Subscribe,
 }
 
 impl Right {
     /// All rights, with their names in files and tokens.
-    pub const ALL: [(Self, &'static str); 6] = [
+    pub const ALL: [(Self, &'static str); 7] = [
         (Self::Read, "read"),
         (Self::Append, "append"),
         (Self::Create, "create"),
         (Self::Delete, "delete"),
         (Self::Operate, "operate"),
         (Self::Metrics, "metrics"),
+        (Self::Subscribe, "subscribe"),
     ];
 
     /// The right of a name.
@@ -49,9 +52,14 @@ impl Right {
         Self::ALL[self as usize].1
     }
 
-    /// Whether it concerns streams, and can be limited to some.
-    pub(super) fn is_on_streams(self) -> bool {
+    /// Whether it can be limited to some streams or subscriptions.
+    pub(super) fn is_scoped(self) -> bool {
         !matches!(self, Self::Operate | Self::Metrics)
+    }
+
+    /// Whether a scope in this bucket can limit it. `subscribe` takes the scopes of subscriptions, and no other right does.
+    pub(super) fn applies_in(self, bucket: &str) -> bool {
+        self.is_scoped() && (self == Self::Subscribe) == (bucket == SUBSCRIPTIONS)
     }
 
     fn includes(self, other: Self) -> bool {
@@ -122,7 +130,7 @@ impl Grant {
             return Ok(());
         }
         let permission = match target {
-            Target::Any => right.name().to_owned(),
+            Target::Any | Target::All => right.name().to_owned(),
             _ => format!("{}:{target}", right.name()),
         };
         let hint = self.hint.clone();
@@ -208,6 +216,8 @@ mod tests {
             (Right::Append, stream("chat", "other"), true),
             (Right::Delete, stream("chat", "room-1"), false),
             (Right::Operate, Target::Any, false),
+            (Right::Read, Target::Any, true),
+            (Right::Read, Target::All, false),
         ];
         for (right, target, expected) in table {
             assert_eq!(room.allows(right, target), expected, "{right:?} {target:?}");
@@ -238,6 +248,8 @@ mod tests {
             (Right::Read, Target::Streams { bucket, prefix: "a/" }, "read:chat/a/"),
             (Right::Delete, Target::Streams { bucket, prefix: "" }, "delete:chat"),
             (Right::Operate, Target::Any, "operate"),
+            (Right::Read, Target::All, "read"),
+            (Right::Subscribe, Target::subscription("a"), "subscribe:=__ds/a"),
         ];
         for (right, target, expected) in table {
             let missing = Grant::default().check(right, target).expect_err(expected);

@@ -190,11 +190,13 @@ impl Rules {
                 _ => format!("[anonymous]: {hint}"),
             });
         }
-        if limits.has_quota() && scopes.is_none() {
+        let rights = rights_on(rights, scopes.as_deref())?;
+        let mut streams = scopes.unwrap_or_default();
+        streams.retain(|scope| !scope.is_on_subscriptions());
+        if limits.has_quota() && streams.is_empty() {
             return Err(EntryError::UnscopedQuota);
         }
-        let rights = rights_on(rights, scopes.as_deref())?;
-        self.add_limits(account.clone(), limits, scopes.unwrap_or_default())?;
+        self.add_limits(account.clone(), limits, streams)?;
         Ok(Grant {
             account,
             rights,
@@ -265,14 +267,20 @@ fn parse_scopes(texts: &[&str]) -> Result<Vec<Scope>, ScopeError> {
     scopes.map(Scope::disjoint)
 }
 
-/// Each right on each scope.
+/// Each right on each scope that applies to it.
 fn rights_on(rights: &[String], scopes: Option<&[Scope]>) -> Result<Vec<(Right, Option<Scope>)>, EntryError> {
     let mut all = Vec::new();
     for name in rights {
         let right: Right = name.parse()?;
-        match scopes.filter(|_| right.is_on_streams()) {
-            None => all.push((right, None)),
-            Some(scopes) => all.extend(scopes.iter().map(|scope| (right, Some(scope.clone())))),
+        let Some(scopes) = scopes.filter(|_| right.is_scoped()) else {
+            all.push((right, None));
+            continue;
+        };
+        let before = all.len();
+        let applicable = scopes.iter().filter(|scope| right.applies_in(&scope.bucket));
+        all.extend(applicable.map(|scope| (right, Some(scope.clone()))));
+        if all.len() == before {
+            return Err(EntryError::NoScopeFor(right));
         }
     }
     Ok(all)
@@ -322,6 +330,18 @@ mod tests {
             Some(1 << 30)
         );
         assert!(rules.anonymous.is_some());
+    }
+
+    #[test]
+    fn subscribe_takes_the_scopes_of_subscriptions_and_other_rights_those_of_streams() {
+        let text = format!("{TOKEN}on = [\"chat\", \"__ds/chat-\"]\nrights = [\"read\", \"subscribe\"]");
+        let rules = Rules::parse(&text).expect("valid rules");
+        let permissions: Vec<String> = rules.tokens()[0].1.permissions().collect();
+        assert_eq!(permissions, ["read:chat", "subscribe:__ds/chat-"]);
+        for (on, right) in [("chat", "subscribe"), ("__ds/chat-", "read")] {
+            let error = Rules::parse(&format!("{TOKEN}on = [{on:?}]\nrights = [{right:?}]")).expect_err(on);
+            assert!(error.to_string().contains(&format!("no scope for {right}")), "{error}");
+        }
     }
 
     #[test]

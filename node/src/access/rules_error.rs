@@ -72,6 +72,13 @@ pub enum EntryError {
     /// A cluster-wide permission is limited to some streams.
     #[error("{} applies to the whole cluster: grant it in a separate rule with on = \"all\"", .0.name())]
     ScopedClusterRight(Right),
+    /// No element of `on` can limit this permission.
+    #[error(
+        "`on` has no scope for {}: subscribe takes a prefix of subscription ids (\"__ds/chat-\"), and other \
+         permissions take buckets or streams",
+        .0.name()
+    )]
+    NoScopeFor(Right),
     /// `when` is missing or has the wrong type.
     #[error(
         "write when = \"authenticated\" to match every valid token, or list claims, such as when = {{ role = \"admin\" }}"

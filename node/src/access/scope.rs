@@ -1,4 +1,4 @@
-//! Scopes: the streams that a permission or a quota applies to.
+//! Scopes: the streams or subscriptions that a permission or a quota applies to.
 
 use std::fmt;
 
@@ -7,7 +7,11 @@ use crate::stream::{BadName, StreamName};
 /// Marks an exact name. It comes first, where no part of a stream name that an application appends can supply or remove it.
 pub(super) const EXACT: char = '=';
 
-/// A bucket (`chat`), the streams in it whose names start with a prefix (`chat/room-1/`), or one stream (`=inbox/ann`).
+/// Takes the place of the bucket in the scope of subscriptions. No client can name a stream in it.
+pub(super) const SUBSCRIPTIONS: &str = "__ds";
+
+/// A bucket (`chat`), the streams in it whose names start with a prefix (`chat/room-1/`), or one stream (`=inbox/ann`). Likewise the
+/// subscriptions whose ids start with a prefix (`__ds/chat-`), or one subscription (`=__ds/mailer`).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scope {
     pub(crate) bucket: String,
@@ -43,6 +47,9 @@ impl Scope {
     /// # Errors
     /// If the bucket or the exact name is invalid.
     pub fn parse(text: &str) -> Result<Self, ScopeError> {
+        if let Some(scope) = Self::of_subscriptions(text) {
+            return Ok(scope);
+        }
         if let Some(path) = text.strip_prefix(EXACT) {
             let stream = StreamName::flat(path).map_err(|error| ScopeError::Stream {
                 text: text.to_owned(),
@@ -66,10 +73,28 @@ impl Scope {
         })
     }
 
+    fn of_subscriptions(text: &str) -> Option<Self> {
+        let path = text.strip_prefix(EXACT).unwrap_or(text);
+        let exact = path.len() < text.len();
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        let is_valid = !(prefix.chars().any(char::is_control) || exact && prefix.is_empty());
+        (bucket == SUBSCRIPTIONS && is_valid).then(|| Self {
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            exact,
+        })
+    }
+
+    /// Whether it names subscriptions instead of streams.
+    #[must_use]
+    pub fn is_on_subscriptions(&self) -> bool {
+        self.bucket == SUBSCRIPTIONS
+    }
+
     /// Whether it is a prefix that ends inside a path segment, so that `inbox/ann` also covers `inbox/anna`.
     #[must_use]
     pub fn ends_inside_segment(&self) -> bool {
-        !self.exact && !self.prefix.is_empty() && !self.prefix.ends_with('/')
+        !self.exact && !self.is_on_subscriptions() && !self.prefix.is_empty() && !self.prefix.ends_with('/')
     }
 
     /// Removes the scopes that another one contains, so that no stream is in two of them.
@@ -82,7 +107,7 @@ impl Scope {
 
     pub(super) fn covers(&self, target: Target<'_>) -> bool {
         match target {
-            Target::Any => false,
+            Target::Any | Target::All => false,
             Target::Stream { bucket, name } if self.exact => bucket == self.bucket && name == self.prefix,
             Target::Streams { .. } if self.exact => false,
             Target::Stream { bucket, name: prefix } | Target::Streams { bucket, prefix } => {
@@ -128,6 +153,8 @@ pub enum Target<'a> {
         /// The prefix; empty for the whole bucket.
         prefix: &'a str,
     },
+    /// Every stream. No scope covers this.
+    All,
 }
 
 impl<'a> Target<'a> {
@@ -139,13 +166,22 @@ impl<'a> Target<'a> {
             name: stream.name(),
         }
     }
+
+    /// One subscription.
+    #[must_use]
+    pub fn subscription(id: &'a str) -> Self {
+        Self::Stream {
+            bucket: SUBSCRIPTIONS,
+            name: id,
+        }
+    }
 }
 
-/// The narrowest scope that covers the target; empty for [`Target::Any`].
+/// The narrowest scope that covers the target; empty for [`Target::Any`] and [`Target::All`].
 impl fmt::Display for Target<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Any => Ok(()),
+            Self::Any | Self::All => Ok(()),
             Self::Stream { bucket, name } => write!(f, "{EXACT}{bucket}/{name}"),
             Self::Streams { bucket, prefix: "" } => f.write_str(bucket),
             Self::Streams { bucket, prefix } => write!(f, "{bucket}/{prefix}"),
@@ -245,10 +281,10 @@ mod tests {
         for text in ["chat", "chat/", "chat/a/b", "_default/hello", "=chat/a/b", "chat/=a"] {
             assert!(Scope::parse(text).is_ok(), "{text}");
         }
-        for text in ["", "/chat", "..", "a\nb", "chat/a\0", "__ds"] {
+        for text in ["", "/chat", "..", "a\nb", "chat/a\0", "__ds/a\n"] {
             assert!(Scope::parse(text).is_err(), "{text}");
         }
-        for text in ["=", "=chat/", "=chat/..", "=/a", "=__ds/cluster"] {
+        for text in ["=", "=chat/", "=chat/..", "=/a", "=__ds", "=__ds/"] {
             assert!(Scope::parse(text).is_err(), "{text}");
         }
         assert_eq!(scope("=hello"), scope("=_default/hello"));
@@ -266,6 +302,22 @@ mod tests {
         for prefix in ["", "ann", "ann/"] {
             let bucket = "inbox";
             assert!(!ann.covers(Target::Streams { bucket, prefix }), "{prefix}");
+        }
+    }
+
+    #[test]
+    fn a_scope_of_subscriptions_is_a_prefix_or_an_exact_id() {
+        let table = [
+            ("__ds", "mailer", true),
+            ("__ds/", "mailer", true),
+            ("__ds/mail", "mailer", true),
+            ("__ds/mail", "email", false),
+            ("=__ds/mailer", "mailer", true),
+            ("=__ds/mail", "mailer", false),
+            ("mailer", "mailer", false),
+        ];
+        for (text, id, expected) in table {
+            assert_eq!(scope(text).covers(Target::subscription(id)), expected, "{text} {id}");
         }
     }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     claims::Claims,
     rules_error::TemplateError,
-    scope::{EXACT, Misspelling, Scope},
+    scope::{EXACT, Misspelling, SUBSCRIPTIONS, Scope},
 };
 use crate::stream::StreamName;
 
@@ -59,7 +59,11 @@ impl Template {
         let exact = path.len() < text.len();
         let mut segments = split(path)?;
 
-        let sample: Vec<String> = segments.iter().map(|segment| segment.with("x")).collect();
+        let mut sample: Vec<String> = segments.iter().map(|segment| segment.with("x")).collect();
+        // Subscription ids are checked like the names in a bucket.
+        if segments[0] == Segment::literal(SUBSCRIPTIONS) && !(exact && segments.len() == 1) {
+            "x".clone_into(&mut sample[0]);
+        }
         let sample = sample.join("/");
         if let Some(misspelling) = Misspelling::of_template(text) {
             return Err(TemplateError::Misspelled(misspelling));
@@ -81,6 +85,14 @@ impl Template {
         }
         let text = text.to_owned();
         Ok(Self { text, exact, segments })
+    }
+
+    /// The bucket of its scopes; empty if that depends on a claim.
+    pub(super) fn bucket(&self) -> &str {
+        match &self.segments[0] {
+            Segment { claim: Some(_), .. } => "",
+            literal => &literal.before,
+        }
     }
 
     /// The scope for a token.

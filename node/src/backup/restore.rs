@@ -10,12 +10,14 @@
 //! | `found` | the clusters in a bucket, and up to when their groups are backed up |
 //! | `reader` | reads a backup |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
+//! | `subscriptions` | makes subscriptions consistent with their restored streams |
 //! | `verify` | checks that a backup is complete and undamaged |
 
 mod error;
 mod found;
 mod reader;
 mod replay;
+mod subscriptions;
 mod verify;
 
 use std::sync::Arc;

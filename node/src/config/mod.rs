@@ -36,11 +36,13 @@ pub use choices::{
     S3Encryption, WriteRouting,
 };
 pub use problem::{ConfigProblem, Location};
-pub use settings::{Access, Cache, Cluster, Cold, Http, Index, Journal, Log, Raft, S3, Server, Tls, Traces};
+pub use settings::{
+    Access, Cache, Cluster, Cold, Http, Index, Journal, Log, Raft, S3, Server, Subscriptions, Tls, Traces,
+};
 pub(crate) use unit::parse_size;
 pub use ursula::VARIABLE_PREFIXES as URSULA_PREFIXES;
 
-use crate::stream::LOG_FORMAT;
+use crate::{stream::LOG_FORMAT, webhook::AddressPolicy};
 
 /// Raft groups of a new cluster, unless `cluster.groups` says otherwise.
 pub const GROUPS_DEFAULT: u32 = 4;
@@ -63,6 +65,8 @@ pub struct Config {
     pub access: Access,
     /// Limits and behaviour of the HTTP interface.
     pub http: Http,
+    /// Webhook and pull-wake subscriptions.
+    pub subscriptions: Subscriptions,
     /// Elections, replication and log compaction.
     pub raft: Raft,
     /// The log on disk.
@@ -90,6 +94,7 @@ impl Default for Config {
             tls: Tls::default(),
             access: Access::default(),
             http: Http::default(),
+            subscriptions: Subscriptions::default(),
             raft: Raft::default(),
             journal: Journal::default(),
             index: Index::default(),
@@ -264,6 +269,21 @@ impl Access {
     #[must_use]
     pub fn has_rules(&self) -> bool {
         self.rules.is_some() || self.jwt_keys.is_some() || self.jwt_secret.is_some()
+    }
+}
+
+impl Subscriptions {
+    /// The addresses to which webhooks may be sent. An invalid network, which validation reports, admits nothing.
+    #[must_use]
+    pub fn address_policy(&self) -> AddressPolicy {
+        let networks = self.webhook_networks.iter();
+        AddressPolicy::new(networks.filter_map(|network| network.parse().ok()).collect())
+    }
+
+    /// `public_url` without a trailing slash.
+    #[must_use]
+    pub fn base_url(&self) -> Option<&str> {
+        self.public_url.as_deref().map(|url| url.trim_end_matches('/'))
     }
 }
 

@@ -247,6 +247,17 @@ settings! {
         cors_origin: Vec<String> = vec!["*".to_owned()], List;
     }
 
+    /// Webhook and pull-wake subscriptions. The same on every node, because any node may deliver a webhook.
+    subscriptions: Subscriptions {
+        /// Loopback or private networks to which webhooks may be sent, in CIDR notation, such as "10.1.0.0/16". By default only
+        /// public addresses are allowed. A URL with `http://` requires a loopback network, such as "127.0.0.0/8". Link-local and
+        /// cloud metadata addresses are never allowed.
+        webhook_networks: Vec<String> = Vec::new(), List;
+        /// URL at which webhook receivers reach the cluster, such as "https://streams.example.org". It is the base of
+        /// `callback_url` and `jwks_url`. Default: the `Host` and `X-Forwarded-Proto` of the request that created the subscription.
+        public_url: Option<String> = None, Optional(Text);
+    }
+
     /// Elections, replication and log compaction. The same on every node, except `raft.log_format` during an upgrade.
     raft: Raft {
         /// Heartbeat interval of an idle leader. A shorter interval allows faster failover, but its overhead grows with the

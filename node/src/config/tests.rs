@@ -717,6 +717,31 @@ fn a_second_listener_needs_another_address() {
 }
 
 #[test]
+fn webhook_networks_and_the_public_url_are_validated() {
+    let file = "version = 1\nsubscriptions.public_url = \"https://example.org/streams/\"";
+    let variable = ("HOLDFAST_SUBSCRIPTIONS_WEBHOOK_NETWORKS", "10.1.0.0/16, ::1/128");
+    let subscriptions = check_env(file, &[variable])
+        .expect("a valid configuration")
+        .subscriptions;
+    assert_eq!(subscriptions.base_url(), Some("https://example.org/streams"));
+    assert!(subscriptions.address_policy().check_url("https://10.1.0.1/").is_ok());
+    assert!(subscriptions.address_policy().check_url("https://10.2.0.1/").is_err());
+    assert_eq!(
+        errors_of("subscriptions.webhook_networks = [\"10.1.0.0/8\"]"),
+        [
+            "line 2: subscriptions.webhook_networks: invalid network \"10.1.0.0/8\": the address has bits set beyond the prefix length"
+        ]
+    );
+    for url in ["example.org", "https://example.org/?a", "https://user@example.org"] {
+        assert_eq!(
+            errors_of(&format!("subscriptions.public_url = {url:?}")).len(),
+            1,
+            "{url}"
+        );
+    }
+}
+
+#[test]
 fn a_printed_configuration_reads_back_as_the_same() {
     for text in ["", CLUSTER] {
         let mut config = check(text).expect("a valid configuration");

@@ -3,11 +3,14 @@
 use std::net::SocketAddr;
 
 use super::{
-    Cluster, ColdBackend, Config, S3, S3Encryption, VERSION,
+    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION,
     settings::SETTINGS,
     unit::{KIB, show_size, show_time},
 };
-use crate::ids::NodeId;
+use crate::{
+    ids::NodeId,
+    webhook::{Network, WebhookUrl},
+};
 
 /// The most that a journal record holds besides a body.
 const RECORD_OVERHEAD: u64 = 64 * KIB;
@@ -45,6 +48,7 @@ pub(super) fn violations(config: &Config) -> Vec<(&'static str, String)> {
     sizes(config, &mut found);
     cold_storage(config, &mut found);
     cors_origins(&config.http.cors_origin, &mut found);
+    subscriptions(&config.subscriptions, &mut found);
     found.0
 }
 
@@ -257,6 +261,20 @@ fn cors_origins(origins: &[String], found: &mut Violations) {
             );
             found.add(key, message);
         }
+    }
+}
+
+fn subscriptions(subscriptions: &Subscriptions, found: &mut Violations) {
+    for network in &subscriptions.webhook_networks {
+        if let Err(error) = network.parse::<Network>() {
+            let message = format!("invalid network {network:?}: {error}");
+            found.add("subscriptions.webhook_networks", message);
+        }
+    }
+    let is_invalid = |url: &str| url.parse::<WebhookUrl>().is_err() || url.contains(['?', '#']);
+    if subscriptions.public_url.as_deref().is_some_and(is_invalid) {
+        let message = "invalid URL: expected SCHEME://HOST[:PORT][/PATH], such as \"https://streams.example.org\"";
+        found.add("subscriptions.public_url", message);
     }
 }
 

@@ -29,7 +29,8 @@ impl RequestClass {
             )) => Self::Probe,
             Ok(
                 Route::Admin(AdminEndpoint::Status | AdminEndpoint::TierSizes | AdminEndpoint::Metrics)
-                | Route::Cluster(_),
+                | Route::Cluster(_)
+                | Route::Subscriptions,
             ) => Self::Admin,
             _ => Self::Data,
         }

@@ -92,10 +92,16 @@ error_codes! {
     BadFork = 400 "bad_fork",
     /// the sub-offset is beyond the end of its append: count from a later offset
     ForkSubOffsetBeyondAppend = 400 "fork_sub_offset_beyond_append",
+    /// the id or the body of a subscription request is invalid, or the route belongs to the other type of subscription
+    InvalidRequest = 400 "INVALID_REQUEST",
+    /// the webhook URL is not `https`, or its address is neither public nor in `subscriptions.webhook_networks`
+    WebhookUrlRejected = 400 "WEBHOOK_URL_REJECTED",
     /// the token is missing, unknown, invalid, expired or revoked; or a required client certificate is missing
     Unauthorized = 401 "unauthorized",
     /// replaces `forbidden` and `origin_not_allowed` for a producer append, where clients take any 403 for a stale epoch
     InsufficientScope = 401 "insufficient_scope",
+    /// `Authorization` does not hold a wake token of this subscription
+    TokenInvalid = 401 "TOKEN_INVALID",
     /// the token lacks the permission in the field `permission`; the stream was not looked up
     Forbidden = 403 "forbidden",
     /// a newer epoch of this producer has written; it is in `Producer-Epoch`
@@ -114,6 +120,8 @@ error_codes! {
     ForkSourceNotFound = 404 "fork_source_not_found",
     /// the cluster has no operation with this number
     OperationNotFound = 404 "operation_not_found",
+    /// the subscription does not exist, or no route below `/v1/stream/__ds/` matches the path
+    SubscriptionNotFound = 404 "SUBSCRIPTION_NOT_FOUND",
     /// no route matches the path
     RouteNotFound = 404 "route_not_found",
     /// the route supports only the methods in `Allow`
@@ -158,6 +166,18 @@ error_codes! {
     ForkSourceGone = 409 "fork_source_gone",
     /// the source has 1,048,576 forks, or is at the end of a chain of 1,000 forks: fork another stream, or copy this one
     TooManyForks = 409 "too_many_forks",
+    /// the subscription exists with a different configuration: delete it first, or use another id
+    SubscriptionExists = 409 "SUBSCRIPTION_ALREADY_EXISTS",
+    /// a limit on subscriptions, patterns or explicit streams is reached; the message names it
+    SubscriptionLimit = 409 "SUBSCRIPTION_LIMIT",
+    /// the worker in the field `current_holder` holds the lease of this `generation`
+    AlreadyClaimed = 409 "ALREADY_CLAIMED",
+    /// no stream of the subscription has unacknowledged data: wait for the next wake event
+    NoPendingWork = 409 "NO_PENDING_WORK",
+    /// the wake has ended, or its lease has expired; no cursor was moved: stop working on it
+    Fenced = 409 "FENCED",
+    /// an acknowledged offset is malformed, before the cursor or beyond the tail, or its stream is not subscribed; no cursor was moved
+    InvalidOffset = 409 "INVALID_OFFSET",
     /// the data at this offset was trimmed: read from `Stream-Earliest-Offset`
     OffsetTrimmed = 410 "offset_trimmed",
     /// the stream is deleted, and retained only for its forks

@@ -9,6 +9,8 @@ mod forks;
 mod listing;
 mod read;
 mod snapshots;
+pub(super) mod subscription_body;
+mod subscriptions;
 mod write;
 
 use http::{Method, Uri, header, request::Parts};
@@ -18,18 +20,19 @@ pub(super) use follow::{FollowRequest, too_many_streams};
 pub(super) use forks::source_incarnation;
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
+pub(super) use subscriptions::{SubscriptionRequest, WakeRequest};
 pub(super) use write::{RetentionRequest, asks_for_json, implied_create, json_mode, no_messages, sequence, typed};
 
 use super::{
     console::ConsoleFile,
     errors::{ApiError, not_allowed},
     headers::condition,
-    routes::{AdminEndpoint, ClusterPath, Route, route, stream_at, stream_in},
+    routes::{AdminEndpoint, ClusterPath, ReservedPath, Route, route, stream_at, stream_in},
 };
 use crate::{
     config::Config,
     service::{follow::Selection, listing::Listing},
-    stream::{Append, Create, Delete, ForkRequest, StreamName},
+    stream::{Append, Create, Delete, ForkRequest, StreamName, subscription::SubscriptionId},
 };
 use listing::listing;
 
@@ -72,6 +75,12 @@ pub(super) enum ApiRequest {
     Snapshots(StreamName, SnapshotRequest, Expected),
     /// GET of many streams as one event stream.
     Follow(Box<FollowRequest>),
+    /// Anything about one subscription.
+    Subscription(SubscriptionId, SubscriptionRequest),
+    /// GET or HEAD of the list of subscriptions.
+    ListSubscriptions(Listing),
+    /// GET or HEAD of the keys that verify webhook signatures.
+    WebhookKeys,
 }
 
 impl ApiRequest {
@@ -94,7 +103,10 @@ impl ApiRequest {
             | Self::ListBuckets(_)
             | Self::Bucket(..)
             | Self::List(..)
-            | Self::Follow(_) => None,
+            | Self::Follow(_)
+            | Self::Subscription(..)
+            | Self::ListSubscriptions(_)
+            | Self::WebhookKeys => None,
             Self::Create(stream, _)
             | Self::Fork(stream, _)
             | Self::Append(stream, _)
@@ -176,6 +188,14 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
             let (request, expected) = snapshots::request_with_query(head, resource)?;
             return Ok(ApiRequest::Snapshots(stream_at(&path)?, request, expected));
         }
+        Route::Reserved(ReservedPath::Subscription(id, resource)) => {
+            let (id, request) = subscriptions::request(head, id, resource)?;
+            return Ok(ApiRequest::Subscription(id, request));
+        }
+        Route::Reserved(ReservedPath::Keys) if method == Method::GET || method == Method::HEAD => {
+            return Ok(ApiRequest::WebhookKeys);
+        }
+        Route::Subscriptions => return listing(method, uri).map(ApiRequest::ListSubscriptions),
         Route::Follow => {
             let request = follow::request(head, config.http.follow_streams as usize)?;
             return Ok(ApiRequest::Follow(Box::new(request)));
@@ -195,7 +215,9 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
             return Ok(ApiRequest::Cluster(path));
         }
         Route::Permissions if method == Method::GET || method == Method::HEAD => return Ok(ApiRequest::Permissions),
-        Route::Admin(_) | Route::Permissions => return Err(not_allowed("GET, HEAD, OPTIONS")),
+        Route::Admin(_) | Route::Permissions | Route::Reserved(ReservedPath::Keys) => {
+            return Err(not_allowed("GET, HEAD, OPTIONS"));
+        }
     };
     if matches!(*method, Method::PUT | Method::POST | Method::PATCH | Method::DELETE) {
         // Evaluated when the stream is known; an invalid one is refused before the body arrives.

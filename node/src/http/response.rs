@@ -37,6 +37,13 @@ pub(super) fn empty(status: StatusCode) -> Response<ResponseBody> {
     response
 }
 
+/// 204, which no cache keeps.
+pub(super) fn no_content() -> Response<ResponseBody> {
+    let mut response = empty(StatusCode::NO_CONTENT);
+    response.headers_mut().insert(header::CACHE_CONTROL, NO_STORE);
+    response
+}
+
 /// The response to a preflight with these headers.
 pub(super) fn preflight(request: &HeaderMap) -> Response<ResponseBody> {
     let mut response = empty(StatusCode::NO_CONTENT);

@@ -5,6 +5,7 @@
 //! `/v1/{resource}/{path}`: a suffix would be part of the name.
 
 mod cluster;
+mod subscriptions;
 
 use std::borrow::Cow;
 
@@ -12,12 +13,13 @@ use http::request::Parts;
 use percent_encoding::percent_decode_str;
 
 pub(super) use cluster::ClusterPath;
+pub(super) use subscriptions::{ReservedPath, SubscriptionResource};
 
 use super::{
     console::ConsoleFile,
     errors::{ApiError, ErrorCode},
 };
-use crate::stream::{BadName, StreamName};
+use crate::stream::StreamName;
 
 /// The route of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub(super) enum Route<'a> {
     Stream(Cow<'a, str>),
     /// `/v1/snapshot/{path}`, `/v1/retention/{path}` or `/v1/bootstrap/{path}`, the path as above.
     Resource(Resource, Cow<'a, str>),
+    /// `/v1/stream/__ds/…`
+    Reserved(ReservedPath<'a>),
     /// `/v1/follow`
     Follow,
     /// `/{bucket}`, percent-decoded: any name that a path may begin with.
@@ -42,6 +46,8 @@ pub(super) enum Route<'a> {
     Buckets,
     /// `/cluster/permissions`
     Permissions,
+    /// `/cluster/subscriptions`
+    Subscriptions,
     /// A path of the node itself.
     Admin(AdminEndpoint),
     /// A path of the whole cluster.
@@ -120,12 +126,15 @@ const STREAMS: &str = "streams";
 /// Finds the route of a request path (without query).
 ///
 /// # Errors
-/// 404 for an unknown path, 501 for one of a later version, 400 for a stream path that is not UTF-8 or an invalid name of a
-/// bucket.
+/// 404 for an unknown path, 400 for a stream path that is not UTF-8 or an invalid name of a bucket.
 pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
     if let Some(rest) = path.strip_prefix("/v1/stream/") {
         if rest == "__ds" || rest.starts_with("__ds/") {
-            return Err(ErrorCode::NotImplemented.with_message("subscriptions (/v1/stream/__ds/) are not implemented"));
+            let reserved = rest.strip_prefix("__ds/").and_then(ReservedPath::parse);
+            return reserved.map(Route::Reserved).ok_or_else(|| {
+                ErrorCode::SubscriptionNotFound
+                    .with_message("no route matches this path; subscriptions are at /v1/stream/__ds/subscriptions/{id}")
+            });
         }
         return Ok(Route::Stream(decoded(rest)?));
     }
@@ -147,6 +156,7 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
         "/cluster/hot-cold-stats" => Ok(Route::Admin(AdminEndpoint::TierSizes)),
         "/cluster/buckets" => Ok(Route::Buckets),
         "/cluster/permissions" => Ok(Route::Permissions),
+        "/cluster/subscriptions" => Ok(Route::Subscriptions),
         "/metrics" => Ok(Route::Admin(AdminEndpoint::Metrics)),
         "/openapi.json" => Ok(Route::Admin(AdminEndpoint::OpenApi)),
         _ => match path.strip_prefix("/cluster/").and_then(ClusterPath::parse) {
@@ -182,7 +192,7 @@ fn in_bucket(path: &str) -> Result<Route<'_>, ApiError> {
 }
 
 /// Part of a path, percent-decoded.
-fn decoded(text: &str) -> Result<Cow<'_, str>, ApiError> {
+pub(super) fn decoded(text: &str) -> Result<Cow<'_, str>, ApiError> {
     let is_code = |after: &str| after.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_code) {
         return Err(ErrorCode::BadPath.with_message(
@@ -240,11 +250,7 @@ pub(super) fn bucket_of(head: &Parts) -> Option<&str> {
 
 /// The stream that a decoded path names.
 pub(super) fn stream_at(path: &str) -> Result<StreamName, ApiError> {
-    StreamName::flat(path).map_err(|bad| match bad {
-        BadName::Reserved => ErrorCode::NotImplemented
-            .with_message("paths under __ds are reserved for subscriptions, which are not implemented"),
-        bad => ErrorCode::BadPath.with_message(bad.to_string()),
-    })
+    StreamName::flat(path).map_err(|bad| ErrorCode::BadPath.with_message(bad.to_string()))
 }
 
 /// The stream with this decoded name in a bucket.
@@ -279,7 +285,7 @@ mod tests {
             ("/v1/stream/100%", None, 400),
             ("/v1/stream/%zz%41", None, 400),
             ("/v1/stream/100%25", stream("100%"), 0),
-            ("/v1/stream/__ds/subscriptions/x", None, 501),
+            ("/v1/stream/__ds/cluster", None, 404),
             ("/healthz", Some(Route::Admin(AdminEndpoint::Health)), 0),
             ("/readyz/local", Some(Route::Admin(AdminEndpoint::ReadyLocal)), 0),
             ("/readyz/cluster", Some(Route::Admin(AdminEndpoint::ReadyCluster)), 0),

@@ -12,6 +12,7 @@ use std::str;
 use bytes::{Buf, Bytes};
 
 use crate::ids::GroupId;
+use crate::stream::subscription::SubscriptionRow;
 use crate::stream::{BadFormat, ObjectId, Offset, REGISTRY_GROUP, StreamName, Token};
 
 #[cfg(test)]
@@ -176,6 +177,8 @@ key_layout! {
     0x24 Sealed {} seal;
     /// A [`History`](crate::stream::History). Absent before log format 6.
     0x26 History {} history;
+    /// A [`SubscriptionRow`] under its [key](SubscriptionRow::key). Absent before log format 7.
+    0x27 Subscription { key: &'a [u8] } subscription_rows;
 }
 
 impl<'a> Key<'a> {
@@ -249,6 +252,16 @@ impl<'a> KeyField<'a> for &'a str {
 
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
         str::from_utf8(std::mem::take(rest)).ok()
+    }
+}
+
+impl<'a> KeyField<'a> for &'a [u8] {
+    fn put(self, key: &mut Vec<u8>) {
+        key.extend(self);
+    }
+
+    fn take(rest: &mut &'a [u8]) -> Option<Self> {
+        Some(std::mem::take(rest))
     }
 }
 
@@ -474,6 +487,13 @@ impl KeyRange {
             name: name_prefix,
         };
         Self::of_prefix(bucket.encode())
+    }
+
+    /// The outbox of a generation: the changes of its streams that subscriptions are yet to be notified of.
+    #[must_use]
+    pub fn outbox(group: GroupId, generation: u64) -> Self {
+        let key = SubscriptionRow::OUTBOX_PREFIX;
+        Self::of_prefix(Key::Subscription { group, generation, key }.encode())
     }
 
     /// All keys that begin with a prefix.

@@ -228,6 +228,17 @@ fn values_are_written_as_they_were_by_the_first_release() {
     assert_eq!(number::decode(&number::encode(258)), Ok(258));
 }
 
+/// Golden: these bytes are on disks.
+#[test]
+fn the_key_of_a_subscription_row_keeps_its_format() {
+    let key = Key::Subscription {
+        group: GroupId(3),
+        generation: 1,
+        key: &[7, 0, 0xff],
+    };
+    assert_eq!(hex(&key.encode()), "10000000030000000000000001270700ff");
+}
+
 #[test]
 fn invalid_keys_are_refused() {
     let good = Key::Chunk {
@@ -325,7 +336,7 @@ fn the_last_generation_of_the_last_group_has_a_range_too() {
 
 fn any_key() -> impl Strategy<Value = (u8, u32, u64, u64, u64, String, String)> {
     (
-        0..13_u8,
+        0..14_u8,
         0..3_u32,
         0..3_u64,
         0..3_u64,
@@ -392,6 +403,11 @@ fn key<'a>(parts: &'a (u8, u32, u64, u64, u64, String, String)) -> Key<'a> {
                 index: offset,
             },
         },
+        12 => Key::Subscription {
+            group,
+            generation,
+            key: name.as_bytes(),
+        },
         _ => Key::Chunk {
             group,
             generation,
@@ -422,6 +438,7 @@ fn rank<'a>(key: Key<'a>) -> (u8, u64, u64, u8, Key<'a>) {
         Key::Buckets { group, generation } => (5, group.0.into(), generation, 0x23, key),
         Key::Sealed { group, generation } => (5, group.0.into(), generation, 0x24, key),
         Key::History { group, generation } => (5, group.0.into(), generation, 0x26, key),
+        Key::Subscription { group, generation, .. } => (5, group.0.into(), generation, 0x27, key),
         Key::Blob { group, generation, .. } => (5, group.0.into(), generation, 7, key),
         Key::Hot { group, generation, .. } => (5, group.0.into(), generation, 0x0a, key),
         Key::Object { group, generation, .. } => (5, group.0.into(), generation, 0x0b, key),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use net::entropy::Entropy;
 use tokio::sync::Mutex;
 
 use super::{RecoveryError, backup_of, is_ahead};
@@ -30,6 +31,7 @@ pub(crate) struct RecoveringBootstrap {
     pub(crate) pending: PendingRecovery,
     /// The S3 bucket.
     pub(crate) store: Option<Arc<Store>>,
+    pub(crate) entropy: Arc<dyn Entropy>,
     /// The groups that wait for their member, once all are committed.
     pub(crate) filled: Mutex<Option<FilledGroups>>,
 }
@@ -64,7 +66,7 @@ impl RecoveringBootstrap {
         }
         // If a group has its member, this was done before.
         if filled.len() == groups.count() as usize {
-            reconcile_and_report(groups, &mut filled).await?;
+            reconcile_and_report(groups, &mut filled, &self.entropy).await?;
             self.replace_roster(&mut filled).await?;
         }
         Ok(filled)

@@ -78,6 +78,7 @@ pub use observer::Observer;
 pub use read::error::ReadError;
 pub use read::layout::Layout;
 pub use read::pending::UnconfirmedReference;
+pub use read::subscriptions::SubscriptionView;
 pub use read::tiers::{TierSizes, TieringLimits};
 pub use read::view::{GroupView, RetentionGuard};
 pub use recall::LOCAL_COLD;
@@ -87,7 +88,10 @@ pub use repair::startup::WithoutCopy;
 pub use settings::Settings;
 pub use start::{Dependencies, OpenedGroups};
 pub use state_machine::position::applied_index;
+pub use state_machine::subscriptions::SubscriptionSource;
 pub(crate) use survey::{LogEnd, survey_logs};
 pub use suspects::IntegrityStatus;
 pub use tail_cache::TailCache;
+#[cfg(test)]
+pub(crate) use tests::subscriptions::SubscribedNode;
 pub use transport::Transport;

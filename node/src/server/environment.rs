@@ -1,14 +1,14 @@
-//! The environment of a node: its disk, index, object store, clock and random numbers.
+//! The environment of a node: its disk, index, object store, clock, random numbers, and route to webhook receivers.
 //!
 //! Settings are in the [`Config`](crate::config::Config). Sockets, tasks and timers come from [`net::rt`], which asks
 //! the thread it runs on for its engine. Nothing here tells a node whether its environment is simulated.
 
 use std::sync::Arc;
 
-use net::{clock::Clock, encryption::Encryption, rng::RngSource};
+use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rng::RngSource};
 use storage::{cold::ColdStore, disk::Disk, index::Index};
 
-use crate::{access::Access, traces::Traces};
+use crate::{access::Access, traces::Traces, webhook::Webhooks};
 
 /// The environment of one node. Clones are the same.
 #[derive(Clone)]
@@ -23,6 +23,10 @@ pub struct Environment {
     pub clock: Arc<dyn Clock>,
     /// Random numbers, by name.
     pub rng: RngSource,
+    /// Random bytes for secrets and signing keys.
+    pub entropy: Arc<dyn Entropy>,
+    /// Name resolution and TLS for webhook deliveries.
+    pub webhooks: Arc<dyn Webhooks>,
     /// Who may do what. By default everything is allowed.
     pub access: Arc<Access>,
     /// Takes traces of requests, if they are wanted.

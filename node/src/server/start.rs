@@ -81,6 +81,9 @@ async fn start(checked: Preflight, world: Environment) -> Result<Node, StartErro
         cold,
         names: objects::Names::new(world.rng.stream("names")),
         shutdown: lifecycle.begun.clone(),
+        clock: world.clock.clone(),
+        entropy: world.entropy.clone(),
+        webhooks: world.webhooks,
     }));
     let process = Arc::new(ProcessSource::new(port.connections.clone()));
     let operations = Arc::new(Operations::new(service.clone(), world.clock.clone()));
@@ -110,7 +113,7 @@ async fn start(checked: Preflight, world: Environment) -> Result<Node, StartErro
     for warning in warnings(&service) {
         tracing::warn!(event = "warning", "{warning}");
     }
-    tasks::spawn_all(&service, &operations, &lifecycle, &world.rng);
+    tasks::spawn_all(&service, &operations, &lifecycle, &world.rng, world.entropy);
     Ok(Node {
         service,
         listener,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use net::{rng::RngSource, rt};
+use net::{entropy::Entropy, rng::RngSource, rt};
 
 use super::{
     error::{FatalError, RestartReason},
@@ -18,7 +18,7 @@ use crate::{
     objects::{self, Store},
     operations::Operations,
     recovery::RecoveringBootstrap,
-    service::{Service, buckets, forks, reachability},
+    service::{Service, buckets, forks, reachability, subscriptions},
     tiering,
 };
 
@@ -28,8 +28,10 @@ pub(super) fn spawn_all(
     operations: &Arc<Operations>,
     lifecycle: &Arc<Lifecycle>,
     rng: &RngSource,
+    entropy: Arc<dyn Entropy>,
 ) {
-    spawn_until_shutdown(service, "join", join_cluster(service.clone(), lifecycle.clone()));
+    let joining = join_cluster(service.clone(), lifecycle.clone(), entropy);
+    spawn_until_shutdown(service, "join", joining);
     if !service.access.is_open() {
         spawn_until_shutdown(service, "usage", usage_exchange::tell(service.clone()));
         spawn_until_shutdown(service, "quotas", service.quotas.clone().forget_idle());
@@ -44,6 +46,8 @@ pub(super) fn spawn_all(
     spawn_monitors(service, lifecycle);
     let balancing = balance(service.clone(), lifecycle.clone(), rng.stream("balance"));
     spawn_until_shutdown(service, "balance", balancing);
+    let waking = subscriptions::run(service.subscriptions.clone());
+    spawn_until_shutdown(service, "subscriptions", waking);
 }
 
 /// Tiering, backup and fencing.
@@ -92,7 +96,7 @@ fn spawn_until_shutdown(service: &Service, name: &'static str, task: impl Future
 }
 
 /// Joins the cluster, however long that takes.
-async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
+async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>, entropy: Arc<dyn Entropy>) {
     let (groups, membership) = (service.groups.clone(), service.membership.clone());
     let store = service.cold.clone();
     let filled = tokio::sync::Mutex::default();
@@ -103,12 +107,14 @@ async fn join_cluster(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
             pending,
             store: store.filter(|_| service.config.cold.backend == ColdBackend::S3),
             filled,
+            entropy,
         }),
         None => Box::new(RestoringBootstrap {
             groups,
             membership,
             store,
             filled,
+            entropy,
         }),
     };
     match service.membership.join_cluster(&service.peers, &*bootstrap).await {

@@ -18,6 +18,7 @@
 //! | `quotas` | room for new streams and bytes where those are limited |
 //! | `reservations` | what requests hold |
 //! | `scrub` | scrubs that an operator requests |
+//! | `subscriptions` | subscriptions, and the tasks that wake their workers |
 //! | `waiters` | readers that wait for a stream to change |
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
@@ -46,6 +47,7 @@ mod reservations;
 pub(crate) mod retention;
 pub(crate) mod scrub;
 pub(crate) mod snapshots;
+pub(crate) mod subscriptions;
 mod upload_ahead;
 pub(crate) mod waiters;
 mod window;
@@ -53,7 +55,7 @@ pub(crate) mod write;
 
 use std::sync::Arc;
 
-use net::{encryption::Encryption, rt::Instant, serve::Shutdown};
+use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rt::Instant, serve::Shutdown};
 
 pub use error::{Bound, Broken, ReadError, WriteError};
 pub use reader::{Query, Window};
@@ -66,6 +68,7 @@ use crate::{
     peer::{PeerStatus, Peers},
     replication::{GroupStatus, Groups},
     stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders},
+    webhook::{Sender, Webhooks},
 };
 use buckets::{Buckets, Missing};
 use forks::Forks;
@@ -74,6 +77,7 @@ use log_format::UpgradeUnfinished;
 use quotas::Quotas;
 use reader::Reader;
 use scrub::Scrubs;
+use subscriptions::{Subscriptions, keys::Keys};
 use upload_ahead::Uploads;
 use waiters::Waiters;
 use write::Writer;
@@ -100,6 +104,7 @@ pub(crate) struct Service {
     pub(crate) forks: Arc<Forks>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) scrubs: Arc<Scrubs>,
+    pub(crate) subscriptions: Arc<Subscriptions>,
 }
 
 /// What a [`Service`] is built on.
@@ -114,6 +119,9 @@ pub(crate) struct Resources {
     pub(crate) cold: Option<Arc<objects::Store>>,
     pub(crate) names: objects::Names,
     pub(crate) shutdown: Shutdown,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) webhooks: Arc<dyn Webhooks>,
 }
 
 /// A node as an operator sees it.
@@ -143,6 +151,14 @@ impl Service {
             base.peers.clone(),
             base.shutdown.clone(),
         ));
+        let subscriptions = Arc::new(Subscriptions::new(
+            leaders.clone(),
+            writer.clone(),
+            base.membership.clone(),
+            Keys::new(reader.clone(), writer.clone(), base.clock, base.entropy.clone()),
+            Sender::new(config.subscriptions.address_policy(), base.webhooks),
+            base.entropy,
+        ));
         Self {
             config,
             access: base.access,
@@ -161,6 +177,7 @@ impl Service {
             forks,
             quotas,
             scrubs,
+            subscriptions,
         }
     }
 

@@ -198,8 +198,9 @@ impl<'a> Evaluation<'a> {
             Op::RenewTtl(renew) => self.renew_ttl(*renew),
             Op::Expire => self.expire(),
             Op::SetRetention(set) => self.set_retention(set),
-            // `apply_bucket` applies the first; none has a stream.
-            Op::Bucket(_) | Op::Tiered(_) | Op::StartHistory { .. } => Err(Refusal::NotFound),
+            Op::WakeEvent => self.append_wake_event(),
+            // These have no stream, and are applied elsewhere.
+            Op::Bucket(_) | Op::Tiered(_) | Op::StartHistory { .. } | Op::Subscription(_) => Err(Refusal::NotFound),
             Op::Snapshot(op) => self.snapshot(op),
         }
     }
@@ -338,6 +339,19 @@ impl<'a> Evaluation<'a> {
             producer_state: producer.map(|tuple| tuple.state(&row, self.now_ms)),
             stored: self.stored(&row, position.tail),
             ..self.put(row, outcome)
+        })
+    }
+
+    /// Appends to any JSON stream: all have the same framing.
+    fn append_wake_event(mut self) -> Result<Transition, Refusal> {
+        let row = self.state.row.ok_or(Refusal::NotFound)?;
+        self.options.json_mode = row.json_mode;
+        self.append(&Append {
+            content_type: row.is_json().then(|| row.content_type.clone()),
+            close: false,
+            producer: None,
+            seq: None,
+            if_match: None,
         })
     }
 

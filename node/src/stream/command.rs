@@ -15,6 +15,7 @@ use super::name::{StreamName, group_of};
 use super::offset::Offset;
 use super::retention::{Mark, Retention};
 use super::snapshot::{Publish, SnapshotOp};
+use super::subscription::SubscriptionOp;
 use super::tiered::{ObjectId, Tiered};
 use crate::ids::GroupId;
 
@@ -133,6 +134,11 @@ pub enum Op {
     },
     /// `PATCH`: replace its retention.
     SetRetention(Box<SetRetention>),
+    /// A step of a subscription, in its group or in that of a watched stream.
+    Subscription(SubscriptionOp),
+    /// Append the body, a framed wake event, to a JSON stream of any media type and mode. Patterns ignore it, so that
+    /// subscriptions do not wake each other forever.
+    WakeEvent,
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -291,7 +297,7 @@ impl Command {
     /// that concern several groups.
     #[must_use]
     pub fn belongs_to(&self, group: GroupId, groups: u32) -> bool {
-        match self.op {
+        match &self.op {
             Op::Create(_)
             | Op::Append(_)
             | Op::Delete(_)
@@ -302,7 +308,9 @@ impl Command {
             | Op::Fork(_)
             | Op::SequencedCreate(_)
             | Op::EvictProducer(_)
-            | Op::SetRetention(_) => group == group_of(&self.stream, groups),
+            | Op::SetRetention(_)
+            | Op::WakeEvent => group == group_of(&self.stream, groups),
+            Op::Subscription(op) => op.belongs_to(group, groups),
             Op::Bucket(BucketOp::Seal { .. } | BucketOp::Fence { .. }) | Op::Tiered(_) | Op::StartHistory { .. } => {
                 group.0 < groups
             }
@@ -327,7 +335,9 @@ impl Command {
             | Op::Tiered(_)
             | Op::EvictProducer(_)
             | Op::StartHistory { .. }
-            | Op::SetRetention(_) => false,
+            | Op::SetRetention(_)
+            | Op::Subscription(_)
+            | Op::WakeEvent => false,
         }
     }
 

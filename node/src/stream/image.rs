@@ -10,6 +10,7 @@ use super::history::History;
 use super::name::StreamName;
 use super::row::{ProducerState, StreamRow};
 use super::snapshot::BlobRow;
+use super::subscription::SubscriptionRow;
 use super::versioned::{self, BadFormat};
 
 /// Version byte of a block.
@@ -17,6 +18,9 @@ const VERSION: u8 = 1;
 
 /// Version byte of a block with rows of log format 6: the rows, then the indexes of the streams in JSON mode.
 const VERSION_HISTORY: u8 = 2;
+
+/// Version byte of a block with rows of subscriptions. The layout is that of [`VERSION_HISTORY`].
+const VERSION_SUBSCRIPTIONS: u8 = 3;
 
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +85,8 @@ pub enum ImageRow {
     },
     /// The history of the group.
     History(History),
+    /// A row of a subscription, a watch, or an entry of the outbox.
+    Subscription(SubscriptionRow),
 }
 
 /// Encodes a block of rows, in the oldest version that can hold them.
@@ -88,6 +94,9 @@ pub enum ImageRow {
 pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     let has_json_mode = |at: &usize| matches!(&rows[*at], ImageRow::Stream { row, .. } if row.json_mode);
     let json_modes: Vec<usize> = (0..rows.len()).filter(has_json_mode).collect();
+    if rows.iter().any(|row| matches!(row, ImageRow::Subscription(_))) {
+        return versioned::encode(VERSION_SUBSCRIPTIONS, &(rows, json_modes));
+    }
     if json_modes.is_empty() && !rows.iter().any(|row| matches!(row, ImageRow::History(_))) {
         return versioned::encode(VERSION, &rows);
     }
@@ -100,10 +109,12 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
 /// When the block is damaged or of an unknown version.
 pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
     let what = "image block";
-    if block.first() == Some(&VERSION) {
-        return versioned::decode(what, VERSION, block);
-    }
-    let (mut rows, json_modes): (Vec<ImageRow>, Vec<usize>) = versioned::decode(what, VERSION_HISTORY, block)?;
+    let version = match block.first() {
+        Some(&VERSION) => return versioned::decode(what, VERSION, block),
+        Some(&VERSION_HISTORY) => VERSION_HISTORY,
+        _ => VERSION_SUBSCRIPTIONS,
+    };
+    let (mut rows, json_modes): (Vec<ImageRow>, Vec<usize>) = versioned::decode(what, version, block)?;
     for at in json_modes {
         let Some(ImageRow::Stream { row, .. }) = rows.get_mut(at) else {
             let because = format!("row {at} is in JSON mode, but is not a stream");
@@ -117,6 +128,7 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stream::subscription::SubscriptionId;
 
     const HISTORY: ImageRow = ImageRow::History(History {
         times_since_ms: 300,
@@ -132,12 +144,21 @@ mod tests {
         ImageRow::Stream { name, row }
     }
 
+    fn pending() -> ImageRow {
+        ImageRow::Subscription(SubscriptionRow::Pending {
+            id: SubscriptionId::parse("s").unwrap(),
+            index: 9,
+            stream: StreamName::from_parts("a", "b"),
+        })
+    }
+
     #[test]
-    fn only_rows_of_log_format_6_need_the_second_version() {
+    fn a_block_has_the_oldest_version_that_holds_its_rows() {
         for (rows, version) in [
             (vec![stream(false)], 1),
             (vec![HISTORY, stream(false)], 2),
             (vec![stream(false), stream(true), stream(false)], 2),
+            (vec![HISTORY, stream(true), pending()], 3),
         ] {
             let block = encode_rows(&rows);
             assert_eq!((block[0], decode_rows(&block)), (version, Ok(rows)));
@@ -148,6 +169,12 @@ mod tests {
     #[test]
     fn the_history_keeps_its_format() {
         assert_eq!(encode_rows(&[HISTORY]), [2, 1, 8, 0xac, 2, 2, 0]);
+    }
+
+    /// Golden: these bytes are in backups.
+    #[test]
+    fn a_subscription_row_keeps_its_format() {
+        assert_eq!(encode_rows(&[pending()]), [3, 1, 9, 3, 1, b's', 9, 1, b'a', 1, b'b', 0]);
     }
 
     #[test]

@@ -30,6 +30,9 @@ const VERSION_SEQUENCED: u8 = 5;
 /// there is one, then the options, then the command.
 const VERSION_HISTORY: u8 = 6;
 
+/// Version byte of a meta with [`Op::Subscription`] or [`Op::WakeEvent`]. The layout is that of [`VERSION_HISTORY`].
+const VERSION_SUBSCRIPTIONS: u8 = 7;
+
 /// The first format in which a command may have an [`ExternalBody`].
 pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
 
@@ -42,8 +45,11 @@ pub const LOG_FORMAT_SEQUENCED: u8 = VERSION_SEQUENCED;
 /// The first format with commit times, [`WriteOptions`] and changes of retention.
 pub const LOG_FORMAT_HISTORY: u8 = VERSION_HISTORY;
 
+/// The first format with subscriptions.
+pub const LOG_FORMAT_SUBSCRIPTIONS: u8 = VERSION_SUBSCRIPTIONS;
+
 /// The newest format of commands that this program reads: the version byte of the meta. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = VERSION_HISTORY;
+pub const LOG_FORMAT: u8 = VERSION_SUBSCRIPTIONS;
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
@@ -54,6 +60,7 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
+            Op::Subscription(_) | Op::WakeEvent => VERSION_SUBSCRIPTIONS,
             _ if self.options != WriteOptions::default() => VERSION_HISTORY,
             Op::StartHistory { .. }
             | Op::SetRetention(_)
@@ -71,7 +78,9 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> (Bytes, Bytes) {
         let meta = match (self.log_format(), self.external_body.as_deref()) {
-            (VERSION_HISTORY, external) => versioned::encode(VERSION_HISTORY, &(external, self.options, self)),
+            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS), external) => {
+                versioned::encode(version, &(external, self.options, self))
+            }
             (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
             (version, None) => versioned::encode(version, self),
             (version, Some(external)) => versioned::encode(version, &(external, self)),
@@ -94,7 +103,8 @@ impl Command {
             }
             VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
             _ => {
-                let (external, options, command) = versioned::decode(what, VERSION_HISTORY, meta)?;
+                let version = found.clamp(VERSION_HISTORY, LOG_FORMAT);
+                let (external, options, command) = versioned::decode(what, version, meta)?;
                 (external, Self { options, ..command })
             }
         };

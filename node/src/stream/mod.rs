@@ -19,6 +19,7 @@
 //! | `bucket` | creating and deleting buckets, whose streams are in many groups |
 //! | `snapshot` | uploading and publishing snapshots, and trimming below them |
 //! | `fork`, `fork_apply` | forks: streams that begin with bytes of another stream, in any group |
+//! | `subscription` | subscriptions: cursors, wakes and leases; watches and their outbox |
 //! | `reconcile` | repairing references between groups that were restored from different moments |
 //! | `tiered` | moving cold data to the object store |
 //! | `plan` | which bytes answer a read |
@@ -49,6 +50,7 @@ mod retention;
 mod retention_change;
 mod row;
 mod snapshot;
+pub mod subscription;
 #[cfg(test)]
 mod tests;
 mod tiered;
@@ -79,6 +81,7 @@ pub use limits::{
 };
 pub use log_format::{
     LOG_FORMAT, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_HISTORY, LOG_FORMAT_RETRY, LOG_FORMAT_SEQUENCED,
+    LOG_FORMAT_SUBSCRIPTIONS,
 };
 pub use name::{BadName, StreamName, group_of};
 pub use offset::{BadOffset, Offset, ReadPosition};

@@ -10,7 +10,7 @@ use super::limits::{NAME_BYTES_MAX, NAME_IN_BUCKET_BYTES_MAX};
 use crate::ids::GroupId;
 
 /// The bucket of a stream whose flat path has one segment.
-const DEFAULT_BUCKET: &str = "_default";
+pub(super) const DEFAULT_BUCKET: &str = "_default";
 
 /// First segment that is reserved for the protocol's own routes.
 const RESERVED: &str = "__ds";
@@ -56,6 +56,18 @@ impl StreamName {
     #[must_use]
     pub fn roster() -> Self {
         Self::from_parts(RESERVED, "cluster")
+    }
+
+    /// The stream that holds the webhook signing keys. Like the roster, it is never tiered.
+    #[must_use]
+    pub fn webhook_keys() -> Self {
+        Self::reserved("keys")
+    }
+
+    /// A name that belongs to the cluster itself: `__ds/{name}`.
+    #[must_use]
+    pub fn reserved(name: &str) -> Self {
+        Self::from_parts(RESERVED, name)
     }
 
     /// The stream of a percent-decoded path on the flat route: `mystream` is `mystream` in the bucket `_default`, and
@@ -128,6 +140,25 @@ impl StreamName {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The shortest flat path that names it: without `_default/`, where that means the same.
+    #[must_use]
+    pub fn path(&self) -> String {
+        match self.has_implicit_bucket() {
+            true => self.name.clone(),
+            false => self.to_string(),
+        }
+    }
+
+    /// The segments of [`StreamName::path`].
+    pub fn segments(&self) -> impl DoubleEndedIterator<Item = &str> + Clone {
+        let bucket = (!self.has_implicit_bucket()).then_some(self.bucket());
+        bucket.into_iter().chain(self.name.split('/'))
+    }
+
+    fn has_implicit_bucket(&self) -> bool {
+        self.bucket == DEFAULT_BUCKET && !self.name.contains('/') && self.name != RESERVED
     }
 
     /// A name from its two parts, which must be valid: those of an index key were checked before they were written.

@@ -9,6 +9,7 @@ use super::fork::{ForkOutcome, ForkRefusal};
 use super::incarnation::IncarnationToken;
 use super::offset::Offset;
 use super::snapshot::{SnapshotOutcome, SnapshotRefusal};
+use super::subscription::SubscriptionOutcome;
 use super::versioned::stored;
 
 /// The position of a stream after a command, or when the command was refused.
@@ -121,6 +122,8 @@ pub enum Outcome {
         /// Whether the object is valid. If not, nothing refers to it, now or ever.
         is_valid: bool,
     },
+    /// Of a [`SubscriptionOp`](super::subscription::SubscriptionOp), also if it is refused.
+    Subscription(SubscriptionOutcome),
 }
 
 /// Why a command changed nothing.

@@ -14,6 +14,7 @@
 //! | `compression` | gzip, CORS and dates of responses |
 //! | `invalid_requests`, `unusual_data` | malformed requests; data that looks like events |
 //! | `buckets`, `forks`, `snapshots` | these resources |
+//! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
 //! | `expiry` | expiry and retention |
 //! | `cold_data` | data in an object store |
 //! | `access`, `quotas` | rights and limits |
@@ -53,5 +54,7 @@ mod quotas;
 mod server;
 mod snapshots;
 mod stalled_readers;
+mod subscriptions;
 mod unusual_data;
+mod webhook_keys;
 mod write_options;

@@ -613,21 +613,6 @@ fn the_cache_scope_can_be_private() {
 }
 
 #[test]
-fn unimplemented_routes_are_501() {
-    with_server(async |server: &Server| {
-        server.create("s").await;
-        for (method, path) in [("GET", "/v1/stream/__ds/subscriptions/x")] {
-            let answer = server.call_at(method, path, &[], b"").await;
-            assert_eq!(
-                (answer.status().as_u16(), code(&answer).as_str()),
-                (501, "not_implemented"),
-                "{method} {path}"
-            );
-        }
-    });
-}
-
-#[test]
 fn cleartext_http2_is_accepted_by_prior_knowledge() {
     with_server(async |server: &Server| {
         server.create("s").await;

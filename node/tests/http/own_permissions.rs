@@ -21,7 +21,7 @@ async fn permissions(server: &Server, token: Option<&str>) -> Value {
 #[test]
 fn a_node_without_access_rules_permits_everything() {
     with_server(async |server: &Server| {
-        let all = ["append", "create", "delete", "metrics", "operate", "read"];
+        let all = ["append", "create", "delete", "metrics", "operate", "read", "subscribe"];
         let expected = json!({ "access_control": false, "name": null, "expires_at": null, "permissions": all });
         assert_eq!(permissions(server, None).await, expected);
         assert_eq!(server.call_at("POST", PATH, &[], b"").await.status(), 405);

@@ -63,6 +63,8 @@ pub(crate) fn environment() -> Environment {
         cold: Some(Arc::new(MemoryColdStore::new())),
         clock: Arc::new(SystemClock),
         rng: RngSource::from_seed(1),
+        entropy: Arc::new(net::entropy::SystemEntropy),
+        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
         access: Arc::default(),
         encryption: None,
         traces: None,

@@ -91,12 +91,17 @@ impl Execution {
         }
     }
 
-    /// Waits until nothing is left of abandoned forks, nor unreferenced in the object store; whether that was so in time.
+    /// Waits until nothing is left of abandoned forks and deleted subscriptions, nor unreferenced in the object store; whether that was so in time.
     pub(super) async fn leaves_nothing_behind(&self) -> bool {
         type Leftovers = fn(&Cluster) -> Option<String>;
-        let checks: [(_, Leftovers, _); 3] = [
+        let checks: [(_, Leftovers, _); 4] = [
             ("no-storage-leaks", Cluster::leftover, FREED_WITHIN),
             ("no-fork-leaks", Cluster::leaked_fork_state, CLEAN_WITHIN),
+            (
+                "subscriptions-leak-nothing",
+                Cluster::leaked_subscription_state,
+                CLEAN_WITHIN,
+            ),
             ("object-reference-integrity", Cluster::cold_store_problem, CLEAN_WITHIN),
         ];
         for (property, leftovers, within) in checks {

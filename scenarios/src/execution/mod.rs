@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jepsen::client::Client;
 use jepsen::history::Recorder;
+use jepsen::subscriptions::FINISHES_WITHIN;
 use jepsen::transport::Transport;
 use jepsen::workload::{self, RunState, Workload};
 use net::rt::{self, JoinHandle};
@@ -18,6 +19,7 @@ use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
+use crate::subscribers;
 use crate::tenants::Tenants;
 use crate::transport::SimTransport;
 
@@ -28,6 +30,9 @@ use convergence::LOOK;
 
 /// How long a client waits for an answer: a little more than an election and a retry take.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(4);
+
+/// After the stop signal a client makes at most one more call; a read may take several requests.
+const STOPS_WITHIN: Duration = DEADLINE.saturating_mul(8);
 
 /// How often a node that is stopping is looked at before it is started again.
 const STOPPING_LOOKS: u32 = 50;
@@ -52,6 +57,8 @@ pub(crate) struct Record {
     transfers: Transfers,
     /// How much the extended readers have checked.
     pub(crate) extended_reads: extended_reads::Counts,
+    /// What the subscribers have found, once they have finished.
+    pub(crate) subscribers: subscribers::Report,
     /// The transport of each client.
     pub(crate) transports: Vec<Arc<SimTransport>>,
     /// Clients that stop after a number of calls have a stop signal of their own.
@@ -98,6 +105,7 @@ pub(crate) struct Execution {
     pub(crate) has_ledger: bool,
     pub(crate) has_tenants: bool,
     pub(crate) has_extended_readers: bool,
+    pub(crate) has_subscribers: bool,
     pub(crate) record: SharedRecord,
 }
 
@@ -132,8 +140,10 @@ impl Execution {
         if self.has_extended_readers {
             clients.push(self.spawn_extended_readers(has_long_records));
         }
+        let subscribers = self.has_subscribers.then(|| self.spawn_subscribers());
         if self.inject_faults(nemeses, fault_phase).await
             && self.recover(clients, recovery_phase).await
+            && self.finish(subscribers, FINISHES_WITHIN + STOPS_WITHIN).await
             && self.check_the_end(&mut manager).await
         {
             watch.abort();
@@ -173,6 +183,16 @@ impl Execution {
         self.spawn_checked("extended readers", async move {
             let counts = readers.run(state).await?;
             lock(&record).extended_reads = counts;
+            Ok(())
+        })
+    }
+
+    fn spawn_subscribers(&self) -> JoinHandle<()> {
+        let run = subscribers::run(self.cluster.clone(), self.transport(), self.state.clone(), DEADLINE);
+        let record = self.record.clone();
+        self.spawn_checked("subscribers", async move {
+            let report = run.await;
+            lock(&record).subscribers = report;
             Ok(())
         })
     }
@@ -238,9 +258,13 @@ impl Execution {
         cluster.sleep(lasts).await;
         state.stop();
         lock(&self.record).states.iter().for_each(RunState::stop);
-        // After the stop signal a client makes at most one more call; a read may take several requests.
+        self.finish(clients, STOPS_WITHIN).await
+    }
+
+    /// Waits for clients that were stopped; whether each ended in time.
+    async fn finish(&self, clients: impl IntoIterator<Item = JoinHandle<()>>, within: Duration) -> bool {
         for client in clients {
-            if rt::timeout(DEADLINE * 8, client).await.is_err() {
+            if rt::timeout(within, client).await.is_err() {
                 return self.fail("client-termination", "a client did not finish after it was stopped");
             }
         }

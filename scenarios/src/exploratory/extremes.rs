@@ -156,6 +156,7 @@ mod tests {
             some(key, &|parameters| parameters.settings.contains_key(key));
         }
         some("extended readers", &|parameters| parameters.extended_readers);
+        some("subscribers", &|parameters| parameters.subscribers);
         some("tiering", &|parameters| parameters.tiering);
         some("simulation settings", &|parameters| parameters.simulation.is_some());
     }

@@ -38,6 +38,7 @@ mod snapshot_catch_up;
 mod snapshot_trim_race;
 mod steady_state;
 mod stream_options;
+mod subscriptions;
 mod swarm;
 mod tailing;
 mod tiering;
@@ -100,7 +101,7 @@ scenarios! {
         "a majority of the disks is corrupted: the loss must be reported, and no stream appear truncated";
     "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one at a time under load";
     "rolling-upgrade" = rolling_upgrade::rolling_upgrade,
-        "a cluster with log format 1, 4 or 5 is upgraded one node at a time, running mixed versions";
+        "a cluster with log format 1, 4, 5 or 6 is upgraded one node at a time, running mixed versions";
     "snapshot-catch-up" = snapshot_catch_up::snapshot_catch_up, "a follower falls behind the purged log, and needs a Raft snapshot";
     "clock-chaos" = |_| clock_chaos::clock_chaos(), "clock skew, drift and jumps";
     "expiry-with-bounded-skew" = |_| expiry::expiry_with_bounded_skew(),
@@ -135,6 +136,8 @@ scenarios! {
         "streams are deleted and recreated while readers wait at their tails";
     "extended-reads" = extended_reads::extended_reads,
         "paging, commit times, resumption and /v1/follow, across tiering, Raft snapshots, restores and forced recoveries";
+    "subscriptions" = subscriptions::subscriptions,
+        "webhook and pull-wake subscriptions with failing workers, across failovers, membership changes, restores and forced recoveries";
     "tiering" = tiering::tiering,
         "tiering to an object store that is slow, unavailable or corrupt, while leaders change";
     "stale-leader-upload" = tiering::stale_leader_upload,

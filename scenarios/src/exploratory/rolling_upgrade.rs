@@ -1,8 +1,8 @@
 //! A cluster of an earlier version, which doesn't read all that the current one writes, is upgraded node by node.
 //!
 //! Each node returns as the current version with the index that the earlier one left. Meanwhile both versions run side by side, and either
-//! may lead. Then a disk is lost and replaced, and restarts go on. The extended readers use the features of the current
-//! version as soon as they are available, also on data from before.
+//! may lead. Then a disk is lost and replaced, and restarts go on. The extended readers and the subscribers use the features
+//! of the current version as soon as they are available, also on data from before.
 
 use jepsen::workload::{appenders, heads, model_clients, producers, readers};
 use net::rng::{RngSource, RngStream};
@@ -13,11 +13,11 @@ use sim::fault::{Fault, Target};
 use crate::nemesis::{RollingRestart, Schedule, millis};
 use crate::scenario::Scenario;
 
-/// Makes a cluster begin as an earlier version: the first one, or one of the last two. Returns its log format.
+/// Makes a cluster begin as an earlier version: the first one, or one of the last three. Returns its log format.
 pub(super) fn begin_old(shape: &mut Shape, rng: &mut RngStream) -> u64 {
     shape.begins_old = true;
     if rng.random_bool(0.6) {
-        shape.config.raft.log_format = rng.random_range(4..=5);
+        shape.config.raft.log_format = rng.random_range(4..=6);
     }
     shape.earlier_log_format()
 }
@@ -39,6 +39,7 @@ pub(super) fn rolling_upgrade(source: &RngSource) -> Scenario {
         shape,
         clients: vec![appenders(4), producers(3), readers(2), heads(1), model_clients(2)],
         has_extended_readers: true,
+        has_subscribers: true,
         nemeses: vec![Box::new(RollingRestart::of(3).upgrading()), Box::new(replacement)],
         fault_phase: millis(30_000),
         ..Scenario::new("rolling-upgrade")

@@ -20,7 +20,7 @@ use rand::RngExt;
 use sim::cluster::{Shape, access};
 
 use self::boundaries::boundaries;
-use self::clients::{clients, extended_readers, pipelined_producers, special_clients};
+use self::clients::{clients, extended_readers, pipelined_producers, special_clients, subscribers};
 use self::guards::guards;
 use self::holds::holds;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
@@ -94,6 +94,7 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
     guards(&mut scenario, source, has_operators);
     single_fault(&mut scenario, source);
     extended_readers(&mut scenario, source);
+    subscribers(&mut scenario, source);
     scenario
 }
 

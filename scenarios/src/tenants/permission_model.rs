@@ -153,7 +153,9 @@ impl Setup {
             text += &rules::anonymous(&rights, &scopes);
             anonymous = product(&rights, &scopes);
         }
-        let all_rights = Right::ALL.map(|(right, _)| right);
+        // No route of the tenants needs `subscribe`.
+        let all_rights = Right::ALL.into_iter().map(|(right, _)| right);
+        let all_rights: Vec<Right> = all_rights.filter(|right| *right != Right::Subscribe).collect();
         let rights = some_of(rng, &all_rights, 0.4);
         let scopes = if rng.random_bool(0.15) {
             Vec::new()

@@ -7,7 +7,7 @@ use node::{
     config,
 };
 
-/// The token of clients, which may do everything with streams.
+/// The token of clients, which may do everything with streams and subscriptions.
 pub const USER: &str = "of the users";
 
 /// The token of the operator.
@@ -22,8 +22,14 @@ pub const OTHERS: [Option<&str>; 4] = [None, Some("unknown"), Some("of the watch
 /// Rules with these tokens, and limits that no run reaches.
 #[must_use]
 pub fn rules() -> String {
-    let all = [Right::Read, Right::Append, Right::Create, Right::Delete];
-    let elsewhere = ["no-such-bucket".to_owned()];
+    let all = [
+        Right::Read,
+        Right::Append,
+        Right::Create,
+        Right::Delete,
+        Right::Subscribe,
+    ];
+    let elsewhere = ["no-such-bucket", "__ds/no-such-subscription"].map(str::to_owned);
     let token = |name, token, rights: &[Right], on: &[String]| {
         let expires_ms = None;
         NewToken {

@@ -10,6 +10,7 @@ use node::stream::LOG_FORMAT;
 use storage::cold::ColdStore;
 
 use super::machine::Machine;
+use super::webhooks::{self, SeededEntropy, SimulatedWebhooks};
 use super::{Cluster, Shape};
 
 /// The file that stands for the directory of a node-local object store.
@@ -83,6 +84,7 @@ impl Cluster {
         config.server.node_id = NodeId(u64::from(id));
         config.server.listen = machine.authority();
         config.server.advertise = Some(machine.authority());
+        config.subscriptions.webhook_networks = vec![webhooks::NETWORK.into()];
         config.cold.backend = deployment.backend;
         let has_routes = deployment.without_routes != Some(id);
         let others = self.deployed().into_iter().filter(|other| has_routes && *other != id);
@@ -115,12 +117,16 @@ impl Cluster {
 
     /// What `holdfast serve` hands to a node that starts on this machine now.
     pub(super) fn environment(&self, machine: &Machine, config: &Config) -> Environment {
+        let rng = machine.rng.fork(&format!("life {}", machine.incarnation()));
+        let receiver = self.webhook_endpoint().map(|endpoint| endpoint.addr.ip());
         Environment {
             disk: machine.disk.mount(),
             index: machine.index.mount(),
             cold: self.object_store(machine, config),
             clock: machine.clock.mount(),
-            rng: machine.rng.fork(&format!("life {}", machine.incarnation())),
+            entropy: Arc::new(SeededEntropy::new(rng.stream("entropy"))),
+            rng,
+            webhooks: Arc::new(SimulatedWebhooks { receiver }),
             access: super::access::access(&config.access),
             encryption: None,
             traces: None,

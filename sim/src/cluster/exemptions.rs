@@ -76,7 +76,7 @@ exemptions! {
     HistoryAfterDivergence "history-after-divergence"
         "After a node has reported diverged histories, acknowledged data may be lost, and only one-history is checked.",
     HistoryAfterRollback "history-after-rollback"
-        "After a restore or forced recovery, acknowledged data may be lost, and only the ledger and the extended readers are checked.",
+        "After a restore or forced recovery, acknowledged data may be lost, and only the ledger, the extended readers and the subscribers are checked.",
     AnswersAfterRollback "availability-after-rollback"
         "After a restore or forced recovery, the offsets and sequence numbers of clients may be invalid.",
     UnreadAppendsBeforeRollback "unread-appends-before-rollback"
@@ -95,6 +95,8 @@ exemptions! {
         "If an upgrade is unfinished at the end of a run, the checks that need commit times or protected cursors are skipped.",
     CommitTimeWithWrongClocks "commit-time-with-wrong-clocks"
         "If a clock was changed, commit times are compared with each other, but not with the times of the requests.",
+    SignaturesAfterRollback "signatures-after-rollback"
+        "A restore or forced recovery may lose the key that signed earlier webhooks.",
     LeaksWithHistoryReader "leaks-with-history-reader"
         "The reader of one-history never stops, so resources are not checked for leaks.",
     MemoryWithSuspension "memory-with-suspension"

@@ -9,6 +9,7 @@
 //! | `machine.rs` | start, stop and restart of nodes |
 //! | `inject.rs`, `overload.rs` | fault injection; more clients than a node has room for |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
+//! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the way to webhook receivers |
 //! | `upgrade.rs` | nodes of an earlier version |
 //! | `levels.rs`, `spans.rs`, `health.rs` | progress, incarnations, leaderships and node states over time |
 //! | `watch.rs`, `durability.rs`, `leases.rs` | invariants and convergence; what is on the disks; what voters have promised |
@@ -39,8 +40,10 @@ mod overload;
 mod rare;
 mod restore;
 mod spans;
+mod subscriptions;
 mod upgrade;
 mod watch;
+mod webhooks;
 
 use std::cell::RefMut;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +75,7 @@ use machine::Machine;
 pub use rare::Rare;
 use spans::Spans;
 pub use spans::{Span, SpanKind};
+pub use webhooks::WebhookEndpoint;
 
 /// Size and settings of a cluster.
 #[derive(Clone, Debug)]

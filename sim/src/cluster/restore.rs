@@ -151,6 +151,12 @@ impl Cluster {
         }
     }
 
+    /// Whether a restore or a forced recovery is in progress: from the end of the old cluster until the new one has converged.
+    #[must_use]
+    pub fn is_restoring(&self) -> bool {
+        self.state().restoring
+    }
+
     /// The restore is complete: from now on, what is committed must be on the disks of a majority.
     pub fn finish_restore(&self) {
         self.state().restoring = false;

@@ -19,6 +19,7 @@
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
+//! | [`mod@no_subscription_leaks`] | no watch, change or link outlives its subscription, at the end of a run |
 //! | [`mod@object_reference_integrity`] | every object is referenced, and every referenced object exists, at the end of a run |
 //! | [`unowned_object`] | an ownership claim precedes the first object |
 //! | [`object_grace_period`] | unreferenced objects are kept for the grace period |
@@ -35,6 +36,7 @@ pub mod log_term_monotonicity;
 pub mod match_index_accuracy;
 mod names;
 pub mod no_fork_leaks;
+pub mod no_subscription_leaks;
 pub mod object_grace_period;
 pub mod object_reference_integrity;
 pub mod one_leader_per_term;
@@ -56,6 +58,7 @@ pub use lease_safety::{Confirmed, LeaseSafety};
 pub use match_index_accuracy::match_index_accuracy;
 pub use names::RENAMED;
 pub use no_fork_leaks::no_fork_leaks;
+pub use no_subscription_leaks::no_subscription_leaks;
 pub use object_grace_period::{ObjectGracePeriod, OfGroup, Referring};
 pub use object_reference_integrity::{incomplete_backup, object_reference_integrity, unowned_object};
 pub use one_log_per_replica_id::OneLogPerReplicaId;

@@ -89,6 +89,18 @@ fn placeholders_work_in_buckets_and_with_nested_claims() {
 }
 
 #[test]
+fn only_subscribe_takes_the_scopes_of_subscriptions() {
+    let rules = "[[jwt.rule]]\nwhen = 'authenticated'\non = ['users/{id}/', '=__ds/inbox-{id}', '{id}']\n\
+                 rights = ['read', 'subscribe']\n";
+    let expected = "read:users/ann/ subscribe:=__ds/inbox-ann read:ann";
+    assert_eq!(granted(rules, json!({ "id": "ann" })), expected);
+    let expected = "read:users/__ds/ subscribe:=__ds/inbox-__ds";
+    assert_eq!(granted(rules, json!({ "id": "__ds" })), expected);
+    let scope = "read:__ds/a subscribe:chat subscribe:__ds/chat-";
+    assert_eq!(granted("", json!({ "scope": scope })), "subscribe:__ds/chat-");
+}
+
+#[test]
 fn a_rule_applies_only_if_all_conditions_hold() {
     let table = [
         ("{ role = 'a' }", json!({ "role": "a" }), true),

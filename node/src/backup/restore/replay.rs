@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::StreamExt;
+use net::entropy::Entropy;
 use net::rt;
 use tokio::sync::Mutex;
 
@@ -31,6 +32,7 @@ pub(crate) struct RestoringBootstrap {
     pub(crate) groups: Groups,
     pub(crate) membership: ClusterMembership,
     pub(crate) store: Option<Arc<Store>>,
+    pub(crate) entropy: Arc<dyn Entropy>,
     /// The groups that wait for their members, once all are filled.
     pub(crate) filled: Mutex<Option<FilledGroups>>,
 }
@@ -53,7 +55,7 @@ impl GroupBootstrap for RestoringBootstrap {
             store.set_cluster(restored.cluster.0);
             let mut filled = self.filled.lock().await;
             if filled.is_none() {
-                *filled = Some(replay_all(&self.groups, store, restored.cluster.0).await?);
+                *filled = Some(replay_all(&self.groups, store, restored.cluster.0, &self.entropy).await?);
             }
             match filled.as_mut().and_then(|filled| filled.remove(&group)) {
                 Some(restoration) => Ok(restoration.members(members).await?),
@@ -64,7 +66,12 @@ impl GroupBootstrap for RestoringBootstrap {
 }
 
 /// Fills all groups that have no members yet, and makes them consistent.
-async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Result<FilledGroups, RestoreError> {
+async fn replay_all(
+    groups: &Groups,
+    store: &Arc<Store>,
+    cluster: u128,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<FilledGroups, RestoreError> {
     let (mut restored, count) = (FilledGroups::new(), groups.count());
     let backup = BackupReader::open(store, cluster).await?;
     for group in GroupId::all(count).filter(|group| !groups.has_members(*group)) {
@@ -75,17 +82,21 @@ async fn replay_all(groups: &Groups, store: &Arc<Store>, cluster: u128) -> Resul
     }
     // Where a group has members, this was done before it got them.
     if restored.len() == count as usize {
-        reconcile_and_report(groups, &mut restored).await?;
+        reconcile_and_report(groups, &mut restored, entropy).await?;
     }
     Ok(restored)
 }
 
 /// Makes the groups consistent, and logs the bytes that are lost by it.
-pub(crate) async fn reconcile_and_report(groups: &Groups, restored: &mut FilledGroups) -> Result<(), RestoreError> {
+pub(crate) async fn reconcile_and_report(
+    groups: &Groups,
+    restored: &mut FilledGroups,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<(), RestoreError> {
     for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
         tracing::warn!(%fork, %source, %from, %to, "a fork lost data inherited from its source, and now starts after the missing range");
     }
-    Ok(())
+    super::subscriptions::repair(groups, restored, entropy).await
 }
 
 /// Makes groups consistent that were backed up at different times, and returns the bytes that are lost by it.

@@ -56,7 +56,8 @@ impl<'a> Credentials<'a> {
     }
 }
 
-fn bearer(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+/// The token in `Authorization: Bearer`.
+pub(in crate::http) fn bearer(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     let value = single(headers, &header::AUTHORIZATION)?;
     let words = value.and_then(|value| value.to_str().ok()?.split_once(' '));
     // Other schemes are meant for a proxy in front of this server.

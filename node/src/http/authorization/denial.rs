@@ -26,6 +26,15 @@ pub(super) fn unauthenticated(denied: Denied) -> ApiError {
         .with_header(header::WWW_AUTHENTICATE, challenge)
 }
 
+/// 401 for a missing or invalid wake token.
+pub(in crate::http) fn invalid_wake_token() -> ApiError {
+    ErrorCode::TokenInvalid
+        .with_message(
+            "wake token is missing or invalid; send the token of the claim or webhook as Authorization: Bearer TOKEN",
+        )
+        .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE))
+}
+
 /// 403 that names the permission; 401 for an anonymous request, which a token may authorize.
 pub(super) fn missing_permission(missing: &MissingPermission, has_token: bool) -> ApiError {
     if !has_token {

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use http::request::Parts;
 use net::clock::Clock;
 
-pub(super) use credentials::{Credentials, TokenSource};
-pub(super) use denial::avoid_forbidden_for_producers;
+pub(super) use credentials::{Credentials, TokenSource, bearer};
+pub(super) use denial::{avoid_forbidden_for_producers, invalid_wake_token};
 pub(super) use lease::Lease;
 
 use super::{
@@ -32,6 +32,7 @@ use crate::{
     access::{Access, Grant, Quota, Right},
     config::OnSnapshot,
     service::Service,
+    stream::{StreamName, subscription::Config},
 };
 use permissions::Requirements;
 
@@ -46,8 +47,25 @@ pub(super) struct RequestContext {
     pub(super) lease: Option<Lease>,
     /// For a follower. Boxed to keep the future of other requests small.
     pub(super) follow_usage: Option<Box<FollowUsage>>,
-    /// For a request that asks for its own permissions.
+    /// For a request that asks for its own permissions, or whose body names streams.
     pub(super) grant: Option<Arc<Grant>>,
+    /// Whether `grant` is that of a token.
+    has_token: bool,
+}
+
+impl RequestContext {
+    /// Checks the permissions that follow from the body of a request to a subscription: the streams to link, and the configuration
+    /// if it is created.
+    ///
+    /// # Errors
+    /// 403 without a permission; 401 if the request is anonymous.
+    pub(super) fn check_subscription(&self, config: Option<&Config>, streams: &[StreamName]) -> Result<(), ApiError> {
+        let Some(grant) = &self.grant else {
+            return Ok(());
+        };
+        permissions::check_subscription(grant, config, streams)
+            .map_err(|missing| denial::missing_permission(&missing, self.has_token))
+    }
 }
 
 /// Authenticates a request, checks its permissions, and charges it to the rate limits of its token and its bucket. A listing of
@@ -107,7 +125,8 @@ pub(super) async fn authorize(
         quotas: quotas(access, &grant, request),
         lease,
         follow_usage,
-        grant: None,
+        grant: matches!(request, ApiRequest::Subscription(..)).then_some(grant),
+        has_token: token.is_some(),
     })
 }
 

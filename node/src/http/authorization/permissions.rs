@@ -3,12 +3,16 @@
 use http::Method;
 
 use super::super::{
-    request::{ApiRequest, BucketRequest, SnapshotRequest},
+    request::{ApiRequest, BucketRequest, SnapshotRequest, SubscriptionRequest},
     routes::AdminEndpoint,
 };
 use crate::{
     access::{Grant, MissingPermission, Policy, Right, Target},
     service::follow::Selection,
+    stream::{
+        StreamName,
+        subscription::{Config, Pattern},
+    },
 };
 
 type Permission<'a> = (Right, Target<'a>);
@@ -65,9 +69,48 @@ pub(super) fn read_permissions(selection: &Selection) -> impl Iterator<Item = Pe
     targets.map(|target| (Right::Read, target))
 }
 
+/// Checks the permissions that linking these streams requires, and those of the configuration of a new subscription.
+pub(super) fn check_subscription(
+    grant: &Grant,
+    config: Option<&Config>,
+    streams: &[StreamName],
+) -> Result<(), MissingPermission> {
+    for stream in streams {
+        grant.check(Right::Read, Target::stream(stream))?;
+    }
+    if let Some(pattern) = config.and_then(|config| config.pattern.as_ref()) {
+        check_pattern(grant, pattern)?;
+    }
+    match config.and_then(Config::wake_stream) {
+        Some(wake_stream) => grant.check(Right::Append, Target::stream(wake_stream)),
+        None => Ok(()),
+    }
+}
+
+/// A pattern requires `read` on its literal prefix. One without a wildcard names a single stream.
+fn check_pattern(grant: &Grant, pattern: &Pattern) -> Result<(), MissingPermission> {
+    let literal = pattern.literal_prefix();
+    if literal == pattern.as_str()
+        && let Ok(stream) = StreamName::flat(literal)
+    {
+        return grant.check(Right::Read, Target::stream(&stream));
+    }
+    let directory = format!("{literal}/");
+    let target = match directory.split_once('/') {
+        Some((bucket, prefix)) if !bucket.is_empty() => Target::Streams { bucket, prefix },
+        _ => Target::All,
+    };
+    grant.check(Right::Read, target)
+}
+
 fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a>> {
     Some(match request {
-        ApiRequest::Preflight | ApiRequest::Console(_) | ApiRequest::Permissions => return None,
+        ApiRequest::Preflight
+        | ApiRequest::Console(_)
+        | ApiRequest::Permissions
+        | ApiRequest::WebhookKeys
+        | ApiRequest::Subscription(_, SubscriptionRequest::Wake(_)) => return None,
+        ApiRequest::Subscription(id, _) => (Right::Subscribe, Target::subscription(id.as_str())),
         ApiRequest::Admin(endpoint) => match endpoint {
             AdminEndpoint::Status | AdminEndpoint::TierSizes | AdminEndpoint::Metrics => (Right::Metrics, Target::Any),
             AdminEndpoint::Health
@@ -77,7 +120,7 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
             | AdminEndpoint::OpenApi => return None,
         },
         ApiRequest::Cluster(_) if method == Method::POST => (Right::Operate, Target::Any),
-        ApiRequest::Cluster(_) => (Right::Metrics, Target::Any),
+        ApiRequest::Cluster(_) | ApiRequest::ListSubscriptions(_) => (Right::Metrics, Target::Any),
         // The response lists only the buckets that the token may read.
         ApiRequest::ListBuckets(_) => (Right::Read, Target::Any),
         ApiRequest::Bucket(bucket, request) => {

@@ -8,7 +8,7 @@ use http::{Method, StatusCode, header, request::Parts};
 use http_body::Body;
 use serde_json::json;
 
-use super::context::Context;
+use super::{context::Context, subscriptions};
 use crate::{
     admin_api::{Accepted, Acknowledged, Checked, ClusterScrub, Order},
     http::{
@@ -75,6 +75,7 @@ pub(super) async fn cluster(
             let status = "flushing the index and purging log entries that are no longer needed".into();
             json!(Acknowledged { status })
         }
+        ClusterPath::RotateWebhookKey => json!(subscriptions::rotate_webhook_key(cx).await?),
         ClusterPath::Nodes => json!(operations.report().await.map_err(refused)?),
         ClusterPath::Operations => json!(operations.list().await.map_err(refused)?),
         ClusterPath::Operation(number) => {

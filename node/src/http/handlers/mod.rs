@@ -5,6 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `context` | the state that all handlers share |
+//! | `subscriptions` | subscriptions, their wakes, and the keys of webhooks |
 //! | `admin`, `cluster`, `console`, `permissions` | health and metrics of this node; the admin API; the console; the permissions of a token |
 //! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
 //! | `conditions` | preconditions of writes |
@@ -28,6 +29,7 @@ mod quotas;
 mod read;
 mod retention;
 mod snapshots;
+mod subscriptions;
 mod write;
 
 use bytes::Bytes;
@@ -82,5 +84,10 @@ pub(super) async fn handle(
             Box::pin(snapshots::snapshots(cx, head, stream, request, expected, body)).await
         }
         ApiRequest::Follow(request) => Box::pin(follow::follow(cx, head, *request, context)).await,
+        ApiRequest::Subscription(id, request) => {
+            Box::pin(subscriptions::subscription(cx, head, context, &id, request, body)).await
+        }
+        ApiRequest::ListSubscriptions(listing) => Box::pin(subscriptions::list(cx, head, listing)).await,
+        ApiRequest::WebhookKeys => Box::pin(subscriptions::webhook_keys(cx)).await,
     }
 }

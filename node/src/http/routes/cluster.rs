@@ -26,6 +26,8 @@ pub(in crate::http) enum ClusterPath {
     TransferLeader,
     /// `/cluster/trigger-snapshot` and `/cluster/purge-log`
     Flush,
+    /// `/cluster/rotate-webhook-key`
+    RotateWebhookKey,
 }
 
 impl ClusterPath {
@@ -49,6 +51,7 @@ impl ClusterPath {
             ["scrub"] => Self::Scrub,
             ["transfer-leader"] => Self::TransferLeader,
             ["trigger-snapshot" | "purge-log"] => Self::Flush,
+            ["rotate-webhook-key"] => Self::RotateWebhookKey,
             _ => return None,
         })
     }
@@ -87,6 +90,7 @@ mod tests {
             ("transfer-leader", Some(ClusterPath::TransferLeader), "POST"),
             ("trigger-snapshot", Some(ClusterPath::Flush), "POST"),
             ("purge-log", Some(ClusterPath::Flush), "POST"),
+            ("rotate-webhook-key", Some(ClusterPath::RotateWebhookKey), "POST"),
             ("operations/x", None, ""),
             ("operations/41/stop", None, ""),
             ("other", None, ""),

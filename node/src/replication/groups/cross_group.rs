@@ -8,6 +8,18 @@ use crate::replication::read::view::GroupView;
 use crate::stream::{CrossGroupState, ForkIntent, REGISTRY_GROUP, Reference, StreamName, StreamRow, group_of};
 
 impl GroupView {
+    /// Visits the rows of all streams, also tombstones, while nothing is applied. It must not run on a thread of the runtime.
+    pub(crate) fn each_stream(
+        &self,
+        mut visit: impl FnMut(&StreamName, &StreamRow) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let rows = self.machine.rows(&self.machine.state());
+        rows.each(&KeyRange::streams(rows.group, rows.generation), |key, row| match key {
+            Key::Stream { bucket, name, .. } => visit(&StreamName::from_parts(bucket, name), &StreamRow::decode(row)?),
+            _ => Ok(()),
+        })
+    }
+
     /// What this group knows of others. Without streams that only another group refers to, and with all buckets that hold streams here as
     /// orphaned ones. Scans all streams.
     fn cross_group_state(&self) -> io::Result<CrossGroupState> {

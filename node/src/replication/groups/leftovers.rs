@@ -42,7 +42,11 @@ impl GroupView {
         let mut found = Found::default();
         let rows = self.machine.rows_of(generation);
         rows.each(&KeyRange::group(group), |key, value| found.add(key, value, generation))?;
-        Ok(found.problem().map(|problem| format!("group {group}: {problem}")))
+        let problem = match found.problem() {
+            None => self.subscription_leftover()?,
+            problem => problem,
+        };
+        Ok(problem.map(|problem| format!("group {group}: {problem}")))
     }
 }
 
@@ -129,6 +133,7 @@ impl Found {
             | Key::Producer { generation, .. }
             | Key::Chunk { generation, .. }
             | Key::SegmentLive { generation, .. }
+            | Key::Subscription { generation, .. }
                 if generation != current =>
             {
                 leave(format!(

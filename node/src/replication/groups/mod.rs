@@ -6,6 +6,7 @@
 //! | `requests`, `history` | Raft messages of other nodes; the check of a leader's history that precedes them |
 //! | `transfer`, `members` | leadership transfers; membership changes |
 //! | `backup`, `restore`, `cross_group` | backups and restores; how groups refer to each other |
+//! | `subscriptions` | leak checks of subscriptions |
 //! | `scrub` | scrubs on demand |
 //! | `status`, `leftovers` | status and its changes; leak checks |
 
@@ -19,6 +20,7 @@ mod requests;
 pub(super) mod restore;
 mod scrub;
 pub(super) mod status;
+mod subscriptions;
 pub(super) mod transfer;
 
 use std::collections::BTreeMap;

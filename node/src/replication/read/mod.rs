@@ -6,6 +6,7 @@
 //! | `layout` | where appends end in a range, and which of its chunks are cold |
 //! | `times` | commit times of appends, and the history of the group |
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
+//! | `subscriptions` | rows of subscriptions, watches and the outbox, and the wait for their changes |
 //! | `chunks` | verified bytes from the journal and the object store |
 //! | `error` | why bytes cannot be read |
 
@@ -13,6 +14,7 @@ pub(super) mod chunks;
 pub(super) mod error;
 pub(super) mod layout;
 pub(super) mod pending;
+pub(super) mod subscriptions;
 pub(super) mod tiers;
 mod times;
 pub(super) mod view;

@@ -43,8 +43,8 @@ pub struct TierSizes {
 }
 
 impl GroupView {
-    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first. The roster is never among them: it must be
-    /// readable while the object store is not.
+    /// Up to `count` streams that exceed a limit at the time `now_ms`. Old ones come first. The roster and the webhook keys are never
+    /// among them: they must be readable while the object store is not.
     ///
     /// # Errors
     /// If the index fails.
@@ -53,8 +53,9 @@ impl GroupView {
         let kept = first.map_or(0, |segment| self.machine.journal_bytes_from(segment));
         let mut state = self.machine.state();
         let roster = self.machine.row(&mut state, &StreamName::roster())?;
-        let roster = roster.map(|row| row.incarnation);
-        let may_move = |incarnation: &u64| Some(*incarnation) != roster;
+        let keys = self.machine.row(&mut state, &StreamName::webhook_keys())?;
+        let reserved = [roster, keys].map(|row| row.map(|row| row.incarnation));
+        let may_move = |incarnation: &u64| !reserved.contains(&Some(*incarnation));
         let older = |before_ms| state.tiers.older(before_ms).filter(may_move).take(count);
         if state.hot_bytes() > limits.group_bytes || kept > limits.journal_bytes {
             return Ok(older(u64::MAX).collect());

@@ -24,7 +24,7 @@ use crate::replication::{
     },
     transport::runs::{ColdRun, Run},
 };
-use crate::stream::{BadFormat, ImageRow, LOG_FORMAT_HISTORY, ObjectId, Offset, decode_rows};
+use crate::stream::{BadFormat, ImageRow, LOG_FORMAT_HISTORY, LOG_FORMAT_SUBSCRIPTIONS, ObjectId, Offset, decode_rows};
 
 /// A snapshot that is being received, or has been.
 pub(crate) struct IncomingSnapshot {
@@ -163,15 +163,25 @@ impl IncomingSnapshot {
                 ImageRow::Sealed { at } => batch.put(rows.sealed_key(), number::encode(at)),
                 ImageRow::Blob { blob, row } => batch.put(rows.blob_key(blob), row.encode()),
                 ImageRow::History(history) => {
-                    let (found, log_format) = (LOG_FORMAT_HISTORY, self.machine.limits.log_format);
-                    if found > log_format {
-                        return Err(BadFormat::HeldBack { found, log_format }.into());
-                    }
+                    self.require_log_format(LOG_FORMAT_HISTORY)?;
                     batch.put(rows.history_key(), history.encode());
+                }
+                ImageRow::Subscription(row) => {
+                    self.require_log_format(LOG_FORMAT_SUBSCRIPTIONS)?;
+                    batch.put(rows.subscription_key(&row.key()), row.encode());
                 }
             }
         }
         self.machine.index.write(batch)
+    }
+
+    /// Fails if this node is configured not to read rows of the log format `found`.
+    fn require_log_format(&self, found: u8) -> Result<(), BadFormat> {
+        let log_format = self.machine.limits.log_format;
+        if found > log_format {
+            return Err(BadFormat::HeldBack { found, log_format });
+        }
+        Ok(())
     }
 
     /// Adds runs of bytes, which follow each other in `bytes`. Waits while the journal is behind.
@@ -302,6 +312,7 @@ impl StateMachine {
             let uploads = rows.uploads()?;
             let history = rows.history()?;
             let backlog = Backlog::load(rows)?;
+            let subscriptions = rows.subscription_catalog()?;
             let mut batch = Batch::default();
             let old = KeyRange::generation(group, state.generation);
             batch.delete_range(old.from, old.to);
@@ -324,6 +335,7 @@ impl StateMachine {
             state.has_garbage = false;
             state.swept.clear();
             state.backlog = backlog;
+            state.subscriptions = subscriptions;
             incoming.is_installed = true;
             self.index.write(batch)?;
             self.publish_applied(state);
@@ -331,6 +343,7 @@ impl StateMachine {
             self.log.state().resumable.clear();
         }
         self.applied_more.notify_waiters();
+        self.subscription_writes.raise();
         self.observer.replaced(self.group);
         Ok(())
     }

@@ -20,6 +20,9 @@ use crate::stream::{ImageRow, ObjectId, encode_rows};
 /// Rows in one piece. At up to 2 KiB each they fit into a frame.
 const ROWS_MAX: usize = 1024;
 
+/// Bytes of rows of subscriptions in one piece, and up to one row more. These rows may be much longer than others.
+const SUBSCRIPTION_BYTES_MAX: usize = 512 << 10;
+
 /// The usual length of a row.
 const ROW_BYTES: usize = 256;
 
@@ -115,7 +118,12 @@ impl Pieces {
         if !std::mem::replace(&mut self.has_begun, true) {
             return Ok(Some((PieceContent::Begin(self.view.position.clone()), Vec::new())));
         }
-        let rows = self.rows.take(rows_in(self.piece_bytes)).await?;
+        let size = |row: &ImageRow| match row {
+            ImageRow::Subscription(row) => Some(row.encode().len()),
+            _ => Some(0),
+        };
+        let count = rows_in(self.piece_bytes);
+        let rows = self.rows.take_bytes(count, SUBSCRIPTION_BYTES_MAX, size).await?;
         if !rows.is_empty() {
             return Ok(Some((PieceContent::Rows, vec![Bytes::from(encode_rows(&rows))])));
         }

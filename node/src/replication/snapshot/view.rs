@@ -17,9 +17,13 @@ use crate::replication::state_machine::{
     position::AppliedPosition,
     rows::{LocatedChunk, PAGE, each_row, next_key},
 };
+use crate::stream::subscription::SubscriptionRow;
 use crate::stream::{
     BlobRow, BucketRow, ForkIntent, History, ImageRow, ObjectId, ProducerState, Reference, StreamName, StreamRow,
 };
+
+/// Rows of subscriptions that are read at once. The snapshot of a wake may take 256 KiB.
+const SUBSCRIPTION_PAGE: usize = 64;
 
 /// The state of a group at one moment.
 pub(crate) struct SnapshotView {
@@ -78,6 +82,7 @@ impl SnapshotView {
             KeyRange::blobs,
             KeyRange::fork_intents,
             KeyRange::references,
+            KeyRange::subscription_rows,
         ];
         self.cursor(&kinds, |_, page| {
             let rows = page.iter().map(|(key, value)| image_row(Key::decode(key)?, value));
@@ -123,6 +128,14 @@ impl SnapshotView {
             ranges: ranges.collect(),
             decode,
             page: Vec::new().into_iter(),
+        }
+    }
+
+    /// How many rows are read at once from this key on.
+    fn page_rows_at(&self, key: &[u8]) -> usize {
+        match KeyRange::subscription_rows(self.machine.group, self.generation).contains(key) {
+            true => self.page_rows.min(SUBSCRIPTION_PAGE),
+            false => self.page_rows,
         }
     }
 
@@ -187,8 +200,9 @@ impl<T: Send + 'static> Cursor<T> {
             };
             let (view, decode, KeyRange { from, to }) = (self.view.clone(), self.decode, range.clone());
             let reading = rt::blocking(move || {
-                let page = view.index.scan(&from, &to, view.page_rows)?;
-                let last = page.last().filter(|_| page.len() == view.page_rows);
+                let page_rows = view.page_rows_at(&from);
+                let page = view.index.scan(&from, &to, page_rows)?;
+                let last = page.last().filter(|_| page.len() == page_rows);
                 io::Result::Ok((decode(&view, &page)?, last.map(|(key, _)| next_key(key))))
             });
             let (items, next_from) = reading.await.map_err(io::Error::other)??;
@@ -269,6 +283,7 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<ImageRow> {
             row: Reference::decode(value)?,
         },
         Key::History { .. } => ImageRow::History(History::decode(value)?),
+        Key::Subscription { .. } => ImageRow::Subscription(SubscriptionRow::decode(value)?),
         other => return Err(io::Error::other(format!("unexpected key {other:?} in a Raft snapshot"))),
     })
 }

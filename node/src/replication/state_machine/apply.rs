@@ -135,6 +135,10 @@ impl StateMachine {
             state.history = Some(history);
             return Ok(Outcome::Tiered { is_valid: true });
         }
+        if let Op::Subscription(op) = &command.op {
+            state.position.last_now_ms = state.position.last_now_ms.max(command.now_ms);
+            return changes.apply_to_subscriptions(state, id.index, op);
+        }
         let row = match changes.streams.get(&command.stream) {
             Some(changed) => changed.row.clone(),
             None => self.row(state, &command.stream)?,
@@ -231,6 +235,7 @@ impl StateMachine {
         let new = row.as_ref().map_or(old, Option::as_deref);
         if row.is_some() {
             changes.set_stream(&command.stream, old, new);
+            changes.match_watches(state, index, &command, old, new)?;
         }
         changes.count_stream(&command.stream, old.is_some(), new.is_some())?;
         changes.set_forks(transition.forks);
@@ -327,6 +332,10 @@ impl StateMachine {
                 }
             }
         }
+        let has_subscription_writes = !changes.subscriptions.is_empty();
+        if has_subscription_writes {
+            rows.put_subscription_rows(&mut changes.batch, changes.subscriptions);
+        }
         changes.buckets.put(rows, &mut changes.batch);
         state.put_live(&mut changes.batch, rows, changes.segments);
         state
@@ -341,6 +350,9 @@ impl StateMachine {
         }
         state.backlog.observe(&changes.batch);
         self.index.write(changes.batch)?;
+        if has_subscription_writes {
+            self.subscription_writes.raise();
+        }
         for (incarnation, offset, bytes) in changes.recent {
             self.tail.put(self.group, incarnation, offset, bytes);
         }

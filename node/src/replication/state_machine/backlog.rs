@@ -20,6 +20,7 @@ pub(crate) struct Backlog {
     pub(crate) fork_intents: Queue,
     pub(crate) unconfirmed_references: Queue,
     pub(crate) bucket_deletions: Queue,
+    pub(crate) outbox: Queue,
     pub(crate) deadlines: Schedule,
 }
 
@@ -32,6 +33,7 @@ impl Backlog {
             fork_intents: queue(KeyRange::fork_intents)?,
             unconfirmed_references: queue(KeyRange::unconfirmed_references)?,
             bucket_deletions: queue(KeyRange::deleting)?,
+            outbox: queue(KeyRange::outbox)?,
             deadlines: Schedule::new(KeyRange::deadlines(rows.group, rows.generation, u64::MAX)),
         })
     }
@@ -43,6 +45,7 @@ impl Backlog {
             self.fork_intents.observe(change);
             self.unconfirmed_references.observe(change);
             self.bucket_deletions.observe(change);
+            self.outbox.observe(change);
             self.deadlines.observe(change);
         }
     }
@@ -74,6 +77,11 @@ impl Queue {
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.keys.contains(key)
+    }
+
+    /// Whether all keys of a range belong to this queue.
+    pub(crate) fn covers(&self, range: &KeyRange) -> bool {
+        self.range.from <= range.from && range.to <= self.range.to
     }
 
     /// The keys from this one on, in order.

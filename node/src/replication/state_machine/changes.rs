@@ -12,6 +12,7 @@ use storage::index::Batch;
 use super::rows::{PAGE, Rows};
 use super::tier_accounting::TierAccounting;
 use crate::keys::{Chunk, CommitTimes, KeyRange, Location, number};
+use crate::stream::subscription::RowWrites;
 use crate::stream::{
     BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
 };
@@ -26,6 +27,7 @@ pub(crate) struct Changes<'a> {
     producers: BTreeMap<(u64, String), Option<ProducerState>>,
     pub(super) buckets: BucketChanges,
     pub(super) forks: ForkRows,
+    pub(super) subscriptions: RowWrites,
     pub(super) has_new_membership: bool,
     /// Segments of the journal whose live bytes have changed.
     pub(super) segments: Vec<u64>,
@@ -51,6 +53,7 @@ impl<'a> Changes<'a> {
             producers: BTreeMap::new(),
             buckets: BucketChanges::default(),
             forks: ForkRows::default(),
+            subscriptions: RowWrites::default(),
             has_new_membership: false,
             segments: Vec::new(),
             recent: Vec::new(),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `apply`, `changes` | applying a batch of entries; what it changes, written at once |
 //! | `buckets`, `forks`, `idle_producers` | the rows that commands on buckets and forks, and evictions of producers, need |
+//! | `subscriptions` | commands of subscriptions, and the match of changed streams against their watches |
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
@@ -27,6 +28,7 @@ mod keep_log;
 pub(super) mod position;
 pub(super) mod retention;
 pub(super) mod rows;
+pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
 
@@ -50,6 +52,7 @@ use crate::replication::{
     observer::Observer,
     tail_cache::TailCache,
 };
+use crate::stream::subscription::SubscriptionCatalog;
 use crate::stream::{BlobRow, History, ObjectId, Offset, StreamName, StreamRow};
 use backlog::Backlog;
 use digests::{DigestPoint, Digests};
@@ -57,6 +60,7 @@ use idle_producers::IdleProducers;
 use position::AppliedPosition;
 use retention::LogRetention;
 use rows::Rows;
+use subscriptions::WriteSignal;
 use tier_accounting::TierAccounting;
 
 /// The state of a group, shared by everything that applies, reads, flushes or sends it.
@@ -72,6 +76,8 @@ pub(crate) struct StateMachine {
     pub(crate) cluster: Arc<dyn ClusterInfo>,
     /// Notified after every batch.
     pub(crate) applied_more: Notify,
+    /// Raised when rows of subscriptions have changed.
+    pub(crate) subscription_writes: WriteSignal,
     /// Notified when there is much to flush, or garbage.
     pub(crate) maintenance_due: Arc<Notify>,
     /// One past the last entry applied, or a little less. Read without the lock.
@@ -152,6 +158,7 @@ pub(crate) struct GroupState {
     pub(crate) backlog: Backlog,
     pub(crate) tiers: TierAccounting,
     pub(crate) idle: IdleProducers,
+    pub(crate) subscriptions: SubscriptionCatalog,
 }
 
 impl StateMachine {
@@ -212,6 +219,7 @@ impl StateMachine {
             backlog: Backlog::load(rows)?,
             tiers,
             idle: IdleProducers::default(),
+            subscriptions: rows.subscription_catalog()?,
         };
         Ok(Self {
             group,
@@ -223,6 +231,7 @@ impl StateMachine {
             observer,
             cluster: Arc::new(NoCluster),
             applied_more: Notify::new(),
+            subscription_writes: WriteSignal::default(),
             maintenance_due,
             applied_next,
             hot_bytes,

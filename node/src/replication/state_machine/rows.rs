@@ -59,6 +59,7 @@ impl<'a> Rows<'a> {
         buckets_key: Buckets();
         sealed_key: Sealed();
         history_key: History();
+        subscription_key: Subscription(key: &[u8]);
     }
 
     pub(crate) fn stream_key(self, name: &StreamName) -> Bytes {

@@ -9,6 +9,7 @@ mod invalid_messages;
 mod one_node;
 mod openraft_suite;
 mod snapshot_resume;
+pub(super) mod subscriptions;
 mod three_nodes;
 mod tiering;
 mod votes;

@@ -36,6 +36,29 @@ fn creates_and_appends_must_state_the_mode_of_the_stream() {
     }
 }
 
+#[test]
+fn a_wake_event_is_appended_to_any_open_json_stream() {
+    let event = || command(Op::WakeEvent).body("1\n");
+    for (stream, expected) in [
+        (create("application/json"), "appended 2"),
+        (create(LD).in_json_mode(), "appended 2"),
+        (create(LD), "refused: not application/ld+json"),
+        (create("text/plain"), "refused: not text/plain"),
+    ] {
+        check_outcomes(
+            &mut TestStream::default(),
+            &[(stream, "created 0"), (event(), expected)],
+        );
+    }
+    let mut state = TestStream::default();
+    assert_eq!(state.apply(&event()), Outcome::Refused(Refusal::NotFound));
+    state.apply(&create("application/json").closed());
+    assert!(matches!(
+        state.apply(&event()),
+        Outcome::Refused(Refusal::Closed { .. })
+    ));
+}
+
 /// Golden: these bytes are in journals and indexes.
 #[test]
 fn only_json_mode_needs_the_new_versions() {

@@ -356,6 +356,7 @@ fn short(outcome: &Outcome) -> String {
         Outcome::Refused(refusal) => format!("refused: {}", reason(refusal)),
         Outcome::Bucket(outcome) => format!("{outcome:?}"),
         Outcome::Tiered { is_valid } => format!("tiered, valid: {is_valid}"),
+        Outcome::Subscription(outcome) => format!("{outcome:?}"),
     }
 }
 

@@ -64,6 +64,8 @@ fn with_node(test: impl AsyncFnOnce(&Fixture)) {
         cold: Some(backend.clone()),
         clock: Arc::new(SystemClock),
         rng: RngSource::from_seed(1),
+        entropy: Arc::new(net::entropy::SystemEntropy),
+        webhooks: Arc::new(crate::webhook::LoopbackWebhooks),
         access: Arc::default(),
         encryption: None,
         traces: None,

@@ -108,6 +108,19 @@ pub(super) fn extended_readers(scenario: &mut Scenario, source: &RngSource) {
     }
 }
 
+/// In some runs the subscribers run. Call it when the limits are final.
+pub(super) fn subscribers(scenario: &mut Scenario, source: &RngSource) {
+    if !source.stream("swarm: subscribers").random_bool(0.2) {
+        return;
+    }
+    scenario.has_subscribers = true;
+    let http = &mut scenario.shape.config.http;
+    // Tight limits must still suffice for all clients.
+    if http.max_waiters < 1000 {
+        http.max_connections += 50;
+    }
+}
+
 /// The time between two calls of a client: the square of the sample, so that clients are busy in a few runs and slow in most. Rare events
 /// (a leader fails during an append, a conflict in a log) then happen twice as often in the same CPU time as with busy clients alone.
 fn think_time(sampled_ms: u64, busy_ms: u64) -> Range<Duration> {

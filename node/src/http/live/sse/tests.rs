@@ -32,6 +32,8 @@ impl Server {
             cold: None,
             clock: Arc::new(SystemClock),
             rng: RngSource::from_seed(1),
+            entropy: Arc::new(net::entropy::SystemEntropy),
+            webhooks: Arc::new(crate::webhook::LoopbackWebhooks),
             access: Arc::default(),
             encryption: None,
             traces: None,

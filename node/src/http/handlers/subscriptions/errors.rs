@@ -1,0 +1,73 @@
+//! Error responses for failed requests to subscriptions.
+
+use http::request::Parts;
+
+use crate::{
+    http::{
+        authorization::invalid_wake_token,
+        errors::{ApiError, ErrorCode},
+        refusal,
+    },
+    service::{
+        ReadError, WriteError,
+        log_format::UpgradeUnfinished,
+        subscriptions::{SubscriptionError, keys::KeysError},
+    },
+    stream::{LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
+};
+
+pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
+    match error {
+        SubscriptionError::Refused(refusal) => refused(refusal),
+        SubscriptionError::NoPendingWork => ErrorCode::NoPendingWork.with_message(error.to_string()),
+        SubscriptionError::TokenInvalid => invalid_wake_token(),
+        SubscriptionError::UrlRejected(rejected) => ErrorCode::WebhookUrlRejected.with_message(rejected.to_string()),
+        SubscriptionError::UpgradeUnfinished(unfinished) => upgrade_unfinished(unfinished),
+        SubscriptionError::Keys(error) => keys_failed(&error),
+        // For these two, the general messages suggest remedies that only streams have.
+        SubscriptionError::Write(WriteError::Unknown { because }) => {
+            ErrorCode::OutcomeUnknown.with_message(format!("request outcome unknown ({because}); it is safe to retry"))
+        }
+        SubscriptionError::Read(ReadError::Unavailable { because }) => ErrorCode::NoLeader.with_message(format!(
+            "linearizable read failed ({because}); nothing was changed, retry later"
+        )),
+        SubscriptionError::Write(error) => refusal::write_failed(error, head),
+        SubscriptionError::Read(error) => refusal::read_failed(error),
+    }
+}
+
+fn refused(refusal: SubscriptionRefusal) -> ApiError {
+    let message = refusal.to_string();
+    let code = match refusal {
+        SubscriptionRefusal::NotFound => ErrorCode::SubscriptionNotFound,
+        SubscriptionRefusal::AlreadyExists => ErrorCode::SubscriptionExists,
+        SubscriptionRefusal::Deleting => ErrorCode::Backpressure,
+        SubscriptionRefusal::Limit(_) => ErrorCode::SubscriptionLimit,
+        SubscriptionRefusal::Fenced => ErrorCode::Fenced,
+        SubscriptionRefusal::InvalidOffset { .. } => ErrorCode::InvalidOffset,
+        SubscriptionRefusal::Invalid(_) => ErrorCode::InvalidRequest,
+        SubscriptionRefusal::AlreadyClaimed { holder, generation } => {
+            return ErrorCode::AlreadyClaimed
+                .with_message(message)
+                .with_field("current_holder", holder)
+                .with_field("generation", generation);
+        }
+    };
+    code.with_message(message)
+}
+
+pub(super) fn keys_failed(error: &KeysError) -> ApiError {
+    let code = match error {
+        KeysError::Unavailable(_) => ErrorCode::NoLeader,
+        KeysError::OutcomeUnknown(_) => ErrorCode::OutcomeUnknown,
+        KeysError::Corrupt => ErrorCode::Internal,
+    };
+    code.with_message(error.to_string())
+}
+
+pub(super) fn upgrade_unfinished(_: UpgradeUnfinished) -> ApiError {
+    ErrorCode::UpgradeUnfinished.with_message(format!(
+        "subscriptions are not supported until all nodes are upgraded and raft.log_format permits format \
+         {LOG_FORMAT_SUBSCRIPTIONS}; nothing was changed, retry after the upgrade"
+    ))
+}

@@ -1,0 +1,176 @@
+//! Subscriptions: their commands, and the match of changed streams against watches.
+//!
+//! [`Transaction`] decides, and defines the keys below [`Key::Subscription`](crate::keys::Key::Subscription). Its writes join the batch of the
+//! entry, so an append and its entry in the outbox are stored together or not at all.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use storage::index::Batch;
+use tokio::sync::Notify;
+
+use super::GroupState;
+use super::backlog::Queue;
+use super::changes::{ChangedStream, Changes};
+use super::rows::Rows;
+use crate::keys::KeyRange;
+use crate::stream::subscription::{RowSource, RowWrites, StreamTail, SubscriptionCatalog, SubscriptionOp, Transaction};
+use crate::stream::{Command, Op, Outcome, StreamName, StreamRow};
+
+/// The rows of subscriptions in the index of one group.
+pub struct SubscriptionSource<'a> {
+    rows: Rows<'a>,
+    /// The keys of the outbox. Without them, a scan of it passes over the tombstones of all entries that were drained.
+    outbox: Option<&'a Queue>,
+    /// Streams that the current batch has changed.
+    changed: Option<&'a BTreeMap<StreamName, ChangedStream>>,
+}
+
+impl<'a> SubscriptionSource<'a> {
+    /// The rows as of the last batch that was written.
+    pub(crate) fn new(rows: Rows<'a>, outbox: Option<&'a Queue>) -> Self {
+        Self {
+            rows,
+            outbox,
+            changed: None,
+        }
+    }
+}
+
+impl RowSource for SubscriptionSource<'_> {
+    type Error = io::Error;
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        let key = self.rows.subscription_key(key);
+        self.rows.index.get(&key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<Bytes>> {
+        let index = self.rows.index;
+        let range = KeyRange {
+            from: self.rows.subscription_key(from),
+            to: self.rows.subscription_key(to),
+        };
+        if let Some(outbox) = self.outbox.filter(|outbox| outbox.covers(&range)) {
+            let keys = outbox.keys_from(&range.from).take_while(|key| range.contains(key));
+            return keys.filter_map(|key| index.get(key).transpose()).take(limit).collect();
+        }
+        let page = index.scan(&range.from, &range.to, limit)?;
+        Ok(page.into_iter().map(|(_, value)| value).collect())
+    }
+
+    fn stream(&self, stream: &StreamName) -> io::Result<Option<StreamTail>> {
+        if let Some(changed) = self.changed.and_then(|changed| changed.get(stream)) {
+            return Ok(changed.row.as_deref().and_then(StreamTail::of));
+        }
+        let row = self.rows.get(&self.rows.stream_key(stream), StreamRow::decode)?;
+        Ok(row.as_ref().and_then(StreamTail::of))
+    }
+}
+
+impl Rows<'_> {
+    /// Derives what is kept in memory about subscriptions.
+    pub(crate) fn subscription_catalog(self) -> io::Result<SubscriptionCatalog> {
+        SubscriptionCatalog::load(&SubscriptionSource::new(self, None))
+    }
+
+    /// Adds the writes of transactions to a batch.
+    pub(super) fn put_subscription_rows(self, batch: &mut Batch, writes: RowWrites) {
+        for (key, value) in writes.into_encoded() {
+            let key = self.subscription_key(&key);
+            match value {
+                Some(value) => batch.put(key, value),
+                None => batch.delete(key),
+            }
+        }
+    }
+}
+
+impl Changes<'_> {
+    /// Applies the command of the entry `index`, at the group's time.
+    pub(super) fn apply_to_subscriptions(
+        &mut self,
+        state: &mut GroupState,
+        index: u64,
+        op: &SubscriptionOp,
+    ) -> io::Result<Outcome> {
+        let outcome = self.transact(state, index, |transaction| transaction.apply(op))?;
+        Ok(Outcome::Subscription(outcome))
+    }
+
+    /// Writes the outbox entries for a stream whose row the entry `index` changes.
+    pub(super) fn match_watches(
+        &mut self,
+        state: &mut GroupState,
+        index: u64,
+        command: &Command,
+        old: Option<&StreamRow>,
+        new: Option<&StreamRow>,
+    ) -> io::Result<()> {
+        if !state.subscriptions.has_watches() {
+            return Ok(());
+        }
+        let before = old.and_then(StreamTail::of);
+        let after = new.and_then(StreamTail::of);
+        let is_wake_event = matches!(command.op, Op::WakeEvent);
+        self.transact(state, index, |transaction| {
+            transaction.stream_changed(&command.stream, before, after, is_wake_event)
+        })
+    }
+
+    fn transact<T>(
+        &mut self,
+        state: &mut GroupState,
+        index: u64,
+        run: impl FnOnce(Transaction<'_, SubscriptionSource<'_>>) -> T,
+    ) -> T {
+        let source = SubscriptionSource {
+            rows: self.rows,
+            outbox: Some(&state.backlog.outbox),
+            changed: Some(&self.streams),
+        };
+        let now_ms = state.position.last_now_ms;
+        let writes = &mut self.subscriptions;
+        run(Transaction::new(
+            &source,
+            &mut state.subscriptions,
+            writes,
+            index,
+            now_ms,
+        ))
+    }
+}
+
+/// Counts writes, and wakes the tasks that wait for the next one.
+#[derive(Default)]
+pub(crate) struct WriteSignal {
+    count: AtomicU64,
+    raised: Notify,
+}
+
+impl WriteSignal {
+    /// To be called once the write can be read.
+    pub(crate) fn raise(&self) {
+        self.count.fetch_add(1, Ordering::SeqCst);
+        self.raised.notify_waiters();
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.count.load(Ordering::SeqCst)
+    }
+
+    /// Waits until the count differs from `seen`.
+    pub(crate) async fn wait(&self, seen: u64) {
+        loop {
+            let mut raised = pin!(self.raised.notified());
+            raised.as_mut().enable();
+            if self.count() != seen {
+                return;
+            }
+            raised.await;
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Reads and writes of subscriptions, in any group.
+//!
+//! Writes go to the leader of their group. Reads are linearizable, and use this node's replica. Apart from the tasks of a
+//! group's leader, which read that group, nothing else in this module depends on where replicas are.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use net::rt::{self, Instant};
+use tokio::sync::Semaphore;
+
+use super::error::SubscriptionError;
+use crate::{
+    config::WriteRouting,
+    ids::GroupId,
+    replication::{GroupView, SubscriptionView},
+    service::{Broken, ReadError, WriteError, leaders::Leaders, write::Writer},
+    stream::{
+        Command, Outcome, StreamName, group_of,
+        subscription::{
+            Action, Link, Observation, Phase, StreamTail, Subscription, SubscriptionId, SubscriptionOp,
+            SubscriptionOutcome, SubscriptionRefusal,
+        },
+    },
+};
+
+/// The most commands in flight to one group: a burst of wakes must not crowd out appends.
+const WRITES_MAX: usize = 128;
+
+/// How long a wake waits for the present tails of its streams. Without them it lists the tails that were notified.
+const OBSERVE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Routes the reads and writes of subscriptions.
+pub(super) struct Router {
+    leaders: Arc<Leaders>,
+    writer: Arc<Writer>,
+    /// By group, so that an unavailable group delays no other.
+    writes: Vec<Semaphore>,
+}
+
+/// Sorts items into batches by their group, keeping their order.
+pub(super) fn by_group<T>(
+    items: impl IntoIterator<Item = T>,
+    group_of: impl Fn(&T) -> GroupId,
+) -> BTreeMap<GroupId, Vec<T>> {
+    let mut batches = BTreeMap::<_, Vec<_>>::new();
+    for item in items {
+        batches.entry(group_of(&item)).or_default().push(item);
+    }
+    batches
+}
+
+/// The error of a failed read of the index.
+pub(super) fn broken(error: impl ToString) -> ReadError {
+    Broken::of(error).into()
+}
+
+/// Runs a scan of many rows outside the runtime's threads.
+pub(super) async fn scan<T: Send + 'static>(
+    read: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, ReadError> {
+    rt::blocking(read).await.map_err(broken)?.map_err(broken)
+}
+
+impl Router {
+    pub(super) fn new(leaders: Arc<Leaders>, writer: Arc<Writer>) -> Self {
+        Self {
+            writes: leaders.groups.ids().map(|_| Semaphore::new(WRITES_MAX)).collect(),
+            leaders,
+            writer,
+        }
+    }
+
+    pub(super) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        self.leaders.groups.ids()
+    }
+
+    pub(super) fn group_of(&self, stream: &StreamName) -> GroupId {
+        group_of(stream, self.leaders.groups.count())
+    }
+
+    /// The group of a subscription.
+    pub(super) fn home_of(&self, id: &SubscriptionId) -> GroupId {
+        id.group(self.leaders.groups.count())
+    }
+
+    /// A view of a group that shows everything committed before this call, and the group's time.
+    pub(super) async fn view(&self, group: GroupId, deadline: Instant) -> Result<(GroupView, u64), ReadError> {
+        let leaders_ms = self.leaders.barrier(group, deadline).await?;
+        let view = self.leaders.groups.view(group);
+        let now_ms = leaders_ms.max(view.now_ms());
+        Ok((view, now_ms))
+    }
+
+    /// [`Router::view`] of all groups, in their order.
+    pub(super) async fn views(&self, deadline: Instant) -> Result<Vec<(GroupView, u64)>, ReadError> {
+        let views = join_all(self.groups().map(|group| self.view(group, deadline))).await;
+        views.into_iter().collect()
+    }
+
+    /// Reads rows of a group at one moment. The group applies nothing meanwhile, so `read` reads a page at most.
+    pub(super) async fn read<T>(
+        &self,
+        group: GroupId,
+        deadline: Instant,
+        read: impl FnOnce(&SubscriptionView<'_>) -> io::Result<T>,
+    ) -> Result<T, ReadError> {
+        let (view, _) = self.view(group, deadline).await?;
+        view.subscriptions(|rows, _| read(rows)).map_err(broken)
+    }
+
+    /// Reads a subscription that exists for clients, and at the same moment what `read` returns for it at the group's time.
+    pub(super) async fn read_subscription<T>(
+        &self,
+        id: &SubscriptionId,
+        deadline: Instant,
+        read: impl FnOnce(&SubscriptionView<'_>, Subscription, u64) -> io::Result<T>,
+    ) -> Result<T, SubscriptionError> {
+        let (view, now_ms) = self.view(self.home_of(id), deadline).await?;
+        let found = view.subscriptions(|rows, _| {
+            let row = rows.subscription(id)?.filter(|row| row.phase != Phase::Deleting);
+            row.map(|row| read(rows, row, now_ms)).transpose()
+        });
+        Ok(found.map_err(broken)?.ok_or(SubscriptionRefusal::NotFound)?)
+    }
+
+    /// A subscription that exists for clients.
+    pub(super) async fn subscription(
+        &self,
+        id: &SubscriptionId,
+        deadline: Instant,
+    ) -> Result<Subscription, SubscriptionError> {
+        self.read_subscription(id, deadline, |_, row, _| Ok(row)).await
+    }
+
+    /// The present state of the stream of each item, in the order of the items.
+    pub(super) async fn tails<T>(
+        &self,
+        items: &[T],
+        stream_of: fn(&T) -> &StreamName,
+        deadline: Instant,
+    ) -> Vec<Result<Option<StreamTail>, ReadError>> {
+        let batches = by_group(items, |item| self.group_of(stream_of(item)));
+        let groups: Vec<GroupId> = batches.into_keys().collect();
+        let views = join_all(groups.iter().map(|group| self.view(*group, deadline))).await;
+        let views: BTreeMap<_, _> = groups.into_iter().zip(views).collect();
+        let tail = |stream: &StreamName| {
+            let (view, _) = views[&self.group_of(stream)].as_ref().map_err(Clone::clone)?;
+            let row = view.row(stream).map_err(broken)?;
+            Ok(row.and_then(|row| StreamTail::of(&row)))
+        };
+        items.iter().map(stream_of).map(tail).collect()
+    }
+
+    /// Observes the streams of links for the snapshot of a wake, except those whose group is unavailable.
+    pub(super) async fn observe(&self, links: &[Link]) -> Vec<Observation> {
+        let deadline = Instant::now() + OBSERVE_TIMEOUT;
+        let tails = self.tails(links, |link| &link.stream, deadline).await;
+        let observed = links.iter().zip(tails);
+        observed
+            .filter_map(|(link, current)| Some(Observation::of(link, current.ok()?)))
+            .collect()
+    }
+
+    /// Proposes an action once: a repetition might apply to a subscription that another client has created since.
+    pub(super) async fn act_once(
+        &self,
+        id: &SubscriptionId,
+        action: Action,
+        deadline: Instant,
+    ) -> Result<SubscriptionOutcome, SubscriptionError> {
+        let command = SubscriptionOp::act(id.clone(), action);
+        let writing = self
+            .writer
+            .write_to(self.home_of(id), command, WriteRouting::Forward, deadline);
+        // Boxed to keep the futures of its callers small.
+        accepted(Box::pin(writing).await?, false)
+    }
+
+    /// Proposes an action until its outcome is known.
+    pub(super) async fn act(
+        &self,
+        id: &SubscriptionId,
+        action: Action,
+        deadline: Instant,
+    ) -> Result<SubscriptionOutcome, SubscriptionError> {
+        let op = SubscriptionOp::Act(id.clone(), Box::new(action));
+        self.propose(self.home_of(id), op, deadline).await
+    }
+
+    /// Proposes a command to a group until its outcome is known.
+    pub(super) async fn propose(
+        &self,
+        group: GroupId,
+        op: SubscriptionOp,
+        deadline: Instant,
+    ) -> Result<SubscriptionOutcome, SubscriptionError> {
+        let (outcome, was_unknown) = self.repeat(group, op.into_command(), deadline).await;
+        accepted(outcome?, was_unknown)
+    }
+
+    /// [`Writer::repeat_in`], within the limit on commands in flight.
+    pub(super) async fn repeat(
+        &self,
+        group: GroupId,
+        command: Command,
+        deadline: Instant,
+    ) -> (Result<Outcome, WriteError>, bool) {
+        // The semaphore is never closed.
+        let Ok(_permit) = rt::timeout_at(deadline, self.writes[group.index()].acquire()).await else {
+            return (Err(WriteError::Overloaded), false);
+        };
+        // Boxed to keep the futures of its callers small.
+        Box::pin(self.writer.repeat_in(group, command, deadline)).await
+    }
+}
+
+/// Turns a refusal into an error. After an attempt of unknown outcome, that attempt may be the cause of the refusal.
+fn accepted(outcome: Outcome, was_unknown: bool) -> Result<SubscriptionOutcome, SubscriptionError> {
+    use SubscriptionOutcome::{NoPendingWork, Refused};
+    match outcome {
+        Outcome::Subscription(Refused(_) | NoPendingWork) if was_unknown => Err(SubscriptionError::unknown(
+            "the leader changed, and an earlier attempt may have succeeded",
+        )),
+        Outcome::Subscription(Refused(refusal)) => Err(refusal.into()),
+        Outcome::Subscription(outcome) => Ok(outcome),
+        _ => Err(SubscriptionError::unexpected()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_definite_only_if_no_earlier_attempt_may_have_succeeded() {
+        let fenced = || Outcome::Subscription(SubscriptionOutcome::Refused(SubscriptionRefusal::Fenced));
+        assert!(matches!(
+            accepted(fenced(), false),
+            Err(SubscriptionError::Refused(SubscriptionRefusal::Fenced))
+        ));
+        assert!(matches!(
+            accepted(fenced(), true),
+            Err(SubscriptionError::Write(WriteError::Unknown { .. }))
+        ));
+        assert!(matches!(
+            accepted(Outcome::Subscription(SubscriptionOutcome::Done), true),
+            Ok(SubscriptionOutcome::Done)
+        ));
+    }
+}

@@ -1,0 +1,125 @@
+//! Starts the tasks of subscriptions in the groups that this node leads.
+//!
+//! What there is to do follows from the group's replicated state alone, so a new leader continues where the old one
+//! stopped. A group with nothing to do waits for the next write to its subscriptions' rows, and is not polled.
+
+use std::{iter, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use net::rt;
+
+use super::{Subscriptions, jobs::Jobs};
+use crate::{
+    ids::GroupId,
+    replication::Leader,
+    stream::subscription::{SubscriptionCatalog, SubscriptionId},
+};
+
+/// How often a follower of a group with unfinished work checks whether it has become the leader.
+const FOLLOWER_PAUSE: Duration = Duration::from_millis(100);
+
+/// The longest wait of a leader with unfinished work: its clock may jump, or its leadership end.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The most tasks that one round starts.
+const STARTS_MAX: usize = 1000;
+
+/// A round passes over all running tasks under the group's lock. The pause after it is one millisecond for so many.
+const TASKS_PER_PAUSE_MS: usize = 200;
+
+/// A group's time counts as frozen if it is so far ahead of the leader's clock, in milliseconds.
+const FROZEN_AHEAD_MS: u64 = 1000;
+
+/// A task of a group's leader.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    Drain,
+    CheckWatches,
+    Settle(SubscriptionId),
+    Wake(SubscriptionId),
+    Timer(SubscriptionId),
+}
+
+/// The tasks that the state of a group calls for at this time.
+fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item = Job> {
+    iter::empty()
+        .chain((catalog.outbox_rows() > 0).then_some(Job::Drain))
+        .chain(catalog.unconfirmed().next().map(|_| Job::CheckWatches))
+        .chain(catalog.unsettled().cloned().map(Job::Settle))
+        .chain(catalog.due(now_ms).cloned().map(Job::Wake))
+}
+
+/// The leases and backoffs that end after this time.
+fn timer_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item = Job> {
+    let future = catalog.timers().skip_while(move |(due_ms, _)| *due_ms <= now_ms);
+    future.map(|(_, id)| Job::Timer(id.clone()))
+}
+
+/// Runs the tasks of subscriptions, until it is dropped.
+pub(crate) async fn run(subscriptions: Arc<Subscriptions>) {
+    let groups = subscriptions.leaders.groups.ids();
+    join_all(groups.map(|group| subscriptions.clone().serve(group))).await;
+}
+
+impl Subscriptions {
+    async fn serve(self: Arc<Self>, group: GroupId) {
+        let groups = &self.leaders.groups;
+        let view = groups.view(group);
+        loop {
+            let seen = view.subscription_writes();
+            if view.subscription_catalog(|catalog| due_jobs(catalog, u64::MAX).next().is_none()) {
+                view.wait_for_subscription_writes(seen).await;
+            } else if groups.leader(group) == Leader::ThisNode {
+                self.lead(group).await;
+            } else {
+                rt::sleep(FOLLOWER_PAUSE).await;
+            }
+        }
+    }
+
+    /// Runs the tasks of a group until none is left or scheduled, or this node no longer leads it.
+    async fn lead(self: &Arc<Self>, group: GroupId) {
+        let groups = &self.leaders.groups;
+        let view = groups.view(group);
+        let mut jobs = Jobs::new();
+        while groups.leader(group) == Leader::ThisNode {
+            jobs.reap();
+            let seen = view.subscription_writes();
+            let now_ms = groups.now_ms(group);
+            let is_frozen = now_ms > groups.wall_clock_ms().saturating_add(FROZEN_AHEAD_MS);
+            let (due, next_ms) = view.subscription_catalog(|catalog| {
+                let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
+                let due = due_jobs(catalog, now_ms).chain(timers);
+                let due = due.filter(|job| !jobs.is_running(job));
+                (due.take(STARTS_MAX).collect::<Vec<_>>(), catalog.next_due_ms(now_ms))
+            });
+            let is_complete = due.len() < STARTS_MAX;
+            for job in due {
+                self.start(&mut jobs, group, job);
+            }
+            if jobs.count() == 0 && next_ms.is_none() {
+                return;
+            }
+            if jobs.count() >= TASKS_PER_PAUSE_MS {
+                rt::sleep(Duration::from_millis((jobs.count() / TASKS_PER_PAUSE_MS) as u64)).await;
+            }
+            if is_complete {
+                let until_due = next_ms.map(|next_ms| Duration::from_millis(next_ms.saturating_sub(now_ms)));
+                let wait = until_due.map_or(LEADER_WAIT_MAX, |until_due| until_due.min(LEADER_WAIT_MAX));
+                let event = rt::race(view.wait_for_subscription_writes(seen), jobs.finished());
+                rt::race(event, rt::sleep(wait)).await;
+            }
+        }
+    }
+
+    fn start(self: &Arc<Self>, jobs: &mut Jobs<Job>, group: GroupId, job: Job) {
+        let this = self.clone();
+        match job.clone() {
+            Job::Drain => jobs.start(job, "subscriptions: drain", this.drain(group)),
+            Job::CheckWatches => jobs.start(job, "subscriptions: check watches", this.check_watches(group)),
+            Job::Settle(id) => jobs.start(job, "subscriptions: settle", this.take_over(id)),
+            Job::Wake(id) => jobs.start(job, "subscriptions: wake", this.advance(id)),
+            Job::Timer(id) => jobs.start(job, "subscriptions: timer", this.time_out(id)),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The bounds of subscriptions. The state machine enforces them, so all replicas must agree on them.
+
+use std::ops::RangeInclusive;
+
+/// The longest id, in bytes.
+pub const ID_BYTES_MAX: usize = 256;
+
+/// The longest pattern, in bytes.
+pub const PATTERN_BYTES_MAX: usize = 1024;
+
+/// The most segments `**` in a pattern.
+pub const GLOBSTARS_MAX: usize = 4;
+
+/// The most patterns in a cluster. Every group watches all of them.
+pub const PATTERNS_MAX: usize = 1024;
+
+/// The most subscriptions in a group.
+pub const SUBSCRIPTIONS_MAX: u64 = 100_000;
+
+/// The most explicit links of a subscription.
+pub const EXPLICIT_LINKS_MAX: u32 = 10_000;
+
+/// The most explicit links to a stream.
+pub const LINKS_PER_STREAM_MAX: usize = 64;
+
+/// The most streams or acknowledgements in a request, and the most links in the snapshot of a wake.
+pub const BATCH_MAX: usize = 1000;
+
+/// The largest snapshot of a wake, in bytes of its JSON form.
+pub const SNAPSHOT_BYTES_MAX: usize = 256 << 10;
+
+/// The longest webhook URL or base URL, in bytes.
+pub const URL_BYTES_MAX: usize = 2048;
+
+/// The longest description, in bytes.
+pub const DESCRIPTION_BYTES_MAX: usize = 1024;
+
+/// The longest name of a worker, in bytes.
+pub const WORKER_BYTES_MAX: usize = 256;
+
+/// The longest error of a delivery that is stored, in bytes. Longer ones are truncated.
+pub const ERROR_BYTES_MAX: usize = 256;
+
+/// The valid values of `lease_ttl_ms`.
+pub const LEASE_TTL_MS: RangeInclusive<u64> = 1000..=600_000;
+
+/// The default of `lease_ttl_ms`.
+pub const LEASE_TTL_MS_DEFAULT: u64 = 30_000;
+
+/// The delay after the first failed delivery, in milliseconds. It doubles with each further one.
+pub const BACKOFF_MS_MIN: u64 = 1000;
+
+/// The longest delay after a failed delivery, before jitter, in milliseconds.
+pub const BACKOFF_MS_MAX: u64 = 60_000;
+
+/// How long a watch may stay unconfirmed before it is checked in its subscription's group, in milliseconds.
+pub const UNCONFIRMED_WATCH_MS: u64 = 10_000;

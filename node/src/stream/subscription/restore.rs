@@ -1,0 +1,94 @@
+//! Repairs after groups were restored from different moments. These are the only transitions that move a link backwards.
+
+use super::id::SubscriptionId;
+use super::key::Key;
+use super::op::RestoreStep;
+use super::row::{Link, Phase, Subscription, SubscriptionRow, Target, Watch};
+use super::transaction::Transaction;
+use super::view::{RowSource, StreamTail};
+use crate::stream::name::StreamName;
+use crate::stream::offset::Offset;
+
+impl<S: RowSource> Transaction<'_, S> {
+    pub(super) fn restore(&mut self, step: &RestoreStep) -> Result<(), S::Error> {
+        match step {
+            RestoreStep::ClearWatches => {
+                for table in [Key::watches(), Key::changes()] {
+                    for row in self.view().page(&table, None, usize::MAX)? {
+                        self.remove(Key::of(&row));
+                    }
+                }
+            }
+            RestoreStep::PutWatch {
+                subscription,
+                target,
+                version,
+                excluded,
+            } => {
+                let current = match target {
+                    Target::Stream(stream) => self.source.stream(stream)?,
+                    Target::Pattern(_) => None,
+                };
+                self.put(SubscriptionRow::Watch(Watch {
+                    subscription: subscription.clone(),
+                    target: target.clone(),
+                    version: *version,
+                    excluded: excluded.clone(),
+                    index: self.index,
+                    installed_ms: self.now_ms,
+                    is_confirmed: true,
+                    start: current.map(|current| (current.incarnation, current.tail)),
+                }));
+            }
+            RestoreStep::Reset { id, secret, generation } => {
+                if let Some(mut subscription) = self.restored(id)? {
+                    subscription.secret = *secret;
+                    subscription.generation = subscription.generation.max(*generation);
+                    subscription.reset_backoff();
+                    self.discard_wake(&mut subscription);
+                    self.save(subscription);
+                }
+            }
+            RestoreStep::SetLink {
+                id,
+                stream,
+                current,
+                acked,
+            } => {
+                if let Some(mut subscription) = self.restored(id)? {
+                    self.set_link(&mut subscription, stream, *current, *acked)?;
+                    self.save(subscription);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A subscription that is not being deleted.
+    fn restored(&self, id: &SubscriptionId) -> Result<Option<Subscription>, S::Error> {
+        Ok(self
+            .view()
+            .subscription(id)?
+            .filter(|found| found.phase != Phase::Deleting))
+    }
+
+    fn set_link(
+        &mut self,
+        subscription: &mut Subscription,
+        stream: &StreamName,
+        current: Option<StreamTail>,
+        acked: Offset,
+    ) -> Result<(), S::Error> {
+        let old = self.view().link(&subscription.id, stream)?;
+        if old.is_some() || subscription.config.matches(stream) {
+            let blank = Link {
+                explicit: old.as_ref().and_then(|old| old.explicit),
+                ..Link::new(subscription, stream, self.index)
+            };
+            let incarnation = current.map_or(0, |current| current.incarnation);
+            let link = blank.updated(incarnation, acked, current.map(|current| current.tail), self.index);
+            self.replace_link(subscription, old.as_ref(), Some(link));
+        }
+        Ok(())
+    }
+}

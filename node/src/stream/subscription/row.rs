@@ -1,0 +1,376 @@
+//! What is stored for subscriptions: rows of the index and of Raft snapshots.
+//!
+//! Each row contains the fields of its key. All times are Unix milliseconds of the group's time.
+
+use serde::{Deserialize, Serialize};
+
+use super::id::{SubscriptionId, SubscriptionRef};
+use super::outcome::Limit;
+use super::pattern::Pattern;
+use super::token::{Secret, WakeClaims, WakeId};
+use crate::stream::name::StreamName;
+use crate::stream::offset::Offset;
+use crate::stream::versioned::stored;
+
+/// Any row of this module. It is stored under [`SubscriptionRow::key`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SubscriptionRow {
+    /// A subscription.
+    Subscription(Box<Subscription>),
+    /// A watch that a subscription needs, or has yet to remove.
+    Registration(Registration),
+    /// A cursor.
+    Link(Link),
+    /// A place in the queue of a subscription's pending links.
+    Pending {
+        /// The subscription.
+        id: SubscriptionId,
+        /// [`Link::queued`].
+        index: u64,
+        /// The link's stream.
+        stream: StreamName,
+    },
+    /// The snapshot of a subscription's current wake.
+    Snapshot {
+        /// The subscription.
+        id: SubscriptionId,
+        /// The links as they were when it was taken.
+        entries: Vec<SnapshotEntry>,
+    },
+    /// A watch, in a stream's group.
+    Watch(Watch),
+    /// An entry of the outbox, in a stream's group.
+    Change(Change),
+}
+
+stored!(SubscriptionRow, 1, "subscription row");
+
+/// The configuration of a subscription, except for its explicit streams. It never changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Config {
+    /// How workers are woken.
+    pub delivery: Delivery,
+    /// The streams that are linked implicitly.
+    pub pattern: Option<Pattern>,
+    /// How long a lease lasts without an acknowledgement, in milliseconds.
+    pub lease_ttl_ms: u64,
+    /// Free text.
+    pub description: Option<String>,
+}
+
+/// How workers are woken: the `type` of a subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Delivery {
+    /// By a request to a URL.
+    Webhook {
+        /// The URL.
+        url: String,
+    },
+    /// By an event in a stream; a worker then claims the wake.
+    PullWake {
+        /// The stream.
+        wake_stream: StreamName,
+    },
+}
+
+impl Config {
+    /// The wake stream, if the type is pull-wake.
+    #[must_use]
+    pub fn wake_stream(&self) -> Option<&StreamName> {
+        match &self.delivery {
+            Delivery::Webhook { .. } => None,
+            Delivery::PullWake { wake_stream } => Some(wake_stream),
+        }
+    }
+
+    /// Whether the type is webhook.
+    #[must_use]
+    pub fn is_webhook(&self) -> bool {
+        matches!(self.delivery, Delivery::Webhook { .. })
+    }
+
+    /// Whether the pattern links this stream. It never links the subscription's own wake stream.
+    #[must_use]
+    pub fn matches(&self, stream: &StreamName) -> bool {
+        self.wake_stream() != Some(stream) && self.pattern.as_ref().is_some_and(|pattern| pattern.matches(stream))
+    }
+}
+
+/// The phase of a subscription. It only advances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// Its first watches are being installed. It issues no wakes yet.
+    Installing,
+    /// It issues wakes.
+    Active,
+    /// It does not exist for clients. Its watches and links are being removed.
+    Deleting,
+}
+
+/// A subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    /// Its id.
+    pub id: SubscriptionId,
+    /// Log index of the entry that created it.
+    pub incarnation: u64,
+    /// Its configuration.
+    pub config: Config,
+    /// SHA-256 of the configuration and the explicit streams with which it was created.
+    pub config_hash: [u8; 32],
+    /// The beginning of its callback URL.
+    pub base_url: String,
+    /// The key of its tokens.
+    pub secret: Secret,
+    /// When it was created.
+    pub created_ms: u64,
+    /// Its phase.
+    pub phase: Phase,
+    /// The limit that its creation exceeded, if that is why it is being deleted.
+    pub exceeded: Option<Limit>,
+    /// The generation of its latest wake; 0 before the first.
+    pub generation: u64,
+    /// The wake in flight.
+    pub wake: Option<Wake>,
+    /// Failed deliveries since the last successful one. Its status is `failed` unless this is 0.
+    pub attempts: u32,
+    /// No delivery is attempted before this time.
+    pub next_attempt_ms: u64,
+    /// Log index of the entry that last set the lease deadline or `next_attempt_ms`.
+    pub timer_index: u64,
+    /// Why the last delivery failed, if it did.
+    pub last_error: Option<String>,
+    /// How many links it has.
+    pub links: u64,
+    /// How many of them are explicit.
+    pub explicit_links: u32,
+    /// How many of them are pending.
+    pub pending_links: u64,
+    /// The sum of `tail - acked` over its links.
+    pub pending_bytes: u64,
+    /// How many of its registrations are being installed or removed.
+    pub unsettled: u32,
+    /// No link has a lower [`Link::queued`]. Scans begin here, and so skip the index's tombstones.
+    pub queue_head: u64,
+    /// While it is being deleted: the last link that is purged. The next page begins after it, for the same reason.
+    pub purged: Option<StreamName>,
+}
+
+/// A wake in flight. Its generation is the subscription's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wake {
+    /// Its id.
+    pub id: WakeId,
+    /// When it was issued.
+    pub issued_ms: u64,
+    /// Whether the webhook has answered, the wake event is appended, or a worker has claimed it.
+    pub is_delivered: bool,
+    /// The worker that has claimed it.
+    pub holder: Option<Holder>,
+    /// When its lease expires; `None` while a pull-wake is unclaimed.
+    pub lease_deadline_ms: Option<u64>,
+    /// Log index of the entry that took its snapshot; 0 while a pull-wake is unclaimed.
+    pub snapshot_index: u64,
+}
+
+/// The worker that holds the lease of a pull-wake.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holder {
+    /// The name that it gave.
+    pub worker: String,
+    /// The random id in its claim, by which a retry of that command is recognized.
+    pub claim: WakeId,
+}
+
+/// What the leader has to do for a subscription's wakes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WakeStep {
+    /// Propose [`Action::Issue`](super::Action::Issue).
+    Issue,
+    /// Deliver the wake in flight, unless it is doing so already.
+    Deliver,
+    /// Propose [`Action::Expire`](super::Action::Expire).
+    Expire,
+}
+
+impl Wake {
+    /// Whether its lease has expired at this time.
+    #[must_use]
+    pub fn is_expired(&self, now_ms: u64) -> bool {
+        self.lease_deadline_ms.is_some_and(|deadline| deadline <= now_ms)
+    }
+}
+
+impl Subscription {
+    /// Its id and incarnation.
+    #[must_use]
+    pub fn reference(&self) -> SubscriptionRef {
+        SubscriptionRef {
+            id: self.id.clone(),
+            incarnation: self.incarnation,
+        }
+    }
+
+    /// The claims of the wake in flight.
+    #[must_use]
+    pub fn claims(&self) -> Option<WakeClaims> {
+        self.wake.as_ref().map(|wake| WakeClaims {
+            incarnation: self.incarnation,
+            generation: self.generation,
+            wake_id: wake.id,
+        })
+    }
+
+    /// The time from which there is a [`Subscription::wake_step`]; `None` if it waits for an append or a claim.
+    #[must_use]
+    pub fn due_ms(&self) -> Option<u64> {
+        match &self.wake {
+            None => (self.phase == Phase::Active && self.pending_links > 0).then_some(self.next_attempt_ms),
+            Some(wake) if wake.is_delivered => wake.lease_deadline_ms,
+            Some(_) => Some(self.next_attempt_ms),
+        }
+    }
+
+    /// What the leader has to do for its wakes at this time.
+    #[must_use]
+    pub fn wake_step(&self, now_ms: u64) -> Option<WakeStep> {
+        self.due_ms().filter(|due_ms| *due_ms <= now_ms)?;
+        Some(match &self.wake {
+            None => WakeStep::Issue,
+            Some(wake) if wake.is_expired(now_ms) => WakeStep::Expire,
+            Some(_) => WakeStep::Deliver,
+        })
+    }
+
+    /// Whether the leader has to install or remove watches for it, or to purge it.
+    #[must_use]
+    pub fn is_unsettled(&self) -> bool {
+        self.unsettled > 0 || self.phase == Phase::Deleting
+    }
+}
+
+/// What is watched.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Target {
+    /// One stream, in its group.
+    Stream(StreamName),
+    /// The streams that match, in every group.
+    Pattern(Pattern),
+}
+
+/// A subscription's record of one of its watches.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registration {
+    /// The subscription.
+    pub id: SubscriptionId,
+    /// What is watched.
+    pub target: Target,
+    /// Log index of the entry that asked for the watch. A version that is being removed is never wanted again.
+    pub version: u64,
+    /// How far it is.
+    pub state: RegistrationState,
+}
+
+/// The state of a [`Registration`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RegistrationState {
+    /// The watch may not exist yet.
+    Installing,
+    /// The watch exists.
+    Installed,
+    /// The watch may still exist.
+    Removing,
+}
+
+/// A subscription's cursor in a stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// The subscription.
+    pub id: SubscriptionId,
+    /// The stream.
+    pub stream: StreamName,
+    /// The latest incarnation of the stream that the link knows of; 0 if it knows of none.
+    pub incarnation: u64,
+    /// Whether that incarnation is deleted, or the stream was missing. Only an explicit link is kept then, at offset 0.
+    pub is_missing: bool,
+    /// Where the next read starts.
+    pub acked: Offset,
+    /// The highest known tail; at least `acked`.
+    pub tail: Offset,
+    /// For an explicit link: the version of its registration.
+    pub explicit: Option<u64>,
+    /// Log index of the entry that created it, or moved it to this incarnation.
+    pub since_index: u64,
+    /// While it is pending: log index of the entry that put it at the end of the queue.
+    pub queued: Option<u64>,
+}
+
+impl Link {
+    /// Whether the stream has data that is not acknowledged.
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        self.tail > self.acked
+    }
+
+    /// Whether it has a cursor. A new explicit link gets one when its watch is installed.
+    #[must_use]
+    pub fn has_cursor(&self) -> bool {
+        self.incarnation > 0 || self.is_missing
+    }
+}
+
+/// A link in the snapshot of a wake.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotEntry {
+    /// The stream.
+    pub stream: StreamName,
+    /// [`Link::incarnation`].
+    pub incarnation: u64,
+    /// Whether the link is explicit.
+    pub is_explicit: bool,
+    /// [`Link::acked`].
+    pub acked: Offset,
+    /// [`Link::tail`].
+    pub tail: Offset,
+}
+
+/// Makes a stream's group record changes for a subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watch {
+    /// The subscription.
+    pub subscription: SubscriptionRef,
+    /// What is watched.
+    pub target: Target,
+    /// [`Registration::version`].
+    pub version: u64,
+    /// The subscription's wake stream, which a pattern does not match.
+    pub excluded: Option<StreamName>,
+    /// Log index of the entry that installed it, in this group.
+    pub index: u64,
+    /// When it was installed.
+    pub installed_ms: u64,
+    /// Whether the subscription is known to have wanted it after it was installed, and so will remove it.
+    pub is_confirmed: bool,
+    /// For a stream that existed at installation: its incarnation, and where the link starts.
+    pub start: Option<(u64, Offset)>,
+}
+
+/// An entry of the outbox: a stream has grown or was deleted, and the subscription may not know. The stream's row tells
+/// which, so further appends leave this row alone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// The subscription.
+    pub subscription: SubscriptionRef,
+    /// The stream.
+    pub stream: StreamName,
+    /// The stream's incarnation.
+    pub incarnation: u64,
+    /// Its tail before the first append that is not reported.
+    pub from: Offset,
+    /// The version of the watch that matched.
+    pub version: u64,
+    /// Log index of the entry that wrote the row.
+    pub index: u64,
+    /// Since when it waits to be reported.
+    pub since_ms: u64,
+}

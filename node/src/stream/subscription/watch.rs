@@ -1,0 +1,171 @@
+//! A stream's group: watches, and the outbox.
+//!
+//! The entry that changes a watched stream also writes its [`Change`]. That row is deleted only after the subscription
+//! has committed the stream's present state, so no change is lost, whichever leader fails.
+
+use super::id::SubscriptionRef;
+use super::key::Key;
+use super::limits::{LINKS_PER_STREAM_MAX, PATTERNS_MAX};
+use super::op::{Receipt, WatchAction, WatchStep};
+use super::outcome::{Limit, WatchResult};
+use super::row::{Change, SubscriptionRow, Target, Watch};
+use super::transaction::Transaction;
+use super::view::{RowSource, StreamTail};
+use crate::stream::name::StreamName;
+use crate::stream::offset::Offset;
+
+impl<S: RowSource> Transaction<'_, S> {
+    /// Records for each matching watch that this entry has made a stream grow, or has deleted it. Patterns ignore the
+    /// growth by a wake event.
+    ///
+    /// # Errors
+    /// When the storage fails, or a row is corrupt. The group must stop then.
+    pub fn stream_changed(
+        mut self,
+        stream: &StreamName,
+        before: Option<StreamTail>,
+        after: Option<StreamTail>,
+        is_wake_event: bool,
+    ) -> Result<(), S::Error> {
+        let incarnation_after = after.map(|after| after.incarnation);
+        let continued = before.filter(|before| Some(before.incarnation) == incarnation_after);
+        let from = continued.map_or(Offset(0), |before| before.tail);
+        let (incarnation, from, includes_patterns) = match (before, after) {
+            (_, Some(after)) if after.tail > from => (after.incarnation, from, !is_wake_event),
+            (Some(deleted), _) if continued.is_none() => (deleted.incarnation, deleted.tail, true),
+            _ => return Ok(()),
+        };
+        let mut matched: Vec<(SubscriptionRef, u64)> = Vec::new();
+        if self.catalog.stream_watches > 0 {
+            let watches = self.view().watches_of(stream)?;
+            matched.extend(watches.into_iter().map(|watch| (watch.subscription, watch.version)));
+        }
+        if includes_patterns {
+            let watches = self.catalog.patterns.matching(stream);
+            matched.extend(
+                watches
+                    .into_iter()
+                    .map(|watch| (watch.subscription.clone(), watch.version)),
+            );
+        }
+        for (subscription, version) in matched {
+            let recorded = self.view().change(&subscription, stream)?;
+            if recorded.is_none_or(|change| change.incarnation != incarnation) {
+                self.put(SubscriptionRow::Change(Change {
+                    subscription,
+                    stream: stream.clone(),
+                    incarnation,
+                    from,
+                    version,
+                    index: self.index,
+                    since_ms: self.now_ms,
+                }));
+            }
+        }
+        self.commit()
+    }
+
+    /// Deletes an entry of the outbox if the stream is as it was reported. Otherwise the rest is still to be reported.
+    pub(super) fn clear_change(&mut self, receipt: &Receipt) -> Result<(), S::Error> {
+        let found = self.view().change(&receipt.subscription, &receipt.stream)?;
+        let Some(change) = found.filter(|change| change.index == receipt.index) else {
+            return Ok(());
+        };
+        if self.view().tail(&change)? == receipt.tail {
+            self.remove(Key::change(&receipt.subscription, &receipt.stream));
+        } else if let Some(from) = receipt.tail.filter(|tail| *tail > change.from) {
+            let since_ms = self.now_ms;
+            self.put(SubscriptionRow::Change(Change {
+                from,
+                since_ms,
+                ..change
+            }));
+        }
+        Ok(())
+    }
+
+    pub(super) fn step_watches(&mut self, steps: &[WatchStep]) -> Result<Vec<WatchResult>, S::Error> {
+        // The catalog lacks the steps of this entry.
+        let mut patterns = self.catalog.pattern_watches;
+        steps.iter().map(|step| self.step_watch(step, &mut patterns)).collect()
+    }
+
+    fn step_watch(&mut self, step: &WatchStep, patterns: &mut u64) -> Result<WatchResult, S::Error> {
+        let is_pattern = matches!(step.target, Target::Pattern(_));
+        let found = self.view().watch(&step.subscription, &step.target)?;
+        let watch = match (&step.action, found) {
+            (_, Some(later)) if later.version > step.version => return Ok(WatchResult::Removed),
+            (WatchAction::Remove, Some(_)) => {
+                *patterns -= u64::from(is_pattern);
+                self.remove(Key::watch(&step.subscription, &step.target));
+                return Ok(WatchResult::Removed);
+            }
+            (WatchAction::Confirm { index }, Some(watch)) if watch.version == step.version => Watch {
+                is_confirmed: watch.is_confirmed || watch.index == *index,
+                ..watch
+            },
+            (WatchAction::Remove | WatchAction::Confirm { .. }, _) => return Ok(WatchResult::Removed),
+            (WatchAction::Install { .. }, Some(watch)) if watch.version == step.version => watch,
+            (WatchAction::Install { excluded }, earlier) => {
+                if earlier.is_none() {
+                    if let Some(limit) = self.reached_limit(&step.target, *patterns)? {
+                        return Ok(WatchResult::Rejected(limit));
+                    }
+                    *patterns += u64::from(is_pattern);
+                }
+                Watch {
+                    subscription: step.subscription.clone(),
+                    target: step.target.clone(),
+                    version: step.version,
+                    excluded: excluded.clone(),
+                    index: self.index,
+                    installed_ms: self.now_ms,
+                    is_confirmed: false,
+                    start: match &step.target {
+                        Target::Stream(stream) => self.start_watching(&step.subscription, stream)?,
+                        Target::Pattern(_) => None,
+                    },
+                }
+            }
+        };
+        let result = WatchResult::Installed {
+            index: watch.index,
+            start: watch.start,
+        };
+        self.put(SubscriptionRow::Watch(watch));
+        Ok(result)
+    }
+
+    /// The limit that one more watch would exceed.
+    fn reached_limit(&self, target: &Target, patterns: u64) -> Result<Option<Limit>, S::Error> {
+        Ok(match target {
+            Target::Pattern(_) => (patterns >= PATTERNS_MAX as u64).then_some(Limit::Patterns),
+            Target::Stream(stream) => {
+                (self.view().watches_of(stream)?.len() >= LINKS_PER_STREAM_MAX).then_some(Limit::LinksPerStream)
+            }
+        })
+    }
+
+    /// Where an explicit link starts: at the tail, or before the appends that the subscription's pattern has matched and
+    /// not reported yet.
+    fn start_watching(
+        &mut self,
+        subscription: &SubscriptionRef,
+        stream: &StreamName,
+    ) -> Result<Option<(u64, Offset)>, S::Error> {
+        let matching = self.catalog.patterns.matching(stream);
+        let is_matched = matching.iter().any(|watch| watch.subscription == *subscription);
+        let mut unreported = self.view().change(subscription, stream)?;
+        // One that an earlier link has left would absorb new appends, and be ignored for its version.
+        if unreported.take_if(|_| !is_matched).is_some() {
+            self.remove(Key::change(subscription, stream));
+        }
+        Ok(self.source.stream(stream)?.map(|current| {
+            let unreported = unreported.filter(|change| change.incarnation == current.incarnation);
+            (
+                current.incarnation,
+                unreported.map_or(current.tail, |change| change.from),
+            )
+        }))
+    }
+}

@@ -1,0 +1,27 @@
+//! Outgoing webhooks: where they may go, how they are signed, and how they are sent. It knows nothing of subscriptions.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `sender`, `slots` | one delivery attempt; the limits on attempts in flight |
+//! | `transport` | name resolution and TLS, which the environment supplies |
+//! | `policy`, `address`, `url` | the address policy, as pure functions |
+//! | `key_ring`, `signature` | signing keys and their rotation; the signature header and the JWKS |
+
+mod address;
+mod key_ring;
+mod policy;
+mod sender;
+mod signature;
+mod slots;
+mod transport;
+mod url;
+
+pub use address::{InvalidNetwork, Network};
+pub(crate) use key_ring::KeyRing;
+pub use key_ring::Rotation;
+pub use policy::AddressPolicy;
+pub use sender::{DeliveryError, Reply, Sender};
+pub use signature::{InvalidSignature, Jwk, Jwks};
+pub use slots::Slot;
+pub use transport::{LoopbackWebhooks, Webhooks};
+pub use url::{UrlRejected, WebhookUrl};

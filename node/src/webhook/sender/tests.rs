@@ -1,0 +1,164 @@
+//! Attempts against receivers that each test starts on loopback.
+
+use std::{net::Ipv4Addr, sync::PoisonError};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join},
+};
+use net::rt::{Mutex, TcpListener};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::*;
+
+const BODY: &str = r#"{"wake":1}"#;
+
+/// Resolves every name to 127.0.0.1, and records the calls. It does not encrypt.
+#[derive(Default)]
+struct Fake(Mutex<Vec<String>>);
+
+impl Fake {
+    fn record(&self, call: String) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+    }
+}
+
+impl Webhooks for Fake {
+    fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
+        self.record(format!("resolve {name}"));
+        future::ready(Ok(vec![Ipv4Addr::LOCALHOST.into()])).boxed()
+    }
+
+    fn encrypt<'a>(&'a self, host: &'a str, io: TcpStream) -> BoxFuture<'a, io::Result<TcpStream>> {
+        self.record(format!("encrypt {host}"));
+        future::ready(Ok(io)).boxed()
+    }
+}
+
+fn sender(fake: Arc<Fake>) -> Sender {
+    Sender::new(AddressPolicy::new(vec!["127.0.0.0/8".parse().unwrap()]), fake)
+}
+
+async fn listen(origin: &str) -> (TcpListener, WebhookUrl) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    (listener, format!("{origin}:{port}/hook?a=1").parse().unwrap())
+}
+
+async fn receive(listener: &TcpListener) -> (TcpStream, String) {
+    let (mut io, _) = listener.accept().await.unwrap();
+    let mut request = Vec::new();
+    while !request.ends_with(BODY.as_bytes()) {
+        assert_ne!(io.read_buf(&mut request).await.unwrap(), 0);
+    }
+    (io, String::from_utf8(request).unwrap())
+}
+
+/// Answers one request, and returns it.
+async fn respond(listener: &TcpListener, response: &str) -> String {
+    let (mut io, request) = receive(listener).await;
+    // The sender may close the connection before it has read everything.
+    let _written = io.write_all(response.as_bytes()).await;
+    request
+}
+
+fn ok(body: &str) -> String {
+    format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+#[test]
+fn each_attempt_resolves_the_name_and_sends_the_signed_body() {
+    rt::block_on(async {
+        let fake = Arc::new(Fake::default());
+        let sender = sender(fake.clone());
+        let (listener, url) = listen("https://receiver.example").await;
+        for _ in 0..2 {
+            let (reply, request) = join(sender.post(&url, "t=1", BODY.into()), respond(&listener, &ok(""))).await;
+            assert_eq!(reply.unwrap(), Reply::Accepted);
+            assert!(request.starts_with("POST /hook?a=1 HTTP/1.1\r\n"), "{request}");
+            let host = format!("Host: receiver.example:{}", url.port);
+            for line in [&host, "Webhook-Signature: t=1", "Content-Type: application/json"] {
+                assert!(request.lines().any(|sent| sent == line), "{request}");
+            }
+        }
+        let calls = ["resolve receiver.example", "encrypt receiver.example"];
+        assert_eq!(*fake.0.lock().unwrap(), calls.repeat(2));
+    })
+    .unwrap();
+}
+
+#[test]
+fn the_response_determines_the_result() {
+    let done = r#"{"done":true}"#;
+    let padded = |len: usize| ok(&format!("{done}{}", " ".repeat(len - done.len())));
+    let cases = [
+        (ok(done), Ok(Reply::Done)),
+        (format!("HTTP/1.0 200 OK\r\n\r\n{done}"), Ok(Reply::Done)),
+        (padded(RESPONSE_BYTES_MAX), Ok(Reply::Done)),
+        (ok(r#"{"done":"true"}"#), Ok(Reply::Accepted)),
+        (ok("[true]"), Ok(Reply::Accepted)),
+        (ok("secret"), Ok(Reply::Accepted)),
+        ("HTTP/1.1 204 No Content\r\n\r\n".to_owned(), Ok(Reply::Accepted)),
+        (format!("HTTP/1.1 500 secret\r\n\r\n{done}"), Err("status 500")),
+        (
+            "HTTP/1.1 307 Moved\r\nLocation: /secret\r\n\r\n".to_owned(),
+            Err("status 307"),
+        ),
+        (padded(RESPONSE_BYTES_MAX + 1), Err("exceeds 64 KiB")),
+        (
+            format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "secret".repeat(RESPONSE_BYTES_MAX)),
+            Err("no valid response"),
+        ),
+        (
+            format!("HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{done}"),
+            Err("no valid response"),
+        ),
+        ("secret\r\n".to_owned(), Err("no valid response")),
+        (String::new(), Err("no valid response")),
+    ];
+    rt::block_on(async {
+        let sender = sender(Arc::default());
+        let (listener, url) = listen("http://localhost").await;
+        for (case, (response, expected)) in cases.into_iter().enumerate() {
+            let (result, _) = join(sender.post(&url, "t=1", BODY.into()), respond(&listener, &response)).await;
+            match (result.map_err(|error| error.to_string()), expected) {
+                (Ok(reply), Ok(expected)) => assert_eq!(reply, expected, "case {case}"),
+                (Err(error), Err(part)) => assert!(error.contains(part) && !error.contains("secret"), "{error}"),
+                (result, _) => panic!("case {case}: {result:?}"),
+            }
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn an_address_that_is_not_admitted_gets_no_connection() {
+    rt::block_on(async {
+        let sender = Sender::new(AddressPolicy::default(), Arc::new(Fake::default()));
+        for origin in ["https://receiver.example", "http://127.0.0.1"] {
+            let (listener, url) = listen(origin).await;
+            match rt::race(sender.post(&url, "t=1", BODY.into()), listener.accept()).await {
+                rt::Either::Left(result) => {
+                    assert!(matches!(result, Err(DeliveryError::Rejected(UrlRejected::NotAdmitted))));
+                }
+                rt::Either::Right(_) => panic!("{origin} was connected to"),
+            }
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_cancelled_attempt_closes_its_connection() {
+    rt::block_on(async {
+        let sender = sender(Arc::default());
+        let (listener, url) = listen("http://127.0.0.1").await;
+        let raced = rt::race(sender.post(&url, "t=1", BODY.into()), receive(&listener)).await;
+        let rt::Either::Right((mut io, _)) = raced else {
+            panic!("the attempt ended without a response");
+        };
+        let read = rt::timeout(Duration::from_secs(60), io.read(&mut [0])).await;
+        assert_eq!(read.unwrap().unwrap(), 0);
+    })
+    .unwrap();
+}

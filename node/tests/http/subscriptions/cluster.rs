@@ -1,0 +1,81 @@
+//! Subscriptions on three nodes.
+
+use std::time::Duration;
+
+use node::config::WriteRouting;
+use serde_json::json;
+
+use super::{
+    ROOT, admit_loopback, call, claim, describe, done, in_wake, link, offset,
+    receiver::Receiver,
+    subscribe, until,
+    webhooks::{DONE, webhook},
+};
+use crate::{
+    cluster::{end, three, until_status},
+    server::{TEXT, within},
+};
+
+#[test]
+fn every_node_serves_every_step_of_a_wake() {
+    within(async {
+        let servers = three(|_| {}).await;
+        for (round, id) in ["a", "b", "c", "d", "e", "f"].into_iter().enumerate() {
+            let server = |step: usize| &servers[(round + step) % 3];
+            let stream = format!("{id}/log");
+            subscribe(server(0), id, json!({ "pattern": format!("{id}/*") })).await;
+            server(1).create(&stream).await;
+            server(1).append(&stream, b"hello").await;
+            let lease = claim(server(2), id, "first").await.expect(200);
+            assert_eq!(claim(server(0), id, "second").await.outcome(), (409, "ALREADY_CLAIMED"));
+            in_wake(server(1), &format!("{id}/ack"), &lease, done(&stream, 5))
+                .await
+                .expect(200);
+            assert_eq!(
+                describe(server(2), id).await["streams"],
+                json!([link(&stream, "glob", 5)])
+            );
+        }
+        end(servers).await;
+    });
+}
+
+#[test]
+fn requests_are_forwarded_where_writes_are_redirected() {
+    within(async {
+        let servers = three(|config| config.http.write_routing = WriteRouting::Redirect).await;
+        let config = super::pull_wake(json!({ "streams": ["a"] }));
+        for (server, status) in servers.iter().zip([201, 200, 200]) {
+            call(server, "PUT", "s", &config).await.expect(status);
+        }
+        end(servers).await;
+    });
+}
+
+#[test]
+fn leases_and_webhooks_survive_the_loss_of_a_node() {
+    within(async {
+        let mut servers = three(admit_loopback).await;
+        let receiver = Receiver::start().await;
+        call(&servers[0], "PUT", "hook", &webhook(&receiver)).await.expect(201);
+        subscribe(&servers[0], "pull", json!({ "pattern": "logs/*" })).await;
+        assert_eq!(servers[0].call("PUT", "logs/a", &TEXT, b"hello").await.status(), 201);
+        let lease = claim(&servers[0], "pull", "first").await.expect(200);
+
+        servers.remove(0).node.shutdown(Duration::ZERO).await;
+        let server = &servers[0];
+        until_status(server, "/readyz/cluster", 200).await;
+        assert_eq!(
+            claim(server, "pull", "second").await.outcome(),
+            (409, "ALREADY_CLAIMED")
+        );
+        in_wake(server, "pull/ack", &lease, done("logs/a", 5)).await.expect(200);
+
+        assert_eq!(server.call("PUT", "chat/a", &TEXT, b"hello").await.status(), 201);
+        let wake = receiver.next().await.respond(200, DONE).await;
+        assert_eq!(wake["streams"][0]["tail_offset"], offset(5));
+        let acked = json!([link("chat/a", "glob", 5)]);
+        until(server, &format!("{ROOT}/hook"), |found| found["streams"] == acked).await;
+        end(servers).await;
+    });
+}

@@ -1,0 +1,127 @@
+//! The permissions that subscriptions require, and what a wake token permits.
+
+use serde_json::{Value, json};
+
+use super::{call_as, done, in_wake, pull_wake, send};
+use crate::{
+    access::{WRITER, ask, jwt, with_rules},
+    server::Server,
+};
+
+#[test]
+fn subscribe_is_checked_before_any_lookup() {
+    with_rules("", async |server: &Server| {
+        let token = jwt("ann", "subscribe:__ds/chat- read append");
+        let body = pull_wake(json!({ "streams": ["a"], "worker": "w" }));
+        let table = [
+            ("GET", "", 404),
+            ("PUT", "", 201),
+            ("GET", "", 200),
+            ("POST", "/streams", 204),
+            ("DELETE", "/streams/a", 204),
+            ("POST", "/claim", 409),
+            ("DELETE", "", 204),
+        ];
+        for (method, resource, status) in table {
+            let (own, other) = (format!("chat-1{resource}"), format!("logs-1{resource}"));
+            assert_eq!(
+                call_as(server, "", method, &own, &body).await.outcome(),
+                (401, "unauthorized")
+            );
+            assert_eq!(
+                call_as(server, WRITER, method, &own, &body).await.outcome(),
+                (403, "forbidden")
+            );
+            let forbidden = call_as(server, &token, method, &other, &body).await.expect(403);
+            assert_eq!(forbidden["error"]["permission"], "subscribe:=__ds/logs-1");
+            call_as(server, &token, method, &own, &body).await.expect(status);
+        }
+    });
+}
+
+#[test]
+fn a_subscription_requires_the_permissions_on_its_streams() {
+    with_rules("", async |server: &Server| {
+        let token = jwt(
+            "ann",
+            "subscribe read:chat/rooms/ read:=inbox/ann read:_default append:=wake/pool",
+        );
+        let mut other_wake_stream = pull_wake(json!({ "streams": ["inbox/ann"] }));
+        other_wake_stream["wake_stream"] = json!("wake/other");
+        let pattern = |pattern: &str| pull_wake(json!({ "pattern": pattern }));
+        let table = [
+            (pattern("chat/rooms/*/log"), ""),
+            (pattern("chat/rooms/**"), ""),
+            (pattern("inbox/ann"), ""),
+            (pattern("chat/*"), "read:chat"),
+            (pattern("chat/rooms"), "read:=chat/rooms"),
+            (pattern("inbox/ann/*"), "read:inbox/ann/"),
+            (pattern("*/rooms/a"), "read"),
+            (pattern("**"), "read"),
+            (
+                pull_wake(json!({ "streams": ["inbox/ann", "inbox/bob"] })),
+                "read:=inbox/bob",
+            ),
+            (other_wake_stream, "append:=wake/other"),
+        ];
+        for (id, (config, missing)) in table.into_iter().enumerate() {
+            let id = id.to_string();
+            let reply = call_as(server, &token, "PUT", &id, &config).await;
+            if missing.is_empty() {
+                reply.expect(201);
+                continue;
+            }
+            assert_eq!(reply.expect(403)["error"]["permission"], missing, "{config}");
+            call_as(server, &token, "GET", &id, &Value::Null).await.expect(404);
+        }
+        let streams = json!({ "streams": ["inbox/ann", "inbox/bob"] });
+        let forbidden = call_as(server, &token, "POST", "0/streams", &streams).await.expect(403);
+        assert_eq!(forbidden["error"]["permission"], "read:=inbox/bob");
+    });
+}
+
+#[test]
+fn only_the_wake_token_acknowledges_and_it_permits_nothing_else() {
+    with_rules("", async |server: &Server| {
+        let token = jwt("ann", "subscribe read append operate");
+        let config = pull_wake(json!({ "pattern": "chat/*" }));
+        call_as(server, &token, "PUT", "s", &config).await.expect(201);
+        assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/chat/a", b"hello").await.0, 201);
+        let lease = call_as(server, &token, "POST", "s/claim", &json!({ "worker": "w" }))
+            .await
+            .expect(200);
+
+        let wake_token = lease["token"].as_str().expect("a token");
+        assert_eq!(ask(server, wake_token, "GET", "/v1/stream/chat/a", b"").await.0, 401);
+        call_as(server, wake_token, "DELETE", "s", &Value::Null)
+            .await
+            .expect(401);
+        let mut with_access_token = lease.clone();
+        with_access_token["token"] = json!(token);
+        let rejected = in_wake(server, "s/ack", &with_access_token, done("chat/a", 5)).await;
+        assert_eq!(rejected.outcome(), (401, "TOKEN_INVALID"));
+        in_wake(server, "s/ack", &lease, done("chat/a", 5)).await.expect(200);
+    });
+}
+
+#[test]
+fn the_keys_are_public_and_the_admin_routes_are_not() {
+    with_rules("", async |server: &Server| {
+        let table = [
+            (None, "GET", "/v1/stream/__ds/jwks.json", 200),
+            (None, "GET", "/cluster/subscriptions", 401),
+            (Some("subscribe read"), "GET", "/cluster/subscriptions", 403),
+            (Some("metrics"), "GET", "/cluster/subscriptions", 200),
+            (Some("metrics subscribe"), "POST", "/cluster/rotate-webhook-key", 403),
+            (Some("operate"), "POST", "/cluster/rotate-webhook-key", 200),
+        ];
+        for (scope, method, path, status) in table {
+            let token = scope.map(|scope| jwt("ann", scope)).unwrap_or_default();
+            assert_eq!(
+                send(server, &token, method, path, b"").await.status,
+                status,
+                "{scope:?} {path}"
+            );
+        }
+    });
+}

@@ -1,0 +1,180 @@
+//! Webhook subscriptions: deliveries, callbacks, retries, and signing keys.
+
+use net::clock::{Clock, SystemClock};
+use node::webhook::Jwks;
+use serde_json::{Value, json};
+
+use super::{ROOT, admit_loopback, call, claim, describe, done, in_wake, link, receiver::Receiver, send, until};
+use crate::server::{Server, header, with_config, with_server};
+
+const JWKS: &str = "/v1/stream/__ds/jwks.json";
+
+pub(super) const DONE: &str = r#"{"done":true}"#;
+
+pub(super) fn webhook(receiver: &Receiver) -> Value {
+    json!({ "type": "webhook", "pattern": "chat/*", "webhook": { "url": receiver.url() } })
+}
+
+/// Creates the subscription `s` with five pending bytes in `chat/a`.
+async fn pending(server: &Server) -> Receiver {
+    let receiver = Receiver::start().await;
+    call(server, "PUT", "s", &webhook(&receiver)).await.expect(201);
+    server.create("chat/a").await;
+    server.append("chat/a", b"hello").await;
+    receiver
+}
+
+#[test]
+fn a_webhook_is_signed_and_done_acknowledges_only_its_snapshot() {
+    with_config(admit_loopback, async |server: &Server| {
+        let receiver = pending(server).await;
+        let first = receiver.next().await;
+        let keys = send(server, "", "GET", JWKS, b"").await.expect(200);
+        let base = format!("http://{}", server.node.address());
+        let signing = json!({ "alg": "ed25519", "kid": keys["keys"][0]["kid"], "jwks_url": format!("{base}{JWKS}") });
+        let expected = json!({ "url": receiver.url(), "signing": signing });
+        assert_eq!(describe(server, "s").await["webhook"], expected);
+        assert_eq!(first.body["callback_url"], format!("{base}{ROOT}/s/callback"));
+        let keys: Jwks = serde_json::from_value(keys).expect("a key set");
+        assert!(
+            keys.verify(&first.signature, &first.bytes, SystemClock.now_ms())
+                .is_ok()
+        );
+
+        server.append("chat/a", b"more").await;
+        first.respond(200, DONE).await;
+        let second = receiver.next().await;
+        assert_eq!(
+            describe(server, "s").await["streams"],
+            json!([link("chat/a", "glob", 5)])
+        );
+        second.respond(200, DONE).await;
+        let acked = json!([link("chat/a", "glob", 9)]);
+        until(server, &format!("{ROOT}/s"), |found| found["streams"] == acked).await;
+    });
+}
+
+#[test]
+fn a_callback_ends_the_wake_once() {
+    with_config(admit_loopback, async |server: &Server| {
+        let wake = pending(server).await.next().await.respond(202, "").await;
+        assert_eq!(claim(server, "s", "w").await.outcome(), (400, "INVALID_REQUEST"));
+        for path in ["s/ack", "s/release"] {
+            let reply = in_wake(server, path, &wake, done("chat/a", 5)).await;
+            assert_eq!(reply.outcome(), (400, "INVALID_REQUEST"), "{path}");
+        }
+        let acked = in_wake(server, "s/callback", &wake, done("chat/a", 5)).await;
+        assert_eq!(acked.expect(200), json!({ "ok": true, "next_wake": false }));
+        let repeated = in_wake(server, "s/callback", &wake, done("chat/a", 5)).await;
+        assert_eq!(repeated.outcome(), (409, "FENCED"));
+    });
+}
+
+#[test]
+fn a_failed_delivery_is_reported_and_retried() {
+    with_config(admit_loopback, async |server: &Server| {
+        let receiver = pending(server).await;
+        receiver.next().await.respond(500, "confidential").await;
+        let retry = receiver.next().await;
+        assert_eq!(describe(server, "s").await["status"], "failed");
+        let page = send(server, "", "GET", "/cluster/subscriptions", b"").await.expect(200);
+        let report = &page["subscriptions"][0];
+        assert_eq!(
+            (&report["status"], &report["failed_attempts"]),
+            (&json!("failed"), &json!(1))
+        );
+        let error = report["last_error"].as_str().expect("an error");
+        assert!(error.contains("500") && !error.contains("confidential"), "{error}");
+        let metrics = server.call_at("GET", "/metrics", &[], b"").await.into_body();
+        let metrics = String::from_utf8_lossy(&metrics);
+        for sample in [
+            "holdfast_subscriptions_failing 1",
+            r#"holdfast_subscription_deliveries_total{type="webhook",result="failed"} 1"#,
+        ] {
+            assert!(metrics.lines().any(|line| line == sample), "{sample}");
+        }
+
+        retry.respond(200, DONE).await;
+        let recovered = until(server, &format!("{ROOT}/s"), |found| found["status"] == "active").await;
+        assert_eq!(recovered["streams"], json!([link("chat/a", "glob", 5)]));
+    });
+}
+
+#[test]
+fn a_stalled_receiver_does_not_delay_another_subscription() {
+    with_config(admit_loopback, async |server: &Server| {
+        let stalled = pending(server).await.next().await;
+        let receiver = Receiver::start().await;
+        call(server, "PUT", "other", &webhook(&receiver)).await.expect(201);
+        server.append("chat/a", b"more").await;
+        assert_eq!(receiver.next().await.body["subscription_id"], "other");
+        // The stalled wake has not timed out in the meantime.
+        in_wake(server, "s/callback", &stalled.body, done("chat/a", 5))
+            .await
+            .expect(200);
+    });
+}
+
+#[test]
+fn loopback_is_rejected_unless_it_is_admitted() {
+    with_server(async |server: &Server| {
+        let reply = call(server, "PUT", "s", &webhook(&Receiver::start().await)).await;
+        assert_eq!(reply.outcome(), (400, "WEBHOOK_URL_REJECTED"));
+        assert!(reply.body.to_string().contains("subscriptions.webhook_networks"));
+        assert_eq!(call(server, "GET", "s", &Value::Null).await.status, 404);
+    });
+}
+
+#[test]
+fn urls_start_with_the_public_url_or_that_of_the_request() {
+    let jwks_url = |public_url: Option<&str>| {
+        let configure = |config: &mut node::config::Config| {
+            admit_loopback(config);
+            config.subscriptions.public_url = public_url.map(str::to_owned);
+        };
+        with_config(configure, async |server: &Server| {
+            let headers = [("host", "proxy.invalid:8443"), ("x-forwarded-proto", "https, http")];
+            let body = webhook(&Receiver::start().await).to_string();
+            let length = body.len();
+            let headers = headers.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
+            let request = format!(
+                "PUT {ROOT}/s HTTP/1.1\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
+            );
+            server.raw(request.as_bytes(), std::time::Duration::from_secs(20)).await;
+            describe(server, "s").await["webhook"]["signing"]["jwks_url"].clone()
+        })
+    };
+    assert_eq!(jwks_url(None), format!("https://proxy.invalid:8443{JWKS}"));
+    assert_eq!(
+        jwks_url(Some("https://public.invalid")),
+        format!("https://public.invalid{JWKS}")
+    );
+}
+
+#[test]
+fn a_rotation_publishes_a_key_before_it_signs() {
+    with_config(admit_loopback, async |server: &Server| {
+        let response = server.call_at("GET", JWKS, &[], b"").await;
+        assert_eq!(header(response.headers(), "content-type"), "application/jwk-set+json");
+        assert_eq!(header(response.headers(), "cache-control"), "public, max-age=300");
+        let rotate = async || {
+            send(server, "", "POST", "/cluster/rotate-webhook-key", b"")
+                .await
+                .expect(200)
+        };
+        let rotation = rotate().await;
+        assert_eq!(rotate().await, rotation);
+
+        let keys = send(server, "", "GET", JWKS, b"").await.expect(200);
+        let keys = keys["keys"].as_array().expect("keys");
+        assert_eq!(keys.len(), 2);
+        for kid in [&rotation["kid"], &rotation["previous_kid"]] {
+            assert!(
+                keys.iter().any(|key| key["kid"] == *kid && key.get("d").is_none()),
+                "{kid}"
+            );
+        }
+        let signature = pending(server).await.next().await.signature;
+        assert!(signature.contains(rotation["previous_kid"].as_str().expect("a key id")));
+    });
+}
