@@ -26,6 +26,7 @@ mod serve;
 mod settings;
 mod tls;
 mod traces;
+mod webhooks;
 
 use std::{
     fmt,
@@ -36,7 +37,9 @@ use std::{
 
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
-use cli::{BenchArgs, BucketArgs, ClusterArgs, HealthArgs, IoStreams, StreamArgs, TokenCommand, Variables};
+use cli::{
+    BenchArgs, BucketArgs, ClusterArgs, HealthArgs, IoStreams, StreamArgs, SubscriptionArgs, TokenCommand, Variables,
+};
 use log::Notice;
 use net::rt;
 use settings::ConfigArgs;
@@ -62,6 +65,8 @@ enum Command {
     Stream(StreamArgs),
     /// List, create and delete buckets.
     Bucket(BucketArgs),
+    /// Create, list, inspect and delete subscriptions, and run workers for them.
+    Subscription(SubscriptionArgs),
     /// Show the status of a cluster, and replace, drain, restart or remove nodes.
     Cluster(ClusterArgs),
     /// Check whether a node is ready to serve clients. Exits with 0 if it is.
@@ -185,6 +190,7 @@ fn run(command: Command) -> ExitCode {
     let result = match command {
         Command::Stream(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Bucket(args) => return run_client(|variables, io| args.run(variables, io)),
+        Command::Subscription(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Cluster(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Bench(args) => return run_client(|variables, io| args.run(variables, io)),
         Command::Health(args) => {

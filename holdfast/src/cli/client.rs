@@ -20,6 +20,7 @@ use hyper_util::{
 };
 use net::rt::{self, Mutex};
 use rustls::ClientConfig;
+use serde::de::DeserializeOwned;
 
 use super::{ServerArgs, Variables, failure::Failure, hints, tls::Certificates};
 use crate::http_client::{USER_AGENT, origin, redirect, root_cause, tls_error};
@@ -123,10 +124,12 @@ impl Server {
             .header(header::ACCEPT_ENCODING, "identity")
             .body(Full::new(body.into()))
             .map_err(|_| Failure::misused("an argument contains characters that HTTP headers do not allow"))?;
+        // A request with a wake token keeps it.
         if let Some(authorization) = &self.authorization {
             request
                 .headers_mut()
-                .insert(header::AUTHORIZATION, authorization.clone());
+                .entry(header::AUTHORIZATION)
+                .or_insert_with(|| authorization.clone());
         }
         for _ in 0..=redirect::REDIRECTS_MAX {
             let response = self.send(request.clone()).await?;
@@ -162,6 +165,7 @@ impl Server {
             Some(to) if status.is_redirection() => {
                 failure.with_message(format!("the server redirects to {}: use that in --url", origin(&to)))
             }
+            _ if failure.code() == "TOKEN_INVALID" => failure,
             // A node sends a challenge with every 401 that a token can resolve.
             _ if failure.code() == "unauthorized" && !headers.contains_key(header::WWW_AUTHENTICATE) => {
                 failure.with_hint("pass a client certificate with --cert and --key")
@@ -251,6 +255,15 @@ fn http_client(tls: ClientConfig) -> HttpClient {
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIMEOUT)
         .build(connector)
+}
+
+/// Decodes the JSON body of a response.
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body).map_err(|error| {
+        Failure::invalid_response(&format!(
+            "unexpected response ({error}); check that --url points to a Holdfast node"
+        ))
+    })
 }
 
 /// A header's value, if it is text.

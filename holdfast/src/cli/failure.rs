@@ -224,6 +224,12 @@ impl Failure {
         self
     }
 
+    /// Names the stream that the failure concerns.
+    pub(super) fn about(mut self, stream: &str) -> Self {
+        self.message = format!("{stream}: {}", self.message);
+        self
+    }
+
     /// Says first what had succeeded before.
     pub(super) fn after(mut self, done: &str) -> Self {
         self.message = format!("{done}, then: {}", self.message);
@@ -304,6 +310,14 @@ impl Failure {
             Cause::Response(_) if self.code == "quota_exceeded" => false,
             Cause::Response(response) => matches!(response.status, 408 | 500 | 502..) || self.is_rate_limited(),
         }
+    }
+
+    /// Writes the failure as one line. If standard error is closed, the exit code remains.
+    pub(super) fn print(&self, json: bool, stderr: &mut impl io::Write) {
+        let _ = match json {
+            true => writeln!(stderr, "{}", self.to_json()),
+            false => writeln!(stderr, "holdfast: {self}"),
+        };
     }
 
     pub(super) fn to_json(&self) -> Value {

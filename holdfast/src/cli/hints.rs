@@ -46,6 +46,12 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
                 .into()
         }
         "too_many_producers" => "the stream has too many producers: reuse one with --producer and a higher --epoch".into(),
+        "SUBSCRIPTION_NOT_FOUND" => "subscription not found: create it with `holdfast subscription create`".into(),
+        "SUBSCRIPTION_ALREADY_EXISTS" => {
+            "the subscription already exists with a different configuration: inspect it with `holdfast subscription show`, or \
+             delete it with `holdfast subscription delete`"
+                .into()
+        }
         "outcome_unknown" => "the outcome is unknown: the write may or may not have been applied".into(),
         "bad_query" if original.contains("envelope") => "--timestamps and --offsets need a JSON stream".into(),
         "bad_query" if original.starts_with("since") => {

@@ -33,7 +33,7 @@ const PROPERTIES: [(&str, &str, &str); 14] = [
 ];
 
 /// Names per page of a list.
-const PAGE_MAX: usize = 1000;
+pub(super) const PAGE_MAX: usize = 1000;
 
 /// Sends a request without a body, and reports what it did: `done`, or `exists` for a PUT that changed nothing.
 pub(super) async fn change(

@@ -7,12 +7,13 @@
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention` | create, update, close, delete, list and inspect streams and buckets |
+//! | `subscription` | creates, inspects and deletes subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
 //! | `bench` | measures a server |
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
 //! | `client`, `retry`, `tls` | HTTP; backoff; certificates |
-//! | `target`, `decode`, `units` | URLs; JSON arrays and server-sent events; durations and sizes |
+//! | `target`, `decode`, `units`, `table` | URLs; JSON arrays and server-sent events; durations and sizes; columns |
 //! | `failure`, `hints` | errors and their exit codes; their messages |
 //!
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
@@ -36,6 +37,8 @@ mod read;
 mod retention;
 mod retry;
 mod source;
+mod subscription;
+mod table;
 mod tail;
 mod target;
 #[cfg(test)]
@@ -62,6 +65,7 @@ use manage::Listing;
 use printer::{Columns, Printer};
 use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
+pub(crate) use subscription::SubscriptionArgs;
 pub(crate) use token::TokenCommand;
 
 /// Variables that every command takes.
@@ -331,12 +335,7 @@ fn finish(result: Result<(), Failure>, json: bool, io: &mut IoStreams) -> u8 {
     if failure.is_closed_pipe() {
         return 0;
     }
-    // If standard error is closed, too, the exit code remains.
-    let _ = if json {
-        writeln!(io.stderr, "{}", failure.to_json())
-    } else {
-        writeln!(io.stderr, "holdfast: {failure}")
-    };
+    failure.print(json, &mut io.stderr);
     failure.exit_code()
 }
 

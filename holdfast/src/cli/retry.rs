@@ -90,9 +90,19 @@ pub(super) async fn call(
     request: impl Fn() -> Builder,
     io: &mut IoStreams,
 ) -> Result<Response<Bytes>, Failure> {
+    call_with_body(server, request, Bytes::new(), io).await
+}
+
+/// The same, with a body.
+pub(super) async fn call_with_body(
+    server: &Server,
+    request: impl Fn() -> Builder,
+    body: Bytes,
+    io: &mut IoStreams,
+) -> Result<Response<Bytes>, Failure> {
     let mut retry = Retry::new(server);
     loop {
-        match server.call(request(), "").await {
+        match server.call(request(), body.clone()).await {
             Err(failure) if failure.is_unavailable() => retry.after(failure, io).await?,
             result => return result,
         }

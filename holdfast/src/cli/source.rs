@@ -49,6 +49,14 @@ pub(super) struct Position {
 }
 
 impl Position {
+    pub(super) fn at(target: Uri, offset: String) -> Self {
+        Self {
+            target,
+            offset,
+            incarnation: None,
+        }
+    }
+
     /// The position that `window` selects, or else `offset`.
     pub(super) async fn locate(
         server: &Server,
@@ -57,11 +65,7 @@ impl Position {
         window: &WindowArgs,
         io: &mut IoStreams,
     ) -> Result<Self, Failure> {
-        let mut position = Self {
-            target,
-            offset,
-            incarnation: None,
-        };
+        let mut position = Self::at(target, offset);
         if !window.is_set() {
             return Ok(position);
         }

@@ -1,4 +1,4 @@
-//! URLs of streams, buckets and nodes.
+//! URLs of streams, buckets, subscriptions and nodes.
 
 use http::Uri;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -43,8 +43,25 @@ pub(super) fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
         "" => Err(Failure::misused("the stream name is empty")),
         _ if name.contains("://") => url(name.to_owned()),
         _ if name.starts_with('/') => url(format!("{server}{name}")),
-        _ => url(format!("{server}/v1/stream/{}", utf8_percent_encode(name, IN_PATH))),
+        _ => named_stream(server, name),
     }
+}
+
+/// The URL of a name below `/v1/stream/`. A name from a response must use this, so that it cannot select another server.
+pub(super) fn named_stream(server: &str, name: &str) -> Result<Uri, Failure> {
+    let server = server.trim_end_matches('/');
+    url(format!("{server}/v1/stream/{}", utf8_percent_encode(name, IN_PATH)))
+}
+
+/// The URL of a subscription, followed by `suffix`.
+pub(super) fn subscription(server: &str, id: &str, suffix: &str) -> Result<Uri, Failure> {
+    // With a slash, the URL would name another route.
+    if id.is_empty() || id.contains('/') {
+        return Err(Failure::misused(format!(
+            "invalid subscription id {id:?}: it must be one path segment"
+        )));
+    }
+    named_stream(server, &format!("__ds/subscriptions/{id}{suffix}"))
 }
 
 /// The URL of a bucket, followed by `suffix`.

@@ -13,19 +13,28 @@ mod status;
 use std::{
     collections::{BTreeMap, VecDeque},
     io::{self, IsTerminal, Write as _},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::{Request, Uri};
 use net::rt;
-use node::admin_api::{Accepted, Action, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Order};
+use node::admin_api::{
+    Accepted, Action, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Order, Rotation,
+};
 use node::ids::{GroupId, NodeId};
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::Deserialize;
 use serde_json::Value;
 
-use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, finish, target};
+use super::{
+    IoStreams, ServerArgs, Variables,
+    client::{Server, parse},
+    failure::Failure,
+    finish, retry,
+    table::table,
+    target,
+};
 use order::Confirmation;
 
 /// How often an operation or a scrub is polled.
@@ -92,6 +101,8 @@ enum ClusterCommand {
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Publish a new key for webhook signatures. It signs after 10 minutes, and the old key is withdrawn 15 minutes later.
+    RotateWebhookKey,
     /// List operations, or wait for, pause, resume or cancel one.
     Operations {
         #[command(flatten)]
@@ -143,6 +154,7 @@ async fn execute(
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
         ClusterCommand::Scrub => return scrub::run(server, io).await,
+        ClusterCommand::RotateWebhookKey => return rotate_webhook_key(server, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
         ClusterCommand::Replace { node } => (Order::Replace { node }, None),
         ClusterCommand::Activate { node } => (Order::Activate { node }, None),
@@ -169,14 +181,6 @@ fn url(server: &Server, path: &str) -> Result<Uri, Failure> {
     target::stream(&server.url, &format!("/cluster/{path}"))
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).map_err(|error| {
-        Failure::invalid_response(&format!(
-            "unexpected response ({error}); check that --url points to a Holdfast node"
-        ))
-    })
-}
-
 async fn get(server: &Server, path: &str) -> Result<Bytes, Failure> {
     Ok(server.call(Request::get(url(server, path)?), "").await?.into_body())
 }
@@ -186,27 +190,31 @@ fn print_json(body: &[u8], io: &mut IoStreams) -> Result<(), Failure> {
     io.print(parse::<Value>(body)?)
 }
 
-/// Aligns the cells of rows in columns. The last cell of a row does not widen its column.
-fn table(rows: Vec<Vec<String>>) -> Vec<String> {
-    let width = |column: usize| {
-        let cells = rows.iter().filter(|row| column + 1 < row.len());
-        cells.map(|row| row[column].len()).max().unwrap_or_default()
-    };
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().enumerate();
-        let cells: Vec<String> = cells
-            .map(|(column, cell)| format!("{cell:<0$}", width(column)))
-            .collect();
-        cells.join("   ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
-}
-
 /// A number of bytes, for people.
 fn size(bytes: u64) -> String {
     let mut units = [("TiB", 1_u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20)].into_iter();
     let (name, unit) = units.find(|(_, unit)| bytes >= *unit).unwrap_or(("KiB", 1 << 10));
     format!("{:.1} {name}", bytes as f64 / unit as f64)
+}
+
+async fn rotate_webhook_key(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
+    let target = url(server, "rotate-webhook-key")?;
+    let response = retry::call(server, || Request::post(&target), io).await;
+    let body = response
+        .map_err(|failure| failure.of_new_route("webhooks"))?
+        .into_body();
+    if server.json {
+        return print_json(&body, io);
+    }
+    let rotation: Rotation = parse(&body)?;
+    let time = |ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
+    io.print(format_args!(
+        "key {} is published, and signs from {}\nkey {} is withdrawn at {}",
+        rotation.kid,
+        time(rotation.signs_from_ms),
+        rotation.previous_kid,
+        time(rotation.previous_withdrawn_ms)
+    ))
 }
 
 fn describe_operation(number: u64, operation: &Operation) -> String {

@@ -4,6 +4,7 @@ mod cluster;
 mod limits;
 mod reads;
 mod reference;
+mod subscriptions;
 mod tls;
 mod transport;
 
@@ -78,6 +79,8 @@ fn environment() -> Environment {
         cold: None,
         clock: Arc::new(SystemClock),
         rng: RngSource::from_seed(1),
+        entropy: Arc::new(net::entropy::SystemEntropy),
+        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
         access: Arc::default(),
         encryption: None,
         traces: None,

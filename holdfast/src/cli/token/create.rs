@@ -9,10 +9,11 @@ use node::access::{Misspelling, Right, Scope, ScopeError};
 pub(crate) struct CreateArgs {
     /// Token name, unique in the rule file.
     pub(super) name: String,
-    /// Permissions to grant: read, append, create, delete, operate, metrics.
+    /// Permissions to grant: read, append, create, delete, subscribe, operate, metrics.
     #[arg(long, value_name = "RIGHT,…", value_delimiter = ',', required = true)]
     pub(super) rights: Vec<Right>,
-    /// Restrict the token to a bucket ("chat") or a prefix ("chat/room-1/"). Can be repeated. Default: all streams.
+    /// Restrict the token to a bucket ("chat") or a prefix ("chat/room-1/"), and subscribe to the ids with a prefix ("__ds/chat-").
+    /// Can be repeated. Default: all streams and subscriptions.
     #[arg(long, value_name = "STREAMS")]
     on: Vec<String>,
     /// Restrict the token to exactly this stream ("inbox/ann"). Can be repeated, and combined with --on.

@@ -1,0 +1,94 @@
+//! The data of a stream between a subscription's cursor and the tail in a wake.
+
+use std::io::Write;
+
+use bytes::Bytes;
+
+use super::lease::WakeLink;
+use crate::cli::{
+    IoStreams,
+    client::{Server, is_json},
+    decode::json_messages,
+    failure::Failure,
+    retry::Retry,
+    source::Position,
+    target,
+};
+
+/// How much is read and buffered at once: 4 MiB.
+const CHUNK_BYTES: &str = "4194304";
+
+/// Reads pending data, one response at a time.
+pub(super) struct PendingData<'a> {
+    server: &'a Server,
+    link: &'a WakeLink,
+    position: Position,
+    /// The offset of the first chunk: the cursor, unless the data there was trimmed.
+    pub(super) start: String,
+}
+
+impl<'a> PendingData<'a> {
+    pub(super) fn new(server: &'a Server, link: &'a WakeLink) -> Result<Self, Failure> {
+        let stream = target::named_stream(&server.url, &link.path)?;
+        let query = [
+            ("before", link.tail_offset.as_str()),
+            ("max_bytes", CHUNK_BYTES),
+            // A stale replica may lack the data that the wake announces.
+            ("consistency", "linearizable"),
+        ];
+        Ok(Self {
+            server,
+            link,
+            position: Position::at(target::with_query(&stream, &query)?, link.acked_offset.clone()),
+            start: link.acked_offset.clone(),
+        })
+    }
+
+    /// The first chunk. Data that retention has deleted is skipped with a warning, or the cursor could never move again.
+    pub(super) async fn first(&mut self, io: &mut IoStreams) -> Result<Option<Bytes>, Failure> {
+        loop {
+            let failure = match self.next(io).await {
+                Err(failure) if failure.code() == "offset_trimmed" => failure,
+                result => return result,
+            };
+            let earliest = failure.field("earliest").as_str();
+            let Some(earliest) = earliest.filter(|earliest| *earliest > self.start.as_str()) else {
+                return Err(failure);
+            };
+            let _ = writeln!(
+                io.stderr,
+                "holdfast: {}: skipping offsets {} to {earliest}, which were trimmed",
+                self.link.path, self.start
+            );
+            earliest.clone_into(&mut self.start);
+            earliest.clone_into(&mut self.position.offset);
+        }
+    }
+
+    /// The next chunk, with JSON messages one per line; `None` at the end.
+    pub(super) async fn next(&mut self, io: &mut IoStreams) -> Result<Option<Bytes>, Failure> {
+        // The protocol's offsets sort as text.
+        if self.position.offset >= self.link.tail_offset {
+            return Ok(None);
+        }
+        let mut retry = Retry::new(self.server);
+        let response = loop {
+            match self.server.call(self.position.request(None)?, "").await {
+                Ok(response) => break response,
+                Err(failure) => retry.after(failure, io).await?,
+            }
+        };
+        let from = self.position.offset.clone();
+        self.position.advance(response.headers())?;
+        if self.position.offset <= from {
+            return Err(Failure::invalid_response("the stream ends before the tail in the wake"));
+        }
+        if !is_json(response.headers()) {
+            return Ok(Some(response.into_body()));
+        }
+        let messages = json_messages(response.body())
+            .ok_or_else(|| Failure::invalid_response("the response for a JSON stream is not an array"))?;
+        let lines = messages.into_iter().flat_map(|message| [message, b"\n"]);
+        Ok(Some(lines.collect::<Vec<&[u8]>>().concat().into()))
+    }
+}
