@@ -370,3 +370,27 @@ groups:
           description: >-
             {{ $value }} entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
           runbook: docs/backup.md#what-comes-back
+
+  - name: holdfast-subscriptions
+    rules:
+      # Aggregated by cluster, so that a change of leader does not reset `for`.
+      - alert: HoldfastSubscriptionsFailing
+        expr: sum by (job) (holdfast_subscriptions_failing) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Subscriptions of {{ $labels.job }} cannot deliver their wakes
+          description: >-
+            Deliveries have failed for 15 minutes, at present those of {{ $value }} subscriptions. They are retried, and no wake is lost.
+          runbook: docs/monitoring.md#a-subscription-is-stuck
+
+      - alert: HoldfastWakesDelayed
+        expr: max by (job) (holdfast_subscription_outbox_age_seconds) > 60
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Appends in {{ $labels.job }} do not reach their subscriptions
+          description: A stream change has waited {{ $value | humanizeDuration }} to be reported to the group of its subscription.
+          runbook: docs/monitoring.md#a-subscription-is-stuck

@@ -566,3 +566,35 @@ tests:
               description: >-
                 100 entries have not been backed up for more than ten minutes. They would be lost if the disks of all nodes were lost.
               runbook: docs/backup.md#what-comes-back
+  # Two subscriptions keep failing while their leader changes; in another cluster, one fails briefly.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_subscriptions_failing{job="holdfast",instance="a:4437"}', values: '2x9 0x20' }
+      - { series: 'holdfast_subscriptions_failing{job="holdfast",instance="b:4437"}', values: '0x9 2x20' }
+      - { series: 'holdfast_subscriptions_failing{job="holdfast-2",instance="c:4437"}', values: '0x14 1x15' }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: HoldfastSubscriptionsFailing, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: HoldfastSubscriptionsFailing
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast }
+            exp_annotations:
+              summary: Subscriptions of holdfast cannot deliver their wakes
+              description: >-
+                Deliveries have failed for 15 minutes, at present those of 2 subscriptions. They are retried, and no wake is lost.
+              runbook: docs/monitoring.md#a-subscription-is-stuck
+  # The outbox of one cluster is not drained; that of another is busy, but drained.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_subscription_outbox_age_seconds{job="holdfast",instance="a:4437"}', values: '0+60x15' }
+      - { series: 'holdfast_subscription_outbox_age_seconds{job="holdfast-2",instance="c:4437"}', values: '2x15' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: HoldfastWakesDelayed, exp_alerts: [] }
+      - eval_time: 10m
+        alertname: HoldfastWakesDelayed
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast }
+            exp_annotations:
+              summary: Appends in holdfast do not reach their subscriptions
+              description: A stream change has waited 10m 0s to be reported to the group of its subscription.
+              runbook: docs/monitoring.md#a-subscription-is-stuck

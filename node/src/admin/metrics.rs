@@ -10,7 +10,7 @@ use crate::{
     objects::TrafficNow,
     peer::{PeerState, PeerStatus},
     replication::{EntryId, GroupStatus, IntegrityStatus, TierSizes},
-    service::Service,
+    service::{Service, subscriptions::figures::Figures},
 };
 
 const METRICS: &[Metric<Node>] = metric_table! {
@@ -128,6 +128,18 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| node.backed_up_entries();
     Gauge "holdfast_cold_cache_bytes" "Size of the memory cache for objects, in bytes."
         |node| Samples::optional(node.service.cold.as_ref().map(|store| store.cached_bytes()));
+
+    Gauge "holdfast_subscriptions" "Subscriptions in the groups that this node leads." |node| node.subscriptions.subscriptions;
+    Gauge "holdfast_subscriptions_failing" "Subscriptions whose last delivery attempt failed." |node| node.subscriptions.failing;
+    Gauge "holdfast_subscription_pending_links" "Streams with unacknowledged data, counted once per subscription."
+        |node| node.subscriptions.pending_links;
+    Gauge "holdfast_subscription_outbox_rows" "Stream changes that are not yet reported to their subscriptions."
+        |node| node.subscriptions.outbox_rows;
+    Gauge "holdfast_subscription_outbox_age_seconds" "How long the oldest unreported stream change has waited."
+        |node| node.subscriptions.outbox_age_ms as f64 / 1e3;
+    Counter "holdfast_subscription_deliveries_total" "Delivery attempts of wakes." |node| node.deliveries();
+    Counter "holdfast_subscription_leases_expired_total" "Leases that expired before their wake was completed or released."
+        |node| node.subscriptions.leases_expired;
 };
 
 /// What the metrics are sampled from.
@@ -137,6 +149,7 @@ struct Node {
     tiers: Vec<TierSizes>,
     peers: Vec<PeerStatus>,
     integrity: IntegrityStatus,
+    subscriptions: Figures,
     /// Absent without a cold store.
     traffic: Option<TrafficNow>,
 }
@@ -149,6 +162,7 @@ pub(crate) fn write(service: &Arc<Service>, page: &mut String) {
         tiers: service.groups.ids().map(tier).collect(),
         peers: service.peers.status(),
         integrity: service.groups.integrity(),
+        subscriptions: service.subscriptions.figures(),
         traffic: service.cold.as_ref().map(|store| store.traffic().now()),
         service: service.clone(),
     };
@@ -180,6 +194,17 @@ impl Node {
 
     fn traffic(&self, value: fn(&TrafficNow) -> u64) -> Samples {
         Samples::optional(self.traffic.as_ref().map(value))
+    }
+
+    fn deliveries(&self) -> Samples {
+        let figures = &self.subscriptions;
+        let labels = |kind: &str, result: &str| vec![("type", kind.to_owned()), ("result", result.to_owned())];
+        Samples::labelled([
+            (labels("webhook", "delivered"), figures.webhooks_delivered),
+            (labels("webhook", "failed"), figures.webhooks_failed),
+            (labels("pull-wake", "delivered"), figures.wake_events_delivered),
+            (labels("pull-wake", "failed"), figures.wake_events_failed),
+        ])
     }
 
     fn backed_up_entries(&self) -> Samples {
