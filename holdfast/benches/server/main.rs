@@ -7,6 +7,7 @@
 //! - `PEER=durable-streams-server` in the environment also measures that server, in turns: `append-one`, `append-three`,
 //!   `hot-three`, `fan-out`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
+//! - `BASELINE=PATH` names a build of `holdfast` that `subscribed-appends` is also compared with.
 
 // A benchmark belongs to no node: it uses the clock, files and processes of the machine.
 #![expect(
@@ -29,6 +30,7 @@ mod reads;
 mod replace;
 mod scaling;
 mod sink;
+mod subscriptions;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -47,7 +49,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 20] = [
+const ALL: [&str; 24] = [
     "null",
     "append-one",
     "append-three",
@@ -62,6 +64,10 @@ const ALL: [&str; 20] = [
     "long-streams",
     "idle-streams",
     "scaling",
+    "subscribed-appends",
+    "subscribe",
+    "idle-subscriptions",
+    "wakes",
     "flush",
     "flush-three",
     "flush-hot-three",
@@ -92,6 +98,10 @@ fn main() {
                 "catch-up" => catch_up(64).await,
                 "idle-streams" => idle_streams(100_000).await,
                 "scaling" => scaling::scaling(10_000, 100_000).await,
+                "subscribed-appends" => subscriptions::appends(100).await,
+                "subscribe" => subscriptions::creation(1_000, 100_000).await,
+                "idle-subscriptions" => subscriptions::idle(10_000).await,
+                "wakes" => subscriptions::wakes(256).await,
                 "flush" => cold::flush(name, 1, &spread).await,
                 "flush-three" => cold::flush(name, 3, &spread).await,
                 "flush-hot-three" => cold::flush(name, 3, &hot).await,

@@ -1,5 +1,6 @@
 //! The servers of the benchmarks, with their CPU time and memory.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -86,6 +87,15 @@ pub(crate) fn peer(folder: &Path) -> Option<Server> {
 /// Starts one node, or a cluster of several, with additional settings, and waits until they are ready.
 pub(crate) fn start(folder: &Path, name: &str, nodes: usize, settings: &str) -> Vec<Server> {
     let program = std::env::var_os("SERVER").unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into());
+    start_program(program, folder, name, nodes, settings)
+}
+
+/// Starts one node of the build in `BASELINE`, if that is set.
+pub(crate) fn baseline(folder: &Path) -> Option<Server> {
+    start_program(std::env::var_os("BASELINE")?, folder, "baseline", 1, "").pop()
+}
+
+fn start_program(program: OsString, folder: &Path, name: &str, nodes: usize, settings: &str) -> Vec<Server> {
     let builder = Builder::new(program, folder)
         .env("HOLDFAST_LOG", "warn")
         .env("BENCH_SECRET", "secret")
