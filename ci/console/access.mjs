@@ -46,7 +46,7 @@ export async function tokens(lane) {
   await picture(page, "read-only");
   await page.goto(`${node.url}/#/stream/private/room`);
   await shows(page, "main", "Access denied. Missing permission: read:=private/room");
-  for (const section of ["cluster", "rates"]) {
+  for (const section of ["subscriptions", "cluster", "rates"]) {
     await page.goto(`${node.url}/#/${section}`);
     await shows(page, "main", "This page requires the permission metrics.");
   }

@@ -12,6 +12,7 @@ import * as navigation from "./navigation.mjs";
 import { parsers } from "./parsers.mjs";
 import { killAll } from "./programs.mjs";
 import * as streams from "./streams.mjs";
+import { subscriptions } from "./subscriptions.mjs";
 
 /** The lanes run concurrently. The checks of a lane run in order, and share one node. */
 const LANES = {
@@ -40,6 +41,7 @@ const LANES = {
     "long text and binary streams": navigation.bytes,
     "jumps to offsets and times": navigation.jumps,
     "search and download": navigation.searchAndDownload,
+    "subscriptions": subscriptions,
   },
 };
 

@@ -36,6 +36,7 @@ const FILES: &[(&str, &[u8])] = embedded![
     "session.js",
     "signin.js",
     "stream.js",
+    "subscriptions.js",
 ];
 
 /// A file of the console.

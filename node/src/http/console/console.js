@@ -9,9 +9,13 @@ import { events, Refused, trouble } from "./server.js";
 import { may, refreshSession, session, sessionEvents } from "./session.js";
 import { showAccount, showSignIn } from "./signin.js";
 import { showStream } from "./stream.js";
+import { showSubscriptions } from "./subscriptions.js";
 
 /** A view gets an element to fill, the path segments and the query of the fragment, and a signal that aborts when it is replaced. */
-const VIEWS = { "": showStreams, bucket: showBucket, stream: showStream, cluster: showCluster, rates: showRates, "sign-in": showSignIn };
+const VIEWS = {
+  "": showStreams, bucket: showBucket, stream: showStream, subscriptions: showSubscriptions, cluster: showCluster, rates: showRates,
+  "sign-in": showSignIn,
+};
 
 const main = document.querySelector("#main");
 const sections = [...document.querySelectorAll("nav a")];
