@@ -10,6 +10,7 @@ import { chat } from "./chat.mjs";
 import { Server } from "./client.mjs";
 import { perUserStreams } from "./per-user-streams.mjs";
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
+import { chatWorkers, webhookReceiver } from "./subscriptions.mjs";
 
 const [docs, ...modes] = process.argv.slice(2);
 const work = fileURLToPath(new URL(".", import.meta.url));
@@ -322,16 +323,16 @@ try {
   const args = ["--disable-background-networking", "--disable-component-update"];
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
   const selected = modes.flatMap((mode) => mode.split(" "));
-  let isPerUserDue = selected.includes("per-user-streams");
-  const perUser = async () => {
-    if (!isPerUserDue) return;
-    isPerUserDue = false;
-    const env = { ...inherited, PATH: `${join(work, "bin")}:${inherited.PATH}` };
-    const options = { folder: example("per-user-streams"), guide: join(docs, "per-user-streams.md"), env, open, shows };
-    await check("per-user-streams", () => perUserStreams(options));
+  const env = { ...inherited, PATH: `${join(work, "bin")}:${inherited.PATH}` };
+  const withOwnNodes = {
+    "per-user-streams": (folder) => perUserStreams({ folder, guide: join(docs, "per-user-streams.md"), env, open, shows }),
+    "webhook-receiver": (folder) => webhookReceiver({ folder, env }),
+    "chat-workers": (folder) => chatWorkers({ folder, env }),
   };
-  for (const mode of selected.filter((mode) => mode !== "per-user-streams")) {
-    assert(["open", "tokens"].includes(mode), `"${mode}" is not "open", "tokens" or "per-user-streams"`);
+  const due = selected.filter((name) => name in withOwnNodes);
+  const runDue = () => Promise.all(due.splice(0).map((name) => check(name, () => withOwnNodes[name](example(name)))));
+  for (const mode of selected.filter((mode) => !(mode in withOwnNodes))) {
+    assert(["open", "tokens"].includes(mode), `"${mode}" is none of: open, tokens, ${Object.keys(withOwnNodes).join(", ")}`);
     const node = await Node.create(mode);
     await node.start();
     const run = async (tests) => {
@@ -339,7 +340,7 @@ try {
     };
     await Promise.all([
       // The node of the quickstart is open.
-      run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(perUser),
+      run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(runDue),
       run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
       clients(node),
@@ -347,7 +348,7 @@ try {
     await killAll();
     await node.server.kill();
   }
-  await perUser();
+  await runDue();
 } catch (error) {
   failed++;
   console.log(`FAILED  ${error.message}`);

@@ -1,0 +1,120 @@
+// The examples of subscriptions, each with nodes of its own.
+import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+
+import { Server } from "./client.mjs";
+import { blocks, freePort, Program, until } from "./programs.mjs";
+
+/** @typedef {{folder: string, env: NodeJS.ProcessEnv}} Options */
+
+/** An upper bound for a failover and an expired lease on a loaded machine. */
+const TIMEOUT_S = 60;
+
+/** @param {Options} options */
+export async function chatWorkers({ folder, env: inherited }) {
+  const [setup, start, ask] = blocks(join(folder, "README.md"));
+  const nodes = await Server.cluster("chat-workers", 3);
+  await Promise.all(nodes.map((node) => node.start()));
+  await Promise.all(nodes.map((node) => node.ready()));
+  const env = { ...inherited, NODES: nodes.map((node) => node.url).join(",") };
+  const run = (command, node = nodes[0]) => new Program(`set -e\n${command}`, folder, { ...env, HOLDFAST_URL: node.url });
+  await run(setup).succeeds(90);
+  const workers = start.split("\n").map((command) => run(command));
+
+  /** Waits until every question has an answer, checks that none has two, and returns the answers. */
+  async function answered(node, count) {
+    const room = await until(async () => {
+      const response = await fetch(`${node.url}/v1/stream/support/ann?envelope=true`);
+      const room = response.ok ? await response.json() : [];
+      return room.filter(({ value }) => value.answer).length >= count && room;
+    }, TIMEOUT_S).catch(() => assert.fail(`fewer than ${count} answers:\n${workers.map((worker) => worker.output).join("")}`));
+    const answers = room.map(({ value }) => value).filter((message) => message.answer);
+    assert.deepEqual(answers.map(({ to }) => to), room.filter(({ value }) => value.question).map(({ offset }) => offset));
+    return answers;
+  }
+
+  // The lease holder is lost in the middle of a wake.
+  const asking = run(ask);
+  const lost = await until(() => workers.find((worker) => worker.output.includes("is answering")), TIMEOUT_S);
+  await lost.kill();
+  await asking.succeeds();
+  const survivor = workers.find((worker) => worker !== lost);
+  assert.equal((await answered(nodes[0], 5)).at(-1).by, survivor.command.split(" ").at(-1));
+
+  // Each node is lost in turn during a wake, and so is the leader of every group.
+  for (const [at, node] of nodes.entries()) {
+    const other = nodes[(at + 1) % nodes.length];
+    const from = survivor.output.length;
+    await run(`echo '{"question":"Is node ${at + 1} needed?"}' | holdfast stream append support/ann`, other).succeeds();
+    await survivor.says(new RegExp(`is answering "Is node ${at + 1}`), TIMEOUT_S, from);
+    await node.kill();
+    await answered(other, 6 + at);
+    await node.start();
+    await node.ready();
+  }
+  await until(async () => {
+    const response = await fetch(`${nodes[0].url}/cluster/subscriptions`);
+    return response.ok && (await response.json()).subscriptions[0].pending_streams === 0;
+  }, TIMEOUT_S);
+  await answered(nodes[0], 8);
+  await Promise.all([survivor, ...nodes].map((process) => process.kill()));
+}
+
+/**
+ * The example's verifier, with a key of this test.
+ * @param {string} folder
+ */
+async function checkVerifier(folder) {
+  const { Verifier } = await import(pathToFileURL(join(folder, "signature.mjs")));
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  const keys = [{ ...publicKey.export({ format: "jwk" }), kid: "test" }];
+  const verifier = new Verifier(`data:application/json,${encodeURIComponent(JSON.stringify({ keys }))}`);
+  const now = Math.floor(Date.now() / 1000);
+  const header = (time, kid = "test") => `t=${time},kid=${kid},ed25519=${sign(null, Buffer.from(`${time}.{}`), privateKey).toString("base64url")}`;
+  for (const [name, signature, body, expected] of [
+    ["a valid signature", header(now), "{}", true],
+    ["another body", header(now), "{ }", false],
+    ["an old signature", header(now - 600), "{}", false],
+    ["another timestamp", header(now - 600).replace(/\d+/, now), "{}", false],
+    ["an unknown key", header(now, "other"), "{}", false],
+    ["no signature", undefined, "{}", false],
+  ]) {
+    assert.equal(await verifier.isAuthentic(signature, Buffer.from(body)), expected, name);
+  }
+}
+
+/** @param {Options} options */
+export async function webhookReceiver({ folder, env: inherited }) {
+  await checkVerifier(folder);
+  const [serve, start, subscribe, printed] = blocks(join(folder, "README.md"));
+  const address = `127.0.0.1:${await freePort()}`;
+  const port = await freePort();
+  const env = { ...inherited, HOLDFAST_URL: `http://${address}`, HOLDFAST_SERVER_LISTEN: address, PORT: port };
+  const run = (command) => new Program(`set -e\n${command.replace(":8080", `:${port}`)}`, folder, env);
+  const listed = (pattern) => until(async () => pattern.test(await run("holdfast subscription list").succeeds()), TIMEOUT_S);
+  rmSync(join(folder, "data"), { recursive: true, force: true });
+  const node = run(serve);
+  await node.says(/listening on/, TIMEOUT_S);
+  let receiver = run(start);
+  await receiver.says(/Listening/);
+  await run(subscribe).succeeds();
+  await until(() => receiver.output.includes(printed), TIMEOUT_S);
+  await listed(/shipping +webhook +active +0 /);
+
+  const unsigned = await fetch(`http://127.0.0.1:${port}/`, { method: "POST", body: '{"subscription_id":"shipping","streams":[]}' });
+  assert.equal(unsigned.status, 401);
+
+  // A rotation does not interrupt deliveries, and a receiver that was down gets only what it missed.
+  assert.match(await run("holdfast cluster rotate-webhook-key").succeeds(), /ds_/);
+  await receiver.kill();
+  await run(`echo '{"status":"packed"}' | holdfast stream append orders/1`).succeeds();
+  await listed(/shipping +webhook +failed +1 /);
+  receiver = run(start);
+  await receiver.says(/orders\/1 \{"status":"packed"\}/, TIMEOUT_S);
+  assert(!receiver.output.includes("paid"), receiver.output);
+  await listed(/shipping +webhook +active +0 /);
+  await Promise.all([receiver.kill(), node.kill()]);
+}
