@@ -104,7 +104,7 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
 }
 
 /// The requests that fill a new directory.
-const WRITES: [&str; 30] = [
+const WRITES: [&str; 35] = [
     "PUT /v1/stream/text content-type:text/plain = hello ",
     "POST /v1/stream/text content-type:text/plain = world",
     "PUT /v1/stream/closed content-type:application/octet-stream = the ",
@@ -135,10 +135,20 @@ const WRITES: [&str; 30] = [
     "PUT /drawer",
     "PATCH /drawer stream-retention-bytes:3000000",
     "PUT /drawer/log content-type:text/plain",
+    "PUT /v1/stream/wakes content-type:application/json",
+    "PUT /v1/stream/jobs/early content-type:text/plain = before, ",
+    SUBSCRIBE,
+    "POST /v1/stream/jobs/early content-type:text/plain = after",
+    "PUT /v1/stream/jobs/late content-type:text/plain = after",
 ];
 
+const SUBSCRIBE: &str = concat!(
+    "PUT /v1/stream/__ds/subscriptions/workers content-type:application/json = ",
+    r#"{"type":"pull-wake","pattern":"jobs/*","streams":["closed","missing"],"wake_stream":"wakes"}"#,
+);
+
 /// The requests that check it: reads, and writes that must be refused.
-const READS: [&str; 29] = [
+const READS: [&str; 32] = [
     "GET /v1/stream/text?offset=-1",
     "GET /v1/stream/closed?offset=-1",
     "HEAD /v1/stream/closed",
@@ -168,6 +178,12 @@ const READS: [&str; 29] = [
     "PUT /v1/stream/kept content-type:text/plain stream-retention-bytes:1000000",
     "PUT /drawer/log content-type:text/plain stream-retention-bytes:3000000",
     "POST /v1/stream/kept content-type:text/plain stream-incarnation:4503599627370496 = of another",
+    "GET /v1/stream/__ds/subscriptions/workers",
+    SUBSCRIBE,
+    concat!(
+        "PUT /v1/stream/__ds/subscriptions/workers content-type:application/json = ",
+        r#"{"type":"pull-wake","pattern":"jobs/**","wake_stream":"wakes"}"#,
+    ),
 ];
 
 /// A small journal keeps the files small.
