@@ -273,6 +273,7 @@ pub(crate) fn page() -> String {
         let _ = writeln!(page, "| {request} | {ours} | {theirs} | {reason} |");
     }
     page.push_str(TAIL);
+    page.push_str(&crate::subscriptions::section());
     page
 }
 

@@ -10,6 +10,7 @@
 //! | `state_machine` | the state machine as a third implementation |
 //! | `answer` | answers and their comparison |
 //! | `known`, `diverged` | accepted differences, and streams that differ since one |
+//! | `subscriptions` | the same comparison for subscriptions, without the state machine |
 
 #![expect(clippy::disallowed_methods, reason = "the names of streams must differ between runs")]
 
@@ -21,6 +22,7 @@ mod known;
 mod remote;
 mod state_machine;
 mod step;
+mod subscriptions;
 
 use std::{collections::BTreeSet, process::ExitCode, sync::Arc, time::Duration};
 
@@ -159,6 +161,9 @@ async fn compare(options: Options) -> Result<(), String> {
         };
         println!("  {seen:8} {}", known.request);
     }
+    let origins = [comparison.holdfast.as_str(), comparison.reference.as_str()];
+    // Another node may not admit webhooks on loopback.
+    subscriptions::compare(&comparison.client, origins, options.seeds, node.is_some()).await?;
     if let Some(node) = node {
         node.shutdown(Duration::ZERO).await;
     }
@@ -171,12 +176,15 @@ async fn node() -> Result<Node, String> {
     config.server.listen = "127.0.0.1:0".to_owned();
     // As in ci/differential/reference.mjs.
     config.http.long_poll_timeout = LONG_POLL;
+    config.subscriptions.webhook_networks = vec!["127.0.0.1/32".to_owned()];
     let environment = Environment {
         disk: Arc::new(MemoryDisk::default()),
         index: Arc::new(MemoryIndex::default()),
         cold: None,
         clock: Arc::new(SystemClock),
         rng: RngSource::from_seed(1),
+        entropy: Arc::new(net::entropy::SystemEntropy),
+        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
         access: Arc::default(),
         encryption: None,
         traces: None,

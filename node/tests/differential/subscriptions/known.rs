@@ -1,0 +1,202 @@
+//! Accepted differences in subscriptions, from which their section of `docs/differences.md` is generated.
+
+use std::fmt::Write;
+
+use super::{remote::Answer, step::Step};
+
+pub(super) struct KnownDifference {
+    pub(super) request: &'static str,
+    ours: &'static str,
+    theirs: &'static str,
+    reason: &'static str,
+    /// Whether the servers have different states afterwards, which ends the sequence.
+    pub(super) diverges: bool,
+    pub(super) explains: fn(&Case<'_>) -> bool,
+}
+
+/// A key in which the responses to a step differ.
+pub(super) struct Case<'a> {
+    pub(super) step: &'a Step,
+    pub(super) earlier: &'a [Step],
+    pub(super) key: &'a str,
+    pub(super) ours: &'a Answer,
+    pub(super) theirs: &'a Answer,
+}
+
+impl Case<'_> {
+    /// Holdfast's and the reference server's value of a key; empty if it is absent.
+    fn values(&self, key: &str) -> [&str; 2] {
+        [self.ours, self.theirs].map(|answer| answer.get(key).map_or("", String::as_str))
+    }
+
+    fn statuses(&self, ours: &str, theirs: &str) -> bool {
+        self.key == "status" && self.values("status") == [ours, theirs]
+    }
+
+    fn is_only_ours(&self) -> bool {
+        !self.theirs.contains_key(self.key)
+    }
+
+    /// Whether a report, or the subscription right after it, differs.
+    fn is_of_report(&self) -> bool {
+        let last = if *self.step == Step::Get { self.earlier.last() } else { Some(self.step) };
+        matches!(last, Some(Step::Report { .. }))
+    }
+
+    /// The values of another field of the stream that the key belongs to.
+    fn of_stream(&self, field: &str) -> [&str; 2] {
+        let stream = self.key.rsplit_once('/').map_or("", |(stream, _)| stream);
+        self.values(&format!("{stream}/{field}"))
+    }
+}
+
+pub(super) const KNOWN: &[KnownDifference] = &[
+    KnownDifference {
+        request: "PUT and GET of a subscription",
+        ours: "one page of at most 1,000 `streams`, with `has_more` and `next_cursor`",
+        theirs: "all streams",
+        reason: "a pattern can match millions of streams",
+        diverges: false,
+        explains: |case| case.key == "/has_more" && case.is_only_ours(),
+    },
+    KnownDifference {
+        request: "a claim or a webhook request",
+        ours: "`streams` has the pending and the explicit links, at most 1,000",
+        theirs: "also the idle links of a pattern",
+        reason: "the size of a wake is bounded; remaining streams are in the next one",
+        diverges: false,
+        explains: |case| case.of_stream("link_type") == ["", "glob"] && case.of_stream("has_pending") == ["", "false"],
+    },
+    KnownDifference {
+        request: "a matching stream that was created after the subscription",
+        ours: "`acked_offset` is the offset of its beginning",
+        theirs: "`-1`",
+        reason: "`acked_offset` is always the offset at which the next read starts",
+        diverges: false,
+        explains: |case| case.key.ends_with("/acked_offset") && case.values(case.key) == ["0", "-1"],
+    },
+    KnownDifference {
+        request: "GET of a subscription, after a matching stream was created empty",
+        ours: "lists the stream",
+        theirs: "lists it after its first append",
+        reason: "the streams of a pattern come from a listing",
+        diverges: false,
+        explains: |case| {
+            let is_created = |step: &Step| matches!(step, Step::CreateStream(stream) if case.key.contains(stream));
+            case.of_stream("link_type") == ["glob", ""]
+                && case.of_stream("acked_offset") == ["0", ""]
+                && case.earlier.iter().any(is_created)
+        },
+    },
+    KnownDifference {
+        request: "DELETE of an explicitly linked stream",
+        ours: "the link remains, at the beginning",
+        theirs: "the link is removed",
+        reason: "appends to a recreated stream must wake the subscription",
+        diverges: true,
+        explains: |case| {
+            matches!(case.earlier.last(), Some(Step::DeleteStream(_)))
+                && case.of_stream("link_type") == ["explicit", ""]
+                && case.of_stream("acked_offset") == ["0", ""]
+        },
+    },
+    KnownDifference {
+        request: "a claim right after appends to several streams",
+        ours: "may list only some of them; the others are in the next wake",
+        theirs: "lists all",
+        reason: "appends reach a subscription asynchronously; only `NO_PENDING_WORK` waits for all of them",
+        diverges: true,
+        explains: |case| case.of_stream("link_type") == ["", "glob"] && case.of_stream("has_pending") == ["", "true"],
+    },
+    KnownDifference {
+        request: "`done` right after an append to a stream that it does not acknowledge",
+        ours: "`next_wake` may be `false`, although a wake follows",
+        theirs: "`true`",
+        reason: "appends reach a subscription asynchronously; `next_wake` is exact for the acknowledged streams",
+        diverges: false,
+        explains: |case| case.key == "/next_wake" && case.values(case.key) == ["false", "true"],
+    },
+    KnownDifference {
+        request: "an ack for a stream that was deleted or unlinked after the wake began",
+        ours: "200; that ack is ignored while the stream is subscribed",
+        theirs: "409 `INVALID_OFFSET`, or it moves the cursor of the new link",
+        reason: "the offset may belong to another incarnation, whose data the worker has not read",
+        diverges: true,
+        explains: |case| {
+            let is_removal = |step: &Step| matches!(step, Step::DeleteStream(_) | Step::Unlink(_));
+            let is_ignored = case.statuses("200", "409") || matches!(case.key.rsplit('/').next(), Some("acked_offset" | "next_wake"));
+            case.is_of_report() && is_ignored && case.earlier.iter().any(is_removal)
+        },
+    },
+    KnownDifference {
+        request: "a token of a deleted subscription whose id was reused",
+        ours: "401 `TOKEN_INVALID`",
+        theirs: "409 `FENCED`",
+        reason: "each subscription has its own token secret",
+        diverges: false,
+        explains: |case| case.statuses("401", "409") && case.earlier.contains(&Step::Delete),
+    },
+    KnownDifference {
+        request: "`callback` for a pull-wake subscription",
+        ours: "400 `INVALID_REQUEST`",
+        theirs: "the same as `ack`",
+        reason: "each type has its own routes; both servers reject `ack` for a webhook subscription",
+        diverges: true,
+        explains: |case| case.statuses("400", "200") && matches!(case.step, Step::Report { route: "callback", .. }),
+    },
+    KnownDifference {
+        request: "a subscription to its own wake stream",
+        ours: "400 `INVALID_REQUEST`; a pattern ignores wake events",
+        theirs: "201",
+        reason: "each wake would cause the next",
+        diverges: true,
+        explains: |case| {
+            case.statuses("400", "201") && matches!(case.step, Step::Put(body) if body["streams"][0] == body["wake_stream"])
+        },
+    },
+    KnownDifference {
+        request: "a `description` that is not a string",
+        ours: "400 `INVALID_REQUEST`",
+        theirs: "201, without a description",
+        reason: "an invalid value is rejected, not dropped",
+        diverges: true,
+        explains: |case| case.statuses("400", "201") && matches!(case.step, Step::Put(body) if body["description"].is_number()),
+    },
+];
+
+/// The section of `docs/differences.md`.
+pub(crate) fn section() -> String {
+    let mut section = String::from(HEAD);
+    for known in KNOWN {
+        let KnownDifference {
+            request,
+            ours,
+            theirs,
+            reason,
+            ..
+        } = known;
+        let _ = writeln!(section, "| {request} | {ours} | {theirs} | {reason} |");
+    }
+    section + TAIL
+}
+
+const HEAD: &str = "
+## Subscriptions
+
+Random sequences create, link, claim, acknowledge, release and delete a pull-wake subscription while its streams change. Fixed sequences cover
+invalid requests, wake events and webhooks. The test compares each response, and the subscription after each step. This table is generated
+from `node/tests/differential/subscriptions/known.rs`.
+
+| request | Holdfast | reference server | reason |
+|---|---|---|---|
+";
+
+const TAIL: &str = "
+The values of tokens, wake ids, generations, keys and times are not compared. These differences depend on time or configuration, and are not
+tested:
+
+- Holdfast retries a wake event if the wake stream is missing or closed. The reference server drops it.
+- Holdfast never responds `TOKEN_EXPIRED`. A token is valid until its wake ends, and is `FENCED` afterwards.
+- Holdfast sends webhooks to loopback or private addresses only if `subscriptions.webhook_networks` admits them. The reference server always
+  admits loopback.
+";
