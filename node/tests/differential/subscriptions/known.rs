@@ -39,7 +39,11 @@ impl Case<'_> {
 
     /// Whether a report, or the subscription right after it, differs.
     fn is_of_report(&self) -> bool {
-        let last = if *self.step == Step::Get { self.earlier.last() } else { Some(self.step) };
+        let last = if *self.step == Step::Get {
+            self.earlier.last()
+        } else {
+            Some(self.step)
+        };
         matches!(last, Some(Step::Report { .. }))
     }
 
@@ -124,7 +128,8 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         diverges: true,
         explains: |case| {
             let is_removal = |step: &Step| matches!(step, Step::DeleteStream(_) | Step::Unlink(_));
-            let is_ignored = case.statuses("200", "409") || matches!(case.key.rsplit('/').next(), Some("acked_offset" | "next_wake"));
+            let is_ignored = case.statuses("200", "409")
+                || matches!(case.key.rsplit('/').next(), Some("acked_offset" | "next_wake"));
             case.is_of_report() && is_ignored && case.earlier.iter().any(is_removal)
         },
     },
@@ -151,7 +156,8 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         reason: "each wake would cause the next",
         diverges: true,
         explains: |case| {
-            case.statuses("400", "201") && matches!(case.step, Step::Put(body) if body["streams"][0] == body["wake_stream"])
+            case.statuses("400", "201")
+                && matches!(case.step, Step::Put(body) if body["streams"][0] == body["wake_stream"])
         },
     },
     KnownDifference {
@@ -160,7 +166,9 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         theirs: "201, without a description",
         reason: "an invalid value is rejected, not dropped",
         diverges: true,
-        explains: |case| case.statuses("400", "201") && matches!(case.step, Step::Put(body) if body["description"].is_number()),
+        explains: |case| {
+            case.statuses("400", "201") && matches!(case.step, Step::Put(body) if body["description"].is_number())
+        },
     },
 ];
 

@@ -45,7 +45,10 @@ pub(crate) async fn compare(
         let mut theirs = Remote::new(client, origins[1], &prefix).await?;
         if let Some((at, difference)) = comparison.run(&mut ours, &mut theirs, &steps).await? {
             let lines: Vec<String> = steps[..=at].iter().map(|step| format!("    {step:?}\n")).collect();
-            unknown.push(format!("{name}: unknown difference after\n{}{difference}", lines.concat()));
+            unknown.push(format!(
+                "{name}: unknown difference after\n{}{difference}",
+                lines.concat()
+            ));
         }
         try_join(ours.send(&Step::Delete), theirs.send(&Step::Delete)).await?;
         if unknown.len() == UNKNOWN_MAX {
@@ -63,7 +66,11 @@ pub(crate) async fn compare(
         comparison.steps
     );
     for (at, known) in KNOWN.iter().enumerate() {
-        let seen = if comparison.seen.contains(&at) { "seen" } else { "not seen" };
+        let seen = if comparison.seen.contains(&at) {
+            "seen"
+        } else {
+            "not seen"
+        };
         println!("  {seen:8} {}", known.request);
     }
     Ok(())

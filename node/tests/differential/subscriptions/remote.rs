@@ -124,7 +124,10 @@ impl<'a> Remote<'a> {
         let first_record = json!(self.offsets.get(&1).map_or("0", String::as_str));
         let acks: Vec<Value> = match acks {
             Acks::Nothing => Vec::new(),
-            Acks::Tails => pending.iter().map(|stream| ack(stream, &stream["tail_offset"])).collect(),
+            Acks::Tails => pending
+                .iter()
+                .map(|stream| ack(stream, &stream["tail_offset"]))
+                .collect(),
             Acks::FirstRecord => of_first(first_record),
             Acks::MinusOne => of_first(json!("-1")),
             Acks::BeyondTail => of_first(json!("00000009999999999999")),

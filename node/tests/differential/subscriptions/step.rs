@@ -176,7 +176,10 @@ fn valid_configuration(rng: &mut RngStream) -> Value {
 
 fn random_report(rng: &mut RngStream) -> Step {
     let token = match rng.random_range(0..4) {
-        0 => pick(rng, &[Token::Previous, Token::Previous, Token::Malformed, Token::Missing]),
+        0 => pick(
+            rng,
+            &[Token::Previous, Token::Previous, Token::Malformed, Token::Missing],
+        ),
         _ => Token::Latest,
     };
     let unusual = [
