@@ -278,6 +278,7 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
     let exceptions = [
         "net/src/rt/",
         "net/src/clock.rs",
+        "net/src/entropy.rs",
         "net/src/rng.rs",
         // Macros only, for the whole crate: a smaller scope is impossible. The next test limits their use.
         "net/src/lib.rs",

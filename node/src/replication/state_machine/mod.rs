@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `apply`, `changes` | applying a batch of entries; what it changes, written at once |
 //! | `buckets`, `forks`, `idle_producers` | the rows that commands on buckets and forks, and evictions of producers, need |
-//! | `subscriptions` | commands of subscriptions, and the match of changed streams against their watches |
+//! | `subscriptions`, `write_signal` | commands of subscriptions, and the match of changed streams against their watches; the wait for their writes |
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
@@ -31,6 +31,7 @@ pub(super) mod rows;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
+mod write_signal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -60,8 +61,8 @@ use idle_producers::IdleProducers;
 use position::AppliedPosition;
 use retention::LogRetention;
 use rows::Rows;
-use subscriptions::WriteSignal;
 use tier_accounting::TierAccounting;
+use write_signal::WriteSignal;
 
 /// The state of a group, shared by everything that applies, reads, flushes or sends it.
 pub(crate) struct StateMachine {
