@@ -170,6 +170,17 @@ pub(super) const KNOWN: &[KnownDifference] = &[
             case.statuses("400", "201") && matches!(case.step, Step::Put(body) if body["description"].is_number())
         },
     },
+    KnownDifference {
+        request: "a request with status 405, or 409 `ALREADY_CLAIMED`",
+        ours: "an error with `code` and `message`",
+        theirs: "no JSON body for 405; no `message` for 409",
+        reason: "all errors have the same shape",
+        diverges: false,
+        explains: |case| {
+            let is_rejected = case.values("status")[0] == "405" || case.values("/error/code")[1] == "ALREADY_CLAIMED";
+            is_rejected && case.is_only_ours() && matches!(case.key, "/error/code" | "/error/message")
+        },
+    },
 ];
 
 /// The section of `docs/differences.md`.
