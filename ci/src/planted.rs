@@ -15,6 +15,9 @@ use crate::shell::{Shell, UsageError, root, word};
 /// A debug assertion may end a run before its property is violated. The sweep continues after such a seed if it is below this one.
 const PANICS_SKIPPED_BELOW: u64 = 20;
 
+/// So many incremental builds, one for each bug, take less time than one optimised build with switches.
+const SEPARATE_BUILDS_MAX: usize = 4;
+
 /// The command line.
 #[derive(clap::Parser)]
 pub struct Arguments {
@@ -37,7 +40,7 @@ pub struct Arguments {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct Which {
-    /// The names of bugs, which may be known misses.
+    /// The names of bugs, which may be known misses. More than four share one build.
     #[arg(value_name = "BUG")]
     names: Vec<String>,
     /// All bugs, most of them in one build. Updates the table in scenarios/planted/README.md.
@@ -124,7 +127,7 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     let bugs = selected(shell, &arguments.which, &Bug::all()?)?;
     let scratch = Scratch::open(shell)?;
     let mut table = Table::load()?;
-    let switched = match arguments.which.all && arguments.engine == ["default"] {
+    let switched = match bugs.len() > SEPARATE_BUILDS_MAX && arguments.engine == ["default"] {
         true => Some(scratch.build_with_switches(&bugs)?),
         false => None,
     };
