@@ -12,7 +12,7 @@ use jepsen::history::{Answer, Append, Create, Ending, Producer, Recorder};
 use jepsen::record::{LEN_MIN, Tag};
 use jepsen::transport::Transport;
 use net::rt;
-use sim::cluster::{Cluster, Shape};
+use sim::cluster::{Cluster, Shape, WebhookEndpoint};
 use sim::disk::SimulatedDisk;
 use sim::engine::{Engine, Options};
 use sim::fault::{Fault, Target};
@@ -250,6 +250,15 @@ impl TestCluster {
     #[must_use]
     pub fn authority(&self, node: usize) -> String {
         self.cluster.authority(node)
+    }
+
+    /// Where the test may receive webhooks.
+    ///
+    /// # Panics
+    /// When the cluster has no client host.
+    #[must_use]
+    pub fn webhook_endpoint(&self) -> WebhookEndpoint {
+        self.cluster.webhook_endpoint().expect("the test runs on a client host")
     }
 
     /// Whether a node runs.

@@ -7,6 +7,7 @@ mod damage;
 mod determinism;
 mod directed;
 mod elections;
+mod key_rotation;
 mod members;
 mod sweep;
 mod tail_cost;

@@ -11,7 +11,7 @@ use node::{
 pub const USER: &str = "of the users";
 
 /// The token of the operator.
-pub(super) const OPERATOR: &str = "of the operator";
+pub const OPERATOR: &str = "of the operator";
 
 /// The HMAC secret of every node with rules. It is no setting of a scenario, because written parameters mask secrets.
 pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";
