@@ -198,9 +198,10 @@ fn a_client_that_is_still_sending_receives_the_refusal() {
             writes
                 .write_all(b"POST /refused HTTP/1.1\r\nhost: x\r\ncontent-length: 3000000\r\n\r\n")
                 .await?;
-            for _ in 0..300 {
-                rt::sleep(millis(1)).await;
-                writes.write_all(&[7; 10_000]).await?;
+            // Few pauses: the server discards input for one second, and on a busy machine each pause overruns.
+            for _ in 0..5 {
+                rt::sleep(millis(20)).await;
+                writes.write_all(&vec![7; 600_000]).await?;
             }
             Ok::<_, io::Error>(writes)
         });
