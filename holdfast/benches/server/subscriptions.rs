@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future::join, stream};
 use harness::Server;
 use http::Request;
 use http_body_util::BodyExt as _;
@@ -19,7 +19,7 @@ use crate::load::{Load, RequestError, connection, send};
 use crate::processes::{self, Usage};
 use crate::{null, report, start_one};
 
-/// Interleaved rounds of a comparison. Its result is their median.
+/// Rounds of a comparison. Its result is their median.
 const ROUNDS: usize = 21;
 
 const WAKE_STREAM: &str = "wakes";
@@ -47,14 +47,10 @@ pub(crate) async fn appends(patterns: usize) {
 
 async fn compare_appends(what: &str, measured: &Server, reference: &Server, goal: f64) {
     let mut ratios = Vec::new();
-    for round in 0..ROUNDS {
-        // The order alternates, so that a drift in the machine's speed cancels out.
-        ratios.push(if round % 2 == 0 {
-            cpu_us_per_append(measured).await / cpu_us_per_append(reference).await
-        } else {
-            let reference_us = cpu_us_per_append(reference).await;
-            cpu_us_per_append(measured).await / reference_us
-        });
+    for _ in 0..ROUNDS {
+        // Both at once: from one second to the next, the machine's speed changes by more than the difference.
+        let (measured_us, reference_us) = join(cpu_us_per_append(measured), cpu_us_per_append(reference)).await;
+        ratios.push(measured_us / reference_us);
     }
     let [low, ratio, high] = quartiles(ratios);
     report(
