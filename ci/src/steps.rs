@@ -44,7 +44,7 @@ pub const STEPS: &[Step] = &[
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
     Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER),
     Step::new("lint-scripts", "ESLint, ruff and mypy", lint_scripts).after(&["tools"]),
-    Step::new("conformance", "the official suite on one node, on a cluster, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background(),
+    Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background(),
     Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/openapi/run")).needs(SERVER).in_background(),
     Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/proxies/run")).needs(SERVER).in_background(),
     Step::new("differential", "Holdfast and the reference server agree, except for listed differences", differential).needs(SERVER).in_background(),
@@ -54,7 +54,7 @@ pub const STEPS: &[Step] = &[
     Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background(),
     Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background(),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "five servers whose processes, links, disks and clocks fail", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples"]).in_background(),
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples"]).in_background(),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(shell, &[])).needs(&["build-engines"]),
     Step::new("planted", "the simulator finds two seeded bugs, different for each commit", planted::few).after(&["build-engines"]),
 ];
@@ -158,7 +158,7 @@ fn differential(shell: &Shell) -> Result<()> {
 
 fn cluster(shell: &Shell) -> Result<()> {
     let (jepsen, server) = (built("jepsen"), builds::server_binary());
-    let arguments = ["test", "--nodes", "5", "--minutes", "2", "--program", word(&server)?];
+    let arguments = ["test", "--nodes", "7", "--minutes", "2", "--program", word(&server)?];
     with_server(shell)?.run(&[&[word(&jepsen)?], &arguments[..]].concat())
 }
 

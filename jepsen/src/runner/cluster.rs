@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep};
 use super::clock;
 use super::fault::{Fault, Unsupported};
 use super::http::Http;
+use super::layout::{Layout, VOTERS, ZONES, zone_name};
 use super::network::Network;
-use super::node::Node;
+use super::node::{Node, name};
 use super::options::Options;
 use super::record::Record;
 
@@ -31,14 +32,20 @@ const REFUSES_TO_START: i32 = 2;
 /// A node must not end by itself, unless its disk is full when it starts.
 pub(super) const NODES_KEEP_RUNNING: &str = "nodes-keep-running";
 
+/// Shorter than many faults, so that self-repair meets nodes that return.
+const REPAIR_AFTER: &str = "5s";
+
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// See the [module](self).
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Mutex<Node>>,
+    pub(super) layout: Layout,
     pub(super) network: Network,
     pub(super) record: RefCell<Record>,
     pub(super) transport: Arc<Http>,
+    /// For admin requests.
+    pub(super) admin: Http,
     program: PathBuf,
     /// The library that fakes clocks, if they are faked in this run.
     faketime: Option<&'static Path>,
@@ -57,11 +64,21 @@ impl Cluster {
         let network = Network::new(count, options.loopback).await?;
         let addresses: Vec<String> = (0..count).map(|node| network.address(node)).collect();
         let urls = addresses.iter().map(|address| format!("http://{address}")).collect();
+        let admin_url = |node| {
+            let address = network.admin_address(node);
+            format!("http://{}", address.as_ref().unwrap_or(&addresses[node]))
+        };
+        let admin = Http::to((0..count).map(admin_url).collect());
         let mut cluster = Self {
             nodes: Vec::new(),
+            layout: Layout {
+                storage_nodes: count - options.edges as usize,
+                has_zones: false,
+            },
             network,
             record: RefCell::default(),
             transport: Arc::new(Http::to(urls)),
+            admin,
             program: options.program.clone(),
             faketime: None,
         };
@@ -75,9 +92,20 @@ impl Cluster {
         if faults.contains(&Fault::Partition) && cluster.network.bad_link().is_none() {
             left_out.push(("latency and packet loss", Unsupported::NoTrafficControl));
         }
+        cluster.layout.has_zones = faults.contains(&Fault::Zone);
         let mut mounts = faults.contains(&Fault::DiskFull);
         for number in 0..count {
-            let node = Node::new(folder, &cluster.program, &cluster.network, number, &addresses)?;
+            let mut node = Node::new(folder, &cluster.program, &cluster.network, number, &addresses)?;
+            let settings = &mut node.server.settings;
+            if let Some(zone) = cluster.layout.zone(number) {
+                settings.set("server.zone", zone_name(zone));
+            }
+            if cluster.layout.is_edge(number) {
+                settings.set("server.role", "edge");
+            }
+            if faults.contains(&Fault::Move) {
+                settings.set("cluster.repair_after", REPAIR_AFTER);
+            }
             if mounts && let Err(error) = node.disk.mount().await {
                 faults.retain(|fault| *fault != Fault::DiskFull);
                 left_out.push((Fault::DiskFull.name(), Unsupported::Mount(error)));
@@ -90,7 +118,10 @@ impl Cluster {
 
     /// Whether a fault is possible, or why not. Disks are tried when they are created.
     async fn supports(&mut self, fault: Fault, nodes: usize, folder: &Path) -> io::Result<Result<(), Unsupported>> {
+        let storage_nodes = self.layout.storage_nodes;
         Ok(match fault {
+            Fault::Zone if storage_nodes < ZONES => Err(Unsupported::TooFewStorageNodes(ZONES)),
+            Fault::Move if storage_nodes <= VOTERS => Err(Unsupported::TooFewStorageNodes(VOTERS + 1)),
             Fault::Partition if !self.network.has_faults() => Err(Unsupported::NoNamespaces),
             Fault::Partition if nodes < 2 => Err(Unsupported::TooFewNodes(2)),
             // Only a majority of other nodes can detect a stale copy.
@@ -134,6 +165,19 @@ impl Cluster {
     /// Nanoseconds of the run.
     pub(super) fn now_ns(&self) -> u64 {
         self.transport.now_ns()
+    }
+
+    /// Prints and records a fault of these nodes. Returns its number, for [`Self::fault_ends`].
+    pub(super) fn fault_begins(&self, what: String, nodes: &[usize]) -> usize {
+        let at_ns = self.now_ns();
+        println!("{:>7.1} s  {what}", at_ns as f64 / 1e9);
+        let lanes = nodes.iter().map(|node| name(*node)).collect();
+        self.record.borrow_mut().injected(what, lanes, at_ns)
+    }
+
+    /// Records that a fault was healed.
+    pub(super) fn fault_ends(&self, mark: usize) {
+        self.record.borrow_mut().healed(mark, self.now_ns());
     }
 
     /// Starts a node that is stopped.

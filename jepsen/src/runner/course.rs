@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select, try_join};
+use futures_util::future::{Either, select, try_join, try_join3};
 use http::{Method, Request};
 use jepsen::history::Recorder;
 use jepsen::transport::Transport;
@@ -17,9 +17,10 @@ use super::clients::{Clients, of_holdfast, of_the_protocol};
 use super::cluster::{Cluster, NODES_KEEP_RUNNING};
 use super::fault::{Fault, Faults};
 use super::http::Http;
-use super::nemesis::{Nemesis, OLD_DISK_IS_REFUSED};
+use super::nemesis::{Nemesis, OLD_DISK_IS_REFUSED, ZONE_LOSS_TOLERANCE};
 use super::options::Options;
 use super::outcome::{Outcome, described};
+use super::placement::{MOVE_ACTIVITY, PLACEMENT_CONVERGENCE, Placement};
 use super::prefixed::Prefixed;
 use super::receiver::Receiver;
 use super::record::Record;
@@ -52,13 +53,19 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
     let ready = cluster.becomes_ready().await;
     let ready = ready.map_err(|error| io::Error::other(format!("the cluster failed to start: {error}")))?;
     println!("cluster ready after {:.1} s", ready.as_secs_f64());
+    let placement = Placement::new(&cluster);
+    let checks_placement = faults.contains(&Fault::Zone) || faults.contains(&Fault::Move);
+    if checks_placement {
+        let placed = placement.converges().await;
+        placed.map_err(|error| io::Error::other(format!("the cluster failed to place its replicas: {error}")))?;
+    }
 
     let mut clients = Clients::new(cluster.transport.clone(), cluster.nodes.len(), of_holdfast(), seed);
     clients.pace(options.minutes);
     let receiver = Receiver::bind(&cluster.network, cluster.nodes.len()).await?;
     let subscribers = clients.subscribers(&receiver.url, options.minutes);
     let phases = async {
-        inject(&cluster, &faults, options.minutes, seed).await?;
+        inject(&cluster, &placement, &faults, options.minutes, seed).await?;
         cluster.start_all().await?;
         match cluster.becomes_ready().await {
             Ok(ready) => println!(
@@ -70,6 +77,9 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
                 .record
                 .borrow_mut()
                 .violated(CLUSTER_RECOVERS, error.to_string()),
+        }
+        if checks_placement {
+            check_placement(&cluster, &placement, faults.contains(&Fault::Move)).await;
         }
         recover(&clients).await;
         Ok(())
@@ -96,6 +106,9 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
     }
     let mut properties = vec![NODES_KEEP_RUNNING, CLUSTER_RECOVERS];
     properties.extend(faults.contains(&Fault::OldDisk).then_some(OLD_DISK_IS_REFUSED));
+    properties.extend(faults.contains(&Fault::Zone).then_some(ZONE_LOSS_TOLERANCE));
+    properties.extend(checks_placement.then_some(PLACEMENT_CONVERGENCE));
+    properties.extend(faults.contains(&Fault::Move).then_some(MOVE_ACTIVITY));
     let program = options.program.display();
     let outcome = Outcome {
         history,
@@ -103,8 +116,8 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
         node_results: record.results(&properties),
         record,
         again: format!(
-            "cargo run -p jepsen -- test --nodes {} --minutes {minutes} --faults {} --seed {seed} --program {program}",
-            options.nodes, options.faults
+            "cargo run -p jepsen -- test --nodes {} --edges {} --minutes {minutes} --faults {} --seed {seed} --program {program}",
+            options.nodes, options.edges, options.faults
         ),
         seed,
         clients: described(&clients),
@@ -119,21 +132,51 @@ fn seconds(cluster: &Cluster) -> f64 {
 }
 
 /// The fault phase. All faults are healed at its end.
-async fn inject(cluster: &Cluster, faults: &[Fault], lasts: Duration, seed: u64) -> io::Result<()> {
+async fn inject(
+    cluster: &Cluster,
+    placement: &Placement<'_>,
+    faults: &[Fault],
+    lasts: Duration,
+    seed: u64,
+) -> io::Result<()> {
     let until_ns = cluster.now_ns() + u64::try_from(lasts.as_nanos()).unwrap_or(u64::MAX);
     if faults.is_empty() {
         cluster.transport.sleep(lasts).await;
         return Ok(());
     }
-    let nemesis = Nemesis::new(cluster, faults.to_vec(), until_ns);
-    let run = |stream| {
+    let nemesis = Nemesis::new(cluster, placement, faults.to_vec(), until_ns);
+    let rng = |stream| {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         // The clients have the streams from 1 on.
         rng.set_stream(u64::MAX - stream);
-        nemesis.run(rng)
+        rng
     };
-    try_join(run(0), run(1)).await?;
+    let moves = async {
+        if faults.contains(&Fault::Move) {
+            placement.keep_moving(until_ns, rng(2)).await;
+        }
+        Ok(())
+    };
+    try_join3(nemesis.run(rng(0)), nemesis.run(rng(1)), moves).await?;
     Ok(())
+}
+
+/// Waits for the last moves and repairs, and records violations.
+async fn check_placement(cluster: &Cluster, placement: &Placement<'_>, expects_moves: bool) {
+    let converged = placement.converges().await;
+    let moves = placement.completed_moves();
+    let mut record = cluster.record.borrow_mut();
+    match converged {
+        Ok(took) => println!(
+            "{:>7.1} s  placement converged after {:.1} s; {moves} moves completed",
+            seconds(cluster),
+            took.as_secs_f64()
+        ),
+        Err(error) => record.violated(PLACEMENT_CONVERGENCE, error.to_string()),
+    }
+    if expects_moves && moves == 0 {
+        record.violated(MOVE_ACTIVITY, "no move was completed".into());
+    }
 }
 
 async fn recover(clients: &Clients) {

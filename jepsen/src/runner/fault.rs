@@ -13,10 +13,12 @@ pub(super) enum Fault {
     DiskFull,
     DiskSlow,
     OldDisk,
+    Zone,
+    Move,
 }
 
 impl Fault {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::Kill,
         Self::Pause,
         Self::Partition,
@@ -24,6 +26,8 @@ impl Fault {
         Self::DiskFull,
         Self::DiskSlow,
         Self::OldDisk,
+        Self::Zone,
+        Self::Move,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -35,6 +39,8 @@ impl Fault {
             Self::DiskFull => "disk-full",
             Self::DiskSlow => "disk-slow",
             Self::OldDisk => "old-disk",
+            Self::Zone => "zone",
+            Self::Move => "move",
         }
     }
 }
@@ -46,6 +52,8 @@ pub(super) enum Unsupported {
     NoNamespaces,
     #[error("requires at least {0} nodes")]
     TooFewNodes(usize),
+    #[error("requires at least {0} storage nodes")]
+    TooFewStorageNodes(usize),
     #[error("requires `tc` and a kernel with netem or tbf")]
     NoTrafficControl,
     #[error("requires libfaketime (Debian package `faketime`)")]

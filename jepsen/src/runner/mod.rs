@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `options`, `fault` | the command line |
 //! | `isolation` | the run takes place in a child process, which leaves nothing behind |
-//! | `cluster`, `node` | the servers |
+//! | `cluster`, `node`, `layout` | the servers, with their zones and roles |
 //! | `network`, `disk`, `clock` | what the nodes run on, each with its faults |
 //! | `nemesis` | when which fault is injected, and where |
+//! | `placement`, `probe` | replica moves, and availability without a zone |
 //! | `clients`, `http`, `prefixed` | workloads over real sockets |
 //! | `receiver` | the webhook receiver |
 //! | `record`, `outcome` | what happened, and whether it was right |
@@ -19,12 +20,15 @@ mod disk;
 mod fault;
 mod http;
 mod isolation;
+mod layout;
 mod nemesis;
 mod network;
 mod node;
 mod options;
 mod outcome;
+mod placement;
 mod prefixed;
+mod probe;
 mod receiver;
 mod record;
 
@@ -59,6 +63,11 @@ async fn run(command: Command) -> io::Result<ExitCode> {
 }
 
 async fn test(options: &Options) -> io::Result<ExitCode> {
+    if options.edges >= options.nodes {
+        return Err(io::Error::other(
+            "--edges must be less than --nodes, which includes them",
+        ));
+    }
     let seed = options.seed.unwrap_or_else(any_seed);
     let holds = match &options.folder {
         Some(folder) => {

@@ -13,9 +13,19 @@ use tokio::time::sleep;
 
 use super::cluster::Cluster;
 use super::fault::Fault;
+use super::layout::{ZONES, zone_name};
+use super::node::name;
+use super::placement::{PLACEMENT_CONVERGENCE, Placement};
+use super::probe;
 
 /// A node with an older copy of its data directory must refuse to serve.
 pub(super) const OLD_DISK_IS_REFUSED: &str = "old-disk-is-refused";
+
+/// While one zone is lost and nothing else has failed, the other zones must serve every group.
+pub(super) const ZONE_LOSS_TOLERANCE: &str = "zone-loss-tolerance";
+
+/// How long they may take for that: several elections on a busy machine.
+const FAILS_OVER_WITHIN: Duration = Duration::from_secs(20);
 
 /// How long a node may take to refuse an older copy.
 const REFUSES_WITHIN: Duration = Duration::from_secs(30);
@@ -26,21 +36,29 @@ const OLD_DISK_TAKES: Duration = Duration::from_secs(20);
 /// See the [module](self).
 pub(super) struct Nemesis<'a> {
     cluster: &'a Cluster,
+    placement: &'a Placement<'a>,
     faults: Vec<Fault>,
     /// The next ones. Each is injected once before any is injected again.
     deck: RefCell<Vec<Fault>>,
     /// Those present now: none is injected twice at once.
     present: RefCell<Vec<Fault>>,
-    /// An older copy is recognised by the other nodes, so these must be healthy.
+    /// An older copy is recognised by the other nodes, and a lost zone is replaced by them, so these must be healthy.
     others_healthy: RwLock<()>,
     until_ns: u64,
 }
 
 impl<'a> Nemesis<'a> {
-    /// Injects these faults until this time of the run.
-    pub(super) fn new(cluster: &'a Cluster, faults: Vec<Fault>, until_ns: u64) -> Self {
+    /// Injects these faults until this time of the run. Moves are left to `placement`: they continue during all other faults.
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        placement: &'a Placement<'a>,
+        mut faults: Vec<Fault>,
+        until_ns: u64,
+    ) -> Self {
+        faults.retain(|fault| *fault != Fault::Move);
         Self {
             cluster,
+            placement,
             faults,
             deck: RefCell::default(),
             present: RefCell::default(),
@@ -68,6 +86,9 @@ impl<'a> Nemesis<'a> {
                 if self.until_ns.saturating_sub(self.cluster.now_ns()) > OLD_DISK_TAKES.as_nanos() as u64 {
                     self.old_disk(&mut rng).await?;
                 }
+            } else if fault == Fault::Zone {
+                let _alone = self.others_healthy.write().await;
+                self.lose_zone(&mut rng).await?;
             } else {
                 let _shared = self.others_healthy.read().await;
                 self.inject(fault, &mut rng).await?;
@@ -94,7 +115,7 @@ impl<'a> Nemesis<'a> {
         let one = &chosen[..1];
         match fault {
             Fault::Kill => {
-                let mark = self.begins(format!("kill {}", names(&chosen)), &chosen);
+                let mark = cluster.fault_begins(format!("kill {}", names(&chosen)), &chosen);
                 for node in &chosen {
                     cluster.kill(&mut *cluster.nodes[*node].lock().await).await;
                 }
@@ -102,10 +123,10 @@ impl<'a> Nemesis<'a> {
                 for node in &chosen {
                     cluster.start(&mut *cluster.nodes[*node].lock().await)?;
                 }
-                self.ends(mark);
+                cluster.fault_ends(mark);
             }
             Fault::Pause => {
-                let mark = self.begins(format!("pause {}", names(&chosen)), &chosen);
+                let mark = cluster.fault_begins(format!("pause {}", names(&chosen)), &chosen);
                 for node in &chosen {
                     cluster.nodes[*node].lock().await.server.signal(Signal::STOP);
                 }
@@ -113,7 +134,7 @@ impl<'a> Nemesis<'a> {
                 for node in &chosen {
                     cluster.nodes[*node].lock().await.server.signal(Signal::CONT);
                 }
-                self.ends(mark);
+                cluster.fault_ends(mark);
             }
             Fault::Partition => self.partition(&chosen, lasts, rng).await?,
             Fault::Clock => {
@@ -121,11 +142,11 @@ impl<'a> Nemesis<'a> {
                     .choose(rng)
                     .unwrap_or(&3_000);
                 let what = format!("shift the clock of {} by {:+.1} s", names(one), off_ms as f64 / 1e3);
-                let mark = self.begins(what, one);
+                let mark = cluster.fault_begins(what, one);
                 self.set_clock(one[0], off_ms).await?;
                 sleep(lasts).await;
                 self.set_clock(one[0], 0).await?;
-                self.ends(mark);
+                cluster.fault_ends(mark);
             }
             Fault::DiskFull => {
                 // The second is less than the reserve, so that the node refuses appends before the disk is full.
@@ -135,20 +156,20 @@ impl<'a> Nemesis<'a> {
                     names(one),
                     leave_bytes >> 20
                 );
-                let mark = self.begins(what, one);
+                let mark = cluster.fault_begins(what, one);
                 cluster.nodes[one[0]].lock().await.disk.fill(leave_bytes)?;
                 sleep(lasts).await;
                 cluster.nodes[one[0]].lock().await.disk.free()?;
-                self.ends(mark);
+                cluster.fault_ends(mark);
             }
             Fault::DiskSlow => {
-                let mark = self.begins(format!("slow down the disk of {}", names(one)), one);
+                let mark = cluster.fault_begins(format!("slow down the disk of {}", names(one)), one);
                 let writer = cluster.nodes[one[0]].lock().await.disk.slow();
                 sleep(lasts).await;
                 writer.stop().await?;
-                self.ends(mark);
+                cluster.fault_ends(mark);
             }
-            Fault::OldDisk => {}
+            Fault::OldDisk | Fault::Zone | Fault::Move => {}
         }
         Ok(())
     }
@@ -170,7 +191,7 @@ impl<'a> Nemesis<'a> {
         let bad_link = cluster.network.bad_link().filter(|_| rng.random_bool(0.25));
         let one_way = rng.random_bool(0.3);
         let mark = if let Some(what) = bad_link {
-            let mark = self.begins(
+            let mark = cluster.fault_begins(
                 format!("degrade the link of {}: {what}", names(&chosen[..1])),
                 &chosen[..1],
             );
@@ -185,7 +206,7 @@ impl<'a> Nemesis<'a> {
                 (_, true) => format!("drop packets from {} to {}", names(chosen), names(to)),
                 (_, false) => format!("partition {} from {}", names(chosen), names(to)),
             };
-            let mark = self.begins(what, chosen);
+            let mark = cluster.fault_begins(what, chosen);
             for (from, to) in chosen.iter().flat_map(|from| to.iter().map(move |to| (*from, *to))) {
                 if from != to {
                     cluster.network.cut(from, to).await?;
@@ -198,7 +219,7 @@ impl<'a> Nemesis<'a> {
         };
         sleep(lasts).await;
         cluster.network.heal().await?;
-        self.ends(mark);
+        cluster.fault_ends(mark);
         Ok(())
     }
 
@@ -228,7 +249,7 @@ impl<'a> Nemesis<'a> {
         }
         sleep(Duration::from_millis(rng.random_range(1000..5000))).await;
 
-        let mark = self.begins(
+        let mark = cluster.fault_begins(
             format!("restart {} with a stale copy of its data directory", names(chosen)),
             chosen,
         );
@@ -253,24 +274,55 @@ impl<'a> Nemesis<'a> {
         cluster.kill(&mut node).await;
         node.disk.restore()?;
         cluster.start(&mut node)?;
-        self.ends(mark);
+        cluster.fault_ends(mark);
         Ok(())
     }
 
-    fn begins(&self, what: String, nodes: &[usize]) -> usize {
-        let at_ns = self.cluster.now_ns();
-        println!("{:>7.1} s  {what}", at_ns as f64 / 1e9);
-        let lanes = nodes.iter().map(|node| name(*node)).collect();
-        self.cluster.record.borrow_mut().injected(what, lanes, at_ns)
+    /// Kills or isolates all nodes of a zone. The other nodes must continue to serve every group.
+    async fn lose_zone(&self, rng: &mut ChaCha8Rng) -> io::Result<()> {
+        let cluster = self.cluster;
+        let zone = rng.random_range(0..ZONES);
+        let is_partition = rng.random_bool(0.5) && cluster.network.has_faults();
+        let lasts = Duration::from_millis(rng.random_range(1000..8000));
+        // A node that could not start on a full disk is still stopped.
+        cluster.start_all().await?;
+        if cluster.becomes_ready().await.is_err() {
+            // The end of the run reports it, if it stays so.
+            return Ok(());
+        }
+        if let Err(error) = self.placement.spreads().await {
+            let mut record = cluster.record.borrow_mut();
+            record.violated(PLACEMENT_CONVERGENCE, error.to_string());
+            return Ok(());
+        }
+        let (lost, others): (Vec<usize>, Vec<usize>) =
+            (0..cluster.nodes.len()).partition(|node| cluster.layout.zone(*node) == Some(zone));
+        let how = if is_partition { "isolate" } else { "kill" };
+        let zone = zone_name(zone);
+        let mark = cluster.fault_begins(format!("{how} zone {zone}: {}", names(&lost)), &lost);
+        for &node in &lost {
+            if is_partition {
+                for &other in &others {
+                    cluster.network.cut(node, other).await?;
+                    cluster.network.cut(other, node).await?;
+                }
+            } else {
+                cluster.kill(&mut *cluster.nodes[node].lock().await).await;
+            }
+        }
+        match probe::serves(&*cluster.transport, &others, FAILS_OVER_WITHIN).await {
+            Ok(took) => println!("           the other zones served after {:.1} s", took.as_secs_f64()),
+            Err(error) => {
+                let because = format!("the cluster is unavailable without zone {zone}: {error}");
+                cluster.record.borrow_mut().violated(ZONE_LOSS_TOLERANCE, because);
+            }
+        }
+        sleep(lasts).await;
+        cluster.network.heal().await?;
+        cluster.start_all().await?;
+        cluster.fault_ends(mark);
+        Ok(())
     }
-
-    fn ends(&self, mark: usize) {
-        self.cluster.record.borrow_mut().healed(mark, self.cluster.now_ns());
-    }
-}
-
-fn name(node: usize) -> String {
-    format!("n{}", node + 1)
 }
 
 fn names(nodes: &[usize]) -> String {

@@ -27,6 +27,9 @@ const HUB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 /// The port of each node in its namespace.
 const PORT: u16 = 4437;
 
+/// The port of its second listener.
+const ADMIN_PORT: u16 = 4438;
+
 /// See the [module](self).
 pub(super) enum Network {
     Namespaces {
@@ -80,6 +83,14 @@ impl Network {
         match self {
             Self::Namespaces { .. } => format!("10.77.0.{}:{PORT}", node + 1),
             Self::Loopback { ports } => format!("127.0.0.1:{}", ports[node]),
+        }
+    }
+
+    /// Host and port of a node's second listener. It needs one to accept admin requests from another namespace.
+    pub(super) fn admin_address(&self, node: usize) -> Option<String> {
+        match self {
+            Self::Namespaces { .. } => Some(format!("10.77.0.{}:{ADMIN_PORT}", node + 1)),
+            Self::Loopback { .. } => None,
         }
     }
 

@@ -31,6 +31,11 @@ hold_bytes = "1MiB"
 webhook_networks = ["127.0.0.1/32"]
 "#;
 
+/// `n1` for the first node.
+pub(super) fn name(node: usize) -> String {
+    format!("n{}", node + 1)
+}
+
 /// See the [module](self).
 pub(super) struct Node {
     /// `n1` for the first.
@@ -53,7 +58,7 @@ impl Node {
         number: usize,
         addresses: &[String],
     ) -> io::Result<Self> {
-        let name = format!("n{}", number + 1);
+        let name = name(number);
         let folder = run.join(&name);
         let disk = Disk::new(folder.clone())?;
         let clock = Clock::new(&folder)?;
@@ -62,6 +67,9 @@ impl Node {
         server.set_cluster("jepsen", 1, addresses);
         server.settings.set("server.node_id", number + 1);
         server.settings.set("server.data_dir", disk.data());
+        if let Some(address) = network.admin_address(number) {
+            server.settings.set("server.second_listen", address);
+        }
         server.wrapper = network.wrapper(number);
         server.log_file = folder.join("log");
         Ok(Self {

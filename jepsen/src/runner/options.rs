@@ -34,12 +34,17 @@ pub(super) struct Options {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=9))]
     pub(super) nodes: u32,
 
+    /// Number of those nodes that are edge nodes, which store no replicas
+    #[arg(long, default_value_t = 0)]
+    pub(super) edges: u32,
+
     /// Duration of the fault phase in minutes, from 0.05 to 60. Startup, recovery and checking add about a minute. Runs longer than 10
     /// minutes use a lower request rate, to limit the history to about 100,000 operations
     #[arg(long, default_value = "2", value_parser = minutes)]
     pub(super) minutes: Duration,
 
-    /// Faults to inject: `all`, `none`, or a comma-separated list of kill, pause, partition, clock, disk-full, disk-slow and old-disk
+    /// Faults to inject: `all`, `none`, or a comma-separated list of kill, pause, partition, clock, disk-full, disk-slow, old-disk,
+    /// zone and move
     #[arg(long, default_value = "all")]
     pub(super) faults: Faults,
 
@@ -49,7 +54,7 @@ pub(super) struct Options {
 
     /// Test the running server at `http://HOST:PORT` instead of starting a cluster. Repeat the option for each node. The test uses only
     /// streams with the prefix `jepsen-`, and deletes them if it passes
-    #[arg(long, value_parser = url, conflicts_with_all = ["nodes", "faults", "program", "loopback"])]
+    #[arg(long, value_parser = url, conflicts_with_all = ["nodes", "edges", "faults", "program", "loopback"])]
     pub(super) url: Vec<String>,
 
     /// Random seed for faults and requests, printed at startup. A seed determines the order of faults, but not their timing

@@ -94,6 +94,7 @@ fn a_test_that_cannot_run_says_why() {
     for (arguments, why) in [
         (&["--faults", "kill,fire"][..], "unknown fault `fire`"),
         (&["--program", "/missing"], "server binary /missing does not exist"),
+        (&["--nodes", "3", "--edges", "3"], "--edges must be less than --nodes"),
         (&["--url", "localhost"], "http://HOST:PORT"),
         (&["--url", "http://127.0.0.1:1", "--nodes", "3"], "cannot be used with"),
     ] {
