@@ -81,12 +81,20 @@ messages! {
     Notice = 0x42, Urgent, "the sender's notice" => "the receiver's notice";
     /// Reports the sender's usage, for limits that apply to the whole cluster.
     Usage = 0x43, Urgent, "a version byte and the usage" => "empty";
+    /// Announces the groups that the sender leads, to a node that does not vote in them.
+    Announce = 0x44, Urgent, "`Announcement`" => "empty";
     /// Asks for a health report, or probes the connection.
     Health = 0x48, Urgent, "JSON, or empty for a probe" => "`MemberReport` as JSON, or empty for a probe";
     /// Asks for the state of a scrub.
     Scrub = 0x49, Ordinary, "one byte, 1 to start a scrub first" => "`ScrubState` as JSON";
     /// Asks whether every group has a healthy quorum without the sender.
     ConfirmQuorum = 0x4a, Ordinary, "empty" => "empty, or a rejection if not";
+    /// Asks the leader to confirm that the sender is no member, so that it may delete its replica.
+    Release = 0x4b, Ordinary, "`ReleaseRequest`" => "`Confirmation`";
+    /// Asks the leader for a Raft snapshot, for a replica that was released.
+    Refill = 0x4c, Ordinary, "the sender's member id" => "empty, after the transfer";
+    /// Asks for the free space of a node and the sizes of its replicas, to plan moves.
+    Capacity = 0x4d, Ordinary, "empty" => "JSON, see `operations`";
     /// A piece of a Raft snapshot.
     SnapshotPiece = 0x81, Bulk, "`Piece` and its bytes" => "`PieceReply`";
     /// Asks which bytes of a Raft snapshot the receiver already has.
@@ -95,6 +103,10 @@ messages! {
     Repair = 0x83, Bulk, "a list of `Item`" => "the length of each copy, and their bytes";
     /// Forwards a command to the leader.
     Forward = 0xc0, Bulk, "big-endian `u32` length of the metadata, metadata, body" => "a status byte, and the outcome if there is one";
+    /// Reads from a replica, for a node that has none.
+    Query = 0xc1, Bulk, "a query, see `service::view`" => "its result";
+    /// Waits for a change of streams, for a node that has no replica of them.
+    Wait = 0xc2, Bulk, "what the sender has seen, see `service::mirror`" => "what has changed";
 }
 
 impl Message {

@@ -4,7 +4,7 @@ use std::io;
 
 use storage::journal::JournalError;
 
-use crate::ids::GroupId;
+use crate::ids::{GroupId, NodeId};
 use crate::keys::LAYOUT_VERSION;
 use crate::peer::{Message, NotExecuted};
 use crate::stream::BadFormat;
@@ -62,6 +62,14 @@ pub(crate) enum RequestError {
     DiskFull,
     #[error("this node has just restarted, and does not vote until the lease of the previous leader has expired")]
     VoteWithheld,
+    #[error("this node has released its replica, and needs a Raft snapshot")]
+    Vacant,
+    #[error("this node is not the leader of the group, or the members are changing")]
+    NotLeader,
+    #[error("node {0} is a member of the group")]
+    StillMember(NodeId),
+    #[error("failed to send a Raft snapshot: {0}")]
+    NotRefilled(String),
     #[error(transparent)]
     Snapshot(#[from] ReceiveError),
     #[error(transparent)]

@@ -6,9 +6,9 @@
 //!
 //! | layer | modules | what they do |
 //! |---|---|---|
-//! | start | `start`, `recall`, `survey` | opens and starts the groups; leaves an object store that is no longer configured; reads the logs of a stopped node |
+//! | start | `start`, `recall`, `survey`, `discard` | opens and starts the groups; leaves an object store that is no longer configured; reads and discards the replicas of a stopped node |
 //! | all groups | `groups/` | [`Groups`], which the rest of the node calls |
-//! | tasks | `leadership/`, `membership/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
+//! | tasks | `leadership/`, `membership/`, `placement/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; arrival and release of replicas; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
 //! | one group | `group/` | an openraft instance: proposals, read index, requests of peers |
 //! | openraft's callbacks | `applier`, `network` | applies committed entries and installs Raft snapshots; sends messages |
 //! | Raft snapshots | `snapshot/` | sends and receives the state of a replica |
@@ -35,6 +35,7 @@
 mod adapter;
 mod applier;
 mod cluster_info;
+mod discard;
 mod divergence;
 mod error;
 mod fatal;
@@ -46,6 +47,7 @@ mod maintenance;
 mod membership;
 mod network;
 mod observer;
+mod placement;
 mod read;
 mod recall;
 mod repair;
@@ -62,10 +64,12 @@ mod transport;
 
 pub use cluster_info::ClusterInfo;
 pub(crate) use cluster_info::NoCluster;
+pub(crate) use discard::discard_replicas;
 pub use divergence::comparison::DivergedReplica;
 pub use error::{GroupError, ReadIndexError, StartError};
 pub use group::Leader;
 pub use group::propose::ProposeError;
+pub use group::residence::Tenure;
 pub use group::status::{EntryId, GroupStatus};
 pub use groups::Groups;
 pub use groups::backup::{ColdRunLocation, Inventory, LoggedEntry, StateBackup};
@@ -74,10 +78,12 @@ pub use groups::status::{LeaderChanges, StatusChanges};
 pub use groups::transfer::Unavailable;
 pub use leadership::disk_stall::{DiskStallDetector, DiskState};
 pub use membership::{MembersStatus, WantedMembers};
+pub(crate) use observer::IgnoreChanges;
 pub use observer::Observer;
 pub use read::error::ReadError;
 pub use read::layout::Layout;
 pub use read::pending::UnconfirmedReference;
+pub(crate) use read::sighting::Sighting;
 pub use read::subscriptions::SubscriptionView;
 pub use read::tiers::{TierSizes, TieringLimits};
 pub use read::view::{GroupView, RetentionGuard};
@@ -89,7 +95,8 @@ pub use settings::Settings;
 pub use start::{Dependencies, OpenedGroups};
 pub use state_machine::position::applied_index;
 pub use state_machine::subscriptions::SubscriptionSource;
-pub(crate) use survey::{LogEnd, survey_logs};
+pub use survey::CopyError;
+pub(crate) use survey::{LogEnd, StoppedNode, StoppedReplica};
 pub use suspects::IntegrityStatus;
 pub use tail_cache::TailCache;
 #[cfg(test)]

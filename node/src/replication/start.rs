@@ -27,6 +27,7 @@ use crate::replication::{
     log::{GroupLog, codec::next_index, recovery::Recovery},
     maintenance::{Maintenance, expiry},
     observer::Observer,
+    placement::{self, announcements},
     recall::{ObjectReferences, leave_cold_store},
     repair::{Repairer, exchange::RepairSource, scrubber, startup::WithoutCopy, worker::Worker},
     settings::Settings,
@@ -252,6 +253,10 @@ fn spawn_tasks(shared: &Shared) -> Vec<rt::JoinHandle<()>> {
         rt::spawn("repairs", repairs.run()),
         rt::spawn("checkpoints", scrubber::repeat_checkpoints(journal.clone(), ticks)),
     ];
+    let announcing = announcements::run(groups.clone(), repairer.transport.clone(), heartbeat, ticks);
+    tasks.push(rt::spawn("announcements", announcing));
+    let placing = placement::task::run(groups.clone(), heartbeat, shared.flush_asked.clone());
+    tasks.push(rt::spawn("placement", placing));
     if settings.journal.scrub_rate > 0 {
         let scrubbing = scrubber::run(repairer.clone(), settings.journal.scrub_rate);
         tasks.push(rt::spawn("scrubber", scrubbing));

@@ -29,11 +29,14 @@ impl PeerRequests {
             }
             match message {
                 Message::Forward => service.writer.answer_forward(group, payload).await,
+                Message::Query => service.views.answer(group, payload).await,
+                Message::Wait => service.mirrors.answer(group, payload).await,
                 Message::Clock => Ok(service.encode_clock()),
                 Message::Usage => usage_exchange::answer(&service, from, &payload),
                 Message::Notice => lifecycle.notices.answer(from, &payload),
                 Message::ReadIndex => service.leaders.answer_read_index(group).await,
                 Message::Health => answer_health(&service, &payload).await,
+                Message::Capacity => Ok(operations.answer_capacity()),
                 Message::Scrub => service.scrubs.answer(&payload),
                 Message::ConfirmQuorum => match operations.confirm_quorum_without(from).await {
                     Ok(()) => Ok(Vec::new()),
@@ -44,6 +47,9 @@ impl PeerRequests {
                 | Message::PreVote
                 | Message::TransferLeader
                 | Message::Compare
+                | Message::Announce
+                | Message::Release
+                | Message::Refill
                 | Message::SnapshotPiece
                 | Message::SnapshotOffer => service.groups.respond(message, group, payload).await,
                 Message::Repair => unreachable!("`StagedHandler` serves repairs"),

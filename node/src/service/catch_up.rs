@@ -7,7 +7,8 @@
 //! | behind | it has applied a read index | 503 | [`WAIT_WHILE_BEHIND`] |
 //!
 //! Lag is measured in time, since one entry may hold anything from a few bytes to a whole body. Heartbeats carry the leader's commit
-//! index, so a current replica is monitored without any request.
+//! index, so a current replica is monitored without any request. A group that is not local is current once its leader has provided a read
+//! index.
 
 use std::{
     sync::atomic::{AtomicU8, Ordering},
@@ -104,7 +105,7 @@ impl LagTimer {
 }
 
 impl Leaders {
-    /// Waits until this node has applied an entry, as long as a request that came at `began` may wait.
+    /// Waits until reads on this node see a committed entry, as long as a request that came at `began` may wait.
     pub(super) async fn wait_applied(
         &self,
         group: GroupId,
@@ -117,7 +118,7 @@ impl Leaders {
             BEHIND => now + WAIT_WHILE_BEHIND,
             _ => (began + LAG_MAX).max(now + WAIT_WHILE_BEHIND),
         };
-        let mut applied = std::pin::pin!(self.groups.wait_applied(group, index));
+        let mut applied = std::pin::pin!(self.groups.wait_readable(group, index));
         loop {
             until = until.min(deadline);
             if let Ok(result) = self.while_reachable(group, began, until, &mut applied).await {
@@ -149,10 +150,10 @@ impl Leaders {
 
     async fn catch_up_to(&self, group: GroupId, index: u64, deadline: Instant) -> Result<(), CatchUpError> {
         self.note_reached(group);
-        let applied = rt::timeout_at(deadline, self.groups.wait_applied(group, index)).await;
+        let applied = rt::timeout_at(deadline, self.groups.wait_readable(group, index)).await;
         applied.map_err(|rt::Elapsed| CatchUpError::Lagging)??;
         debug_assert!(
-            !self.groups.view(group).visibly_lacks(index),
+            !self.groups.may_miss(group, index),
             "a replica counts as current before entry {index} is applied"
         );
         self.catch_up.caught_up(group);
@@ -179,6 +180,10 @@ impl Leaders {
         let mut timers: Vec<LagTimer> = self.groups.ids().map(|_| LagTimer::default()).collect();
         loop {
             for (group, timer) in (0..).map(GroupId).zip(&mut timers) {
+                if !self.groups.is_local(group) {
+                    *timer = LagTimer::default();
+                    continue;
+                }
                 let committed = self.groups.committed_entries(group);
                 let applied = self.groups.view(group).applied_next();
                 if timer.observe(Instant::now(), committed, applied) >= LAG_MAX {

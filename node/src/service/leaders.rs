@@ -1,7 +1,7 @@
 //! Leaders of groups, as this node reaches them: read indexes and barriers.
 //!
 //! A linearizable read asks the leader of its group for a read index, which a majority confirms, and waits until this node has
-//! applied as much. The leader's time comes with the index: by it all nodes agree on which streams have expired.
+//! applied as much; without a replica, its next queries demand that of another one. The leader's time comes with the index: by it all nodes agree on which streams have expired.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,8 +9,8 @@ use bytes::{Buf, Bytes};
 use net::rt::{self, Backoff, Instant};
 use tokio::sync::Semaphore;
 
-use super::{catch_up::CatchUp, error::ReadError, free_space::FullPeers, reachability::Outages};
-use crate::ids::{GroupId, NodeId};
+use super::{catch_up::CatchUp, coalesce::Coalescer, error::ReadError, free_space::FullPeers, reachability::Outages};
+use crate::ids::{GroupId, MemberId, NodeId};
 use crate::{
     config::Config,
     peer::{Message, NotExecuted, PeerError, Peers},
@@ -45,6 +45,8 @@ pub(crate) enum LeaderError {
     Unconfirmed(#[from] ReadIndexError),
     #[error("node {node}: {error}")]
     Peer { node: NodeId, error: PeerError },
+    #[error("node {node}: timed out waiting for a read index")]
+    TimedOut { node: NodeId },
     #[error("malformed read index from node {node}")]
     Malformed { node: NodeId },
 }
@@ -55,6 +57,8 @@ pub(crate) struct Leaders {
     pub(super) groups: Groups,
     pub(super) peers: Peers,
     requests: Semaphore,
+    /// For groups that are not local: a node that fans out reads must not pass their number on to the leader.
+    shared_requests: Coalescer<(GroupId, MemberId), Result<ReadIndex, LeaderError>>,
     pub(super) outages: Outages,
     pub(super) catch_up: CatchUp,
     pub(super) full_peers: FullPeers,
@@ -69,6 +73,7 @@ impl Leaders {
             groups,
             peers,
             requests: Semaphore::new(REQUESTS_MAX),
+            shared_requests: Coalescer::default(),
             outages: Outages::default(),
         }
     }
@@ -83,7 +88,7 @@ impl Leaders {
         Backoff::new(PAUSE_MIN, PAUSE_MAX, deadline)
     }
 
-    /// Waits until this node has applied whatever was committed before this call, and returns the leader's time.
+    /// Waits until reads on this node see whatever was committed before this call, and returns the leader's time.
     pub(crate) async fn barrier(&self, group: GroupId, deadline: Instant) -> Result<u64, ReadError> {
         let began = Instant::now();
         let (mut backoff, mut attempt_began) = (Self::backoff(deadline), began);
@@ -95,7 +100,7 @@ impl Leaders {
                     self.note_reached(group);
                     self.wait_applied(group, index, began, deadline).await?;
                     debug_assert!(
-                        !self.groups.view(group).visibly_lacks(index),
+                        !self.groups.may_miss(group, index),
                         "a barrier ends before its read index {index} is applied"
                     );
                     self.groups.note_caught_up(group);
@@ -139,29 +144,44 @@ impl Leaders {
     pub(crate) async fn read_index(&self, group: GroupId, deadline: Instant) -> Result<ReadIndex, LeaderError> {
         match self.groups.leader(group) {
             Leader::ThisNode => self.own_read_index(group, deadline).await,
-            Leader::Other { node } => {
-                // The semaphore is never closed.
-                let Ok(_permit) = rt::timeout_at(deadline, self.requests.acquire()).await else {
-                    return Err(LeaderError::Overloaded);
-                };
-                let left = deadline.saturating_duration_since(Instant::now());
-                let timeout = left.min(self.config.raft.rpc_deadline);
-                match self
-                    .peers
-                    .request(node, Message::ReadIndex, group, Vec::new(), timeout)
-                    .await
-                {
-                    Ok(mut answer) => match (answer.try_get_u64(), answer.try_get_u64()) {
-                        (Ok(index), Ok(now_ms)) => Ok(ReadIndex { index, now_ms }),
-                        _ => Err(LeaderError::Malformed { node: node.node() }),
-                    },
-                    Err(error) => Err(LeaderError::Peer {
-                        node: node.node(),
-                        error,
-                    }),
-                }
-            }
+            Leader::Other { node } if self.groups.is_local(group) => self.ask(node, group, deadline).await,
+            // Boxed to keep the future of every read small.
+            Leader::Other { node } => Box::pin(self.ask_together(node, group, deadline)).await,
             Leader::Unknown => Err(LeaderError::NoLeader),
+        }
+    }
+
+    /// As [`Leaders::ask`], in one request with all other reads that are waiting.
+    async fn ask_together(&self, node: MemberId, group: GroupId, deadline: Instant) -> Result<ReadIndex, LeaderError> {
+        let asking = async {
+            self.ask(node, group, Instant::now() + self.config.raft.rpc_deadline)
+                .await
+        };
+        let shared = rt::timeout_at(deadline, self.shared_requests.share((group, node), asking)).await;
+        shared.unwrap_or(Err(LeaderError::TimedOut { node: node.node() }))
+    }
+
+    /// Asks another node for the read index of a group that it leads.
+    async fn ask(&self, node: MemberId, group: GroupId, deadline: Instant) -> Result<ReadIndex, LeaderError> {
+        // The semaphore is never closed.
+        let Ok(_permit) = rt::timeout_at(deadline, self.requests.acquire()).await else {
+            return Err(LeaderError::Overloaded);
+        };
+        let left = deadline.saturating_duration_since(Instant::now());
+        let timeout = left.min(self.config.raft.rpc_deadline);
+        match self
+            .peers
+            .request(node, Message::ReadIndex, group, Vec::new(), timeout)
+            .await
+        {
+            Ok(mut answer) => match (answer.try_get_u64(), answer.try_get_u64()) {
+                (Ok(index), Ok(now_ms)) => Ok(ReadIndex { index, now_ms }),
+                _ => Err(LeaderError::Malformed { node: node.node() }),
+            },
+            Err(error) => Err(LeaderError::Peer {
+                node: node.node(),
+                error,
+            }),
         }
     }
 

@@ -123,7 +123,11 @@ impl Leaders {
 
     /// Whether this node knows that its replica of the stream may lack committed writes: it is cut off from the group, or lagging.
     pub(crate) fn is_stale(&self, stream: &StreamName) -> bool {
-        let group = group_of(stream, self.groups.count());
+        self.is_group_stale(group_of(stream, self.groups.count()))
+    }
+
+    /// The same for all streams of a group.
+    pub(crate) fn is_group_stale(&self, group: GroupId) -> bool {
         // Missing heartbeats show a partition seconds before a probe fails.
         let is_silent = self.groups.time_since_contact(group) > self.config.raft.election_max;
         is_silent || self.outages.of(group).is_some() || !self.is_caught_up(group)
@@ -208,7 +212,7 @@ impl Leaders {
         if outages.is_empty() {
             return Vec::new();
         }
-        let is_in_majority = 2 * (self.connected().len() + 1) > self.peers.known().len() + 1;
+        let is_in_majority = self.reaches_most_voters();
         let is_cut_off = |(group, outage): &(GroupId, Outage)| {
             // Where a majority is connected and has no leader, no other node could do better.
             let is_own = !is_in_majority || self.groups.leader(*group) != Leader::Unknown;
@@ -219,6 +223,12 @@ impl Leaders {
             format!("group {group} has been unreachable for {seconds} s: {because}")
         };
         outages.into_iter().filter(is_cut_off).map(reason).collect()
+    }
+
+    /// Whether this node reaches a majority of the nodes that vote in any group.
+    fn reaches_most_voters(&self) -> bool {
+        let sets = self.groups.ids().flat_map(|group| self.groups.voter_sets(group));
+        has_quorum(&[sets.flatten().collect()], &self.reachable())
     }
 
     /// Adds the remedy to the reason for a failure, if this node reaches no quorum of the group.

@@ -141,7 +141,7 @@ impl Writer {
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
         let leaders = &self.leaders;
-        let mut policy = RetryPolicy::new(&command, || leaders.groups.view(group).applied_lower_bound());
+        let mut policy = RetryPolicy::new(&command, || leaders.groups.committed_lower_bound(group));
         let redirects = routing == WriteRouting::Redirect && command.is_client_command();
         let began = Instant::now();
         let (mut backoff, mut attempt_began) = (Leaders::backoff(deadline), began);

@@ -48,8 +48,11 @@ pub const LOG_FORMAT_HISTORY: u8 = VERSION_HISTORY;
 /// The first format with subscriptions.
 pub const LOG_FORMAT_SUBSCRIPTIONS: u8 = VERSION_SUBSCRIPTIONS;
 
-/// The newest format of commands that this program reads: the version byte of the meta. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = VERSION_SUBSCRIPTIONS;
+/// The first format in which a node may lack the replica of a group. It adds no command.
+pub const LOG_FORMAT_PLACEMENT: u8 = 8;
+
+/// The newest format that this program reads. It reads all older ones, too.
+pub const LOG_FORMAT: u8 = LOG_FORMAT_PLACEMENT;
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
@@ -103,7 +106,7 @@ impl Command {
             }
             VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
             _ => {
-                let version = found.clamp(VERSION_HISTORY, LOG_FORMAT);
+                let version = found.clamp(VERSION_HISTORY, VERSION_SUBSCRIPTIONS);
                 let (external, options, command) = versioned::decode(what, version, meta)?;
                 (external, Self { options, ..command })
             }
@@ -132,7 +135,9 @@ impl Command {
     /// Also when the meta is of a newer format.
     pub fn decode_up_to(log_format: u8, meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
         match meta.first() {
-            Some(&found) if found > log_format && found <= LOG_FORMAT => Err(BadFormat::HeldBack { found, log_format }),
+            Some(&found) if found > log_format && found <= VERSION_SUBSCRIPTIONS => {
+                Err(BadFormat::HeldBack { found, log_format })
+            }
             _ => Self::decode(meta, body),
         }
     }

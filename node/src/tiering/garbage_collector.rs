@@ -172,11 +172,12 @@ impl GarbageCollector {
         let deadline = Instant::now() + DEADLINE;
         let index = service.groups.read_index(group, deadline).await?;
         service.groups.wait_applied(group, index).await?;
-        if service.groups.leading_term(group) != Some(term) {
-            return Err(TieringError::LeadershipLost);
-        }
         let in_use = service.groups.view(group).objects();
         let applied = service.groups.applied(group).map_or(0, |applied| applied.index);
+        // After the rows: a former leader may have released its replica, which refers to no object.
+        if service.groups.leading_term(group) != Some(term) || !service.groups.is_local(group) {
+            return Err(TieringError::LeadershipLost);
+        }
         let is_garbage = |object: &ObjectId| {
             !in_use.contains_key(object) && (object.term < term || object.term == term && !unsettled.contains(object))
         };

@@ -108,11 +108,16 @@ impl GroupRound<'_> {
         let view = self.service.groups.view(self.group);
         let cold = &self.service.config.cold;
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let local_groups = self
+            .service
+            .groups
+            .ids()
+            .filter(|group| self.service.groups.is_local(*group));
         let bounds = TieringLimits {
             age_ms: ms(cold.hot_age),
             stream_bytes: cold.hot_stream,
             group_bytes: cold.hot_group,
-            journal_bytes: cold.hot_group.saturating_mul(self.service.groups.count().into()),
+            journal_bytes: cold.hot_group.saturating_mul(local_groups.count() as u64),
             object_bytes: cold.object,
             max_wait_ms: ms((cold.hot_age / 2).max(cold.every.saturating_mul(ROUNDS_MIN))),
         };

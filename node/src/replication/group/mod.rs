@@ -7,12 +7,14 @@
 //! | `read_index` | confirms leadership before a linearizable read |
 //! | `requests`, `snapshots` | responds to the Raft messages of other nodes; receives Raft snapshots |
 //! | `members`, `status` | the voters and their progress; the status for operators |
+//! | `residence` | whether reads use this replica; what leaders have announced |
 //! | `timing`, `waiting_reads`, `stalled` | parts of its state: election timing, the next read-index batch, stalled followers |
 
 mod members;
 pub(super) mod propose;
 mod read_index;
 mod requests;
+pub(super) mod residence;
 mod snapshots;
 pub(super) mod stalled;
 pub(super) mod start_history;
@@ -33,7 +35,7 @@ use tokio::sync::Semaphore;
 
 use crate::ids::{GroupId, MemberId};
 use crate::replication::{
-    adapter::types::{Member, Types},
+    adapter::types::{Member, Types, Vote},
     applier::Applier,
     error::{GroupError, InitializeError},
     fatal::FatalLatch,
@@ -42,6 +44,7 @@ use crate::replication::{
     state_machine::StateMachine,
     transport::{Transport, client::Network, pipeline::Window},
 };
+use residence::Residence;
 use stalled::StalledFollowers;
 use timing::{LastHeard, Timeouts};
 use waiting_reads::ReadIndexBatcher;
@@ -110,6 +113,8 @@ pub(crate) struct Group {
     /// Whether this replica has ever had what was committed. A new member hasn't, and answers no local reads.
     pub(crate) has_caught_up: AtomicBool,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) network: Network,
+    pub(crate) residence: Residence,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) history: HistoryCheck,
     history_start: HistoryStart,
@@ -149,6 +154,7 @@ impl Group {
             piece_bytes: usize::try_from(raft_settings.snapshot_chunk).unwrap_or(usize::MAX),
             first_sent: machine.retention.first_sent(),
             log: machine.log.clone(),
+            snapshot_targets: Arc::default(),
         };
         let log = machine.log.clone();
         let had_voted = log.state().vote.is_some();
@@ -157,7 +163,7 @@ impl Group {
             machine: machine.clone(),
             fatal: fatal.clone(),
         };
-        let raft = Raft::new(node_id, Arc::new(config(settings)), network, log, applier).await?;
+        let raft = Raft::new(node_id, Arc::new(config(settings)), network.clone(), log, applier).await?;
 
         // openraft restores the vote after a restart, but not the promise that went with it. As long as the last leader may trust its
         // lease, this node votes for no other, and is no candidate.
@@ -175,6 +181,7 @@ impl Group {
             number,
             member_id: node_id,
             raft,
+            residence: Residence::new(!machine.is_vacant()),
             machine,
             fatal,
             proposals: Arc::new(Semaphore::new(PROPOSALS)),
@@ -189,6 +196,7 @@ impl Group {
             log_end_before: AtomicU64::new(u64::MAX),
             has_caught_up: AtomicBool::new(!settings.was_member || has_applied),
             transport,
+            network,
             snapshots: SnapshotReceiver::default(),
             history: HistoryCheck::default(),
             history_start: HistoryStart::default(),
@@ -234,6 +242,43 @@ impl Group {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         (metrics.current_leader == Some(self.member_id)).then_some(metrics.current_term)
+    }
+
+    /// The vote by which this node leads, if it does, as far as it knows.
+    pub(crate) fn leading_vote(&self) -> Option<Vote> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let leads = metrics.current_leader == Some(self.member_id) && metrics.running_state.is_ok();
+        Some(metrics.vote).filter(|vote| leads && vote.committed && vote.leader_id.voted_for == self.member_id)
+    }
+
+    /// The leader of a group that is not local: the one with the later term, of those that have recently announced themselves or sent
+    /// entries.
+    pub(crate) fn remote_leader(&self) -> Leader {
+        let age_max = 2 * self.timeouts.silence;
+        let announced = self.residence.announced_leader(age_max);
+        let is_heard = self.last_heard.get().is_some_and(|at| at.elapsed() <= age_max);
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let heard = metrics
+            .current_leader
+            .filter(|leader| is_heard || *leader == self.member_id);
+        match announced.max(heard.map(|leader| (metrics.current_term, leader))) {
+            Some((_, leader)) if leader == self.member_id => Leader::ThisNode,
+            Some((_, node)) => Leader::Other { node },
+            None => Leader::Unknown,
+        }
+    }
+
+    /// How long ago a quorum last answered this node as the leader. Zero if it doesn't lead, or is the only voter.
+    pub(crate) fn time_since_quorum(&self) -> Duration {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_alone = metrics.membership_config.membership().voter_ids().count() <= 1;
+        match metrics.last_quorum_acked {
+            Some(acked) if !is_alone => acked.0.elapsed(),
+            _ => Duration::ZERO,
+        }
     }
 
     /// Waits until the entry of this index has been applied here.

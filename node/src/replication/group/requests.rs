@@ -25,6 +25,11 @@ impl Group {
                 if self.machine.journal.is_out_of_space() && request.entries.iter().any(|entry| body_len(entry) > 0) {
                     return Err(RequestError::DiskFull);
                 }
+                let admitted = self.residence.admit_append().filter(|_| !self.machine.is_vacant());
+                // openraft rejects a deposed leader, which may have no other way to learn that it is.
+                if admitted.is_none() && self.machine.log.state().vote.is_none_or(|own| own <= request.vote) {
+                    return Err(RequestError::Vacant);
+                }
                 let appended = self.raft.append_entries(request).await;
                 if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
                     self.last_heard.note(arrived);

@@ -205,6 +205,7 @@ impl Group {
             snapshot: GroupSnapshot::Received(Box::new(incoming)),
         };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+        self.snapshots.progress.store(0, atomic::Ordering::Relaxed);
         let installed = installed.map_err(|error| self.failed(error))?;
         self.snapshots.installed.fetch_add(1, atomic::Ordering::Relaxed);
         tracing::info!(
@@ -221,6 +222,9 @@ impl Group {
             .snapshots
             .incoming()
             .take_if(|incoming| incoming.last_received.elapsed() > IDLE_MAX);
+        if expired.is_some() {
+            self.snapshots.progress.store(0, atomic::Ordering::Relaxed);
+        }
         drop(expired);
         self.machine.log.state().resumable.expire(resumable::KEPT_FOR);
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::Group;
 use crate::identity::numbers;
 use crate::ids::{GroupId, MemberId};
-use crate::replication::adapter::types::LogId;
+use crate::replication::{adapter::types::LogId, state_machine::position::AppliedPosition};
 
 /// Status of a group on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -46,8 +46,14 @@ pub struct GroupStatus {
     pub snapshots: u64,
     /// Bytes of streams that other nodes sent with snapshots since the start.
     pub snapshot_bytes: u64,
+    /// Bytes of streams that the snapshot being received has so far; 0 if there is none.
+    pub incoming_bytes: u64,
     /// A hash chain over everything applied: the same on all nodes that have applied the same entries.
     pub digest: u64,
+    /// Whether this node answers the group's reads from its own replica. If not, the other fields may be out of date.
+    pub is_local: bool,
+    /// Whether the replica was released: it has no rows, and its last entry is the one that confirmed the release.
+    pub is_vacant: bool,
 }
 
 /// A vote on a synced disk.
@@ -84,9 +90,10 @@ impl Group {
             let log = self.machine.log.state();
             (log.last(), log.purged, log.committed, log.vote)
         };
-        let (applied, digest, flushed) = {
+        let (applied, digest, flushed, is_vacant) = {
             let state = self.machine.state();
-            (state.position.applied, state.position.digest, state.flushed.applied)
+            let AppliedPosition { applied, digest, .. } = state.position;
+            (applied, digest, state.flushed.applied, self.machine.is_vacant())
         };
         // Last: nothing else may be locked while these are borrowed.
         let metrics = self.raft.metrics();
@@ -122,7 +129,10 @@ impl Group {
             snapshots_begun: self.snapshots.begun.load(Ordering::Relaxed),
             snapshots: self.snapshots.installed.load(Ordering::Relaxed),
             snapshot_bytes: self.snapshots.bytes.load(Ordering::Relaxed),
+            incoming_bytes: self.snapshots.progress.load(Ordering::Relaxed),
             digest,
+            is_local: self.residence.tenure().is_some(),
+            is_vacant,
         }
     }
 }

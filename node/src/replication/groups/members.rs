@@ -26,21 +26,26 @@ impl Groups {
         self.shared.settings.member_id
     }
 
-    /// The voters of a group by the last membership entry in this node's log: one set, or two in a joint configuration.
+    /// The voters of a group by the last membership entry in this node's log, or as announced if the group is not local: one set, or
+    /// two in a joint configuration.
     pub(crate) fn voter_sets(&self, group: GroupId) -> Vec<BTreeSet<MemberId>> {
+        if !self.is_local(group) {
+            return self.applied_members(group).0;
+        }
         let metrics = self.group(group).raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_joint_config().clone()
     }
 
-    /// The members of a group as this node has applied them: sets of voters, and all.
+    /// The newest committed members of a group that this node has applied, or was told of: sets of voters, and all.
     #[must_use]
     pub fn applied_members(&self, group: GroupId) -> (Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>) {
-        let state = self.group(group).machine.state();
-        let membership = state.position.membership.membership();
-        (
-            membership.get_joint_config().clone(),
-            membership.nodes().map(|(member, _)| *member).collect(),
-        )
+        let applied = self.group(group).applied_members();
+        let announced = self.group(group).residence.announced();
+        let newer = announced
+            .as_ref()
+            .filter(|announced| announced.members.since > applied.since);
+        let members = newer.map_or(applied, |announced| announced.members.clone());
+        (members.voters, members.all)
     }
 }

@@ -3,6 +3,7 @@
 //! | file | methods for |
 //! |---|---|
 //! | `reads` | linearizable reads |
+//! | `placement` | which groups are read from the replicas on this node |
 //! | `requests`, `history` | Raft messages of other nodes; the check of a leader's history that precedes them |
 //! | `transfer`, `members` | leadership transfers; membership changes |
 //! | `backup`, `restore`, `cross_group` | backups and restores; how groups refer to each other |
@@ -15,6 +16,7 @@ mod cross_group;
 mod history;
 mod leftovers;
 mod members;
+mod placement;
 mod reads;
 mod requests;
 pub(super) mod restore;
@@ -108,7 +110,10 @@ impl Groups {
     /// The leader of a group, as far as this node knows.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Leader {
-        self.group(group).leader()
+        match self.is_local(group) {
+            true => self.group(group).leader(),
+            false => self.group(group).remote_leader(),
+        }
     }
 
     /// The term in which this node leads a group, if it does, as far as it knows.
@@ -163,7 +168,7 @@ impl Groups {
         self.group(GroupId(0)).machine.cluster.restores()
     }
 
-    /// The state of a group on this node, for reading.
+    /// The state of a group on this node, for reading. It is empty or out of date unless the group [is local](Groups::tenure).
     #[must_use]
     pub fn view(&self, group: GroupId) -> GroupView {
         GroupView {

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use net::rt::Instant;
-use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Groups;
 use crate::ids::GroupId;
@@ -25,7 +24,7 @@ impl Groups {
     /// Whether a local read may be answered from this node's state: not before a new member has caught up for the first time.
     #[must_use]
     pub fn serves_local_reads(&self, group: GroupId) -> bool {
-        self.group(group).has_caught_up.load(Ordering::Relaxed)
+        !self.is_local(group) || self.group(group).has_caught_up.load(Ordering::Relaxed)
     }
 
     /// Notes that this node has applied what was committed a moment ago.
@@ -65,19 +64,17 @@ impl Groups {
 
     /// How long ago this node last heard from the leader of a group or, as the leader, from a quorum.
     pub(crate) fn time_since_contact(&self, group: GroupId) -> Duration {
-        let heard = self.group(group).last_heard.get();
+        let replica = self.group(group);
+        let mut heard = replica.last_heard.get();
+        if !self.is_local(group) {
+            heard = heard.max(replica.residence.announced().as_ref().map(|announced| announced.at));
+        }
         let since_leader = heard.map_or(Duration::ZERO, |heard| heard.elapsed());
         since_leader.max(self.time_since_quorum(group))
     }
 
     /// How long ago a quorum last answered this node as the leader of a group. Zero if it doesn't lead, or is the only voter.
     pub(crate) fn time_since_quorum(&self, group: GroupId) -> Duration {
-        let metrics = self.group(group).raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let is_alone = metrics.membership_config.membership().voter_ids().count() <= 1;
-        match metrics.last_quorum_acked {
-            Some(acked) if !is_alone => acked.0.elapsed(),
-            _ => Duration::ZERO,
-        }
+        self.group(group).time_since_quorum()
     }
 }

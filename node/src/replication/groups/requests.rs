@@ -5,7 +5,10 @@ use bytes::Bytes;
 use super::Groups;
 use crate::ids::GroupId;
 use crate::peer::{Message, NotExecuted};
-use crate::replication::error::{GroupError, RequestError};
+use crate::replication::{
+    error::{GroupError, RequestError},
+    placement::announcements,
+};
 
 impl Groups {
     /// Responds to a Raft message of another node.
@@ -27,6 +30,13 @@ impl Groups {
                 let answer = self.shared.comparisons.answer(group, &payload).await;
                 return Ok(answer.map_err(RequestError::from)?);
             }
+            Message::Announce => {
+                announcements::receive(self.all(), &payload).map_err(RequestError::from)?;
+                return Ok(Vec::new());
+            }
+            // Boxed to keep the future of every message small.
+            Message::Release => return Ok(Box::pin(group.confirm_release(&payload)).await?),
+            Message::Refill => return Ok(Box::pin(group.refill(&payload)).await?),
             _ => Ok(()),
         };
         checked.map_err(|contradiction| RequestError::from(self.stop_for_good(contradiction)))?;

@@ -11,8 +11,9 @@ use crate::replication::group::Group;
 /// A segment is compacted if less than this part of it is live, in percent,
 const LIVE_PERCENT: u64 = 50;
 
-/// or less than this part while less than [`LOW_FREE_PERCENT`] of the disk is free.
-const LIVE_PERCENT_ON_LOW_DISK: u64 = 90;
+/// or less than this part while less than [`LOW_FREE_PERCENT`] of the disk is free, or if it dates from before the release of a replica:
+/// that leaves the same small part of every segment dead, and nothing else would ever free it.
+const LIVE_PERCENT_EAGER: u64 = 90;
 const LOW_FREE_PERCENT: u64 = 30;
 
 /// The most bytes that one pass of compaction copies, unless a single segment has more. It frees nothing before it ends.
@@ -48,6 +49,8 @@ pub(super) struct JournalUsage {
     /// Whether appends are rejected for lack of space.
     is_short: bool,
     groups: u64,
+    /// The last segment that may hold bytes of a released replica.
+    released: Option<u64>,
 }
 
 impl JournalUsage {
@@ -69,6 +72,10 @@ impl JournalUsage {
             space: journal.space(),
             is_short: journal.is_short_of_space(),
             groups: groups.len() as u64,
+            released: groups
+                .iter()
+                .filter_map(|group| group.machine.released_in_segment())
+                .max(),
         }
     }
 
@@ -105,12 +112,12 @@ impl JournalUsage {
     pub(super) fn segments_to_compact(&self, is_available: impl Fn(u64) -> bool) -> BTreeSet<u64> {
         let is_low =
             |space: Space| u128::from(space.free) * 100 < u128::from(space.total) * u128::from(LOW_FREE_PERCENT);
-        let percent = if self.is_short || self.space.is_some_and(is_low) {
-            LIVE_PERCENT_ON_LOW_DISK
-        } else {
-            LIVE_PERCENT
-        };
+        let is_low = self.is_short || self.space.is_some_and(is_low);
         let qualifies = |segment: &&SegmentUsage| {
+            let percent = match is_low || Some(segment.id) <= self.released {
+                true => LIVE_PERCENT_EAGER,
+                false => LIVE_PERCENT,
+            };
             let payload = segment.bytes.saturating_sub(self.groups * CHECKPOINT_BYTES);
             segment.is_sealed && segment.live > 0 && segment.live * 100 < payload * percent && is_available(segment.id)
         };
@@ -164,6 +171,7 @@ mod tests {
             }),
             is_short,
             groups: 4,
+            released: None,
         }
     }
 

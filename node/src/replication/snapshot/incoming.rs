@@ -48,6 +48,8 @@ pub(crate) struct IncomingSnapshot {
     pinned: BTreeSet<u64>,
     /// Its rows are in use, or may be.
     is_installed: bool,
+    /// It releases the replica: its position is the group's, but it has no rows.
+    is_vacant: bool,
 }
 
 impl IncomingSnapshot {
@@ -79,7 +81,20 @@ impl IncomingSnapshot {
             buckets: 0,
             pinned,
             is_installed: false,
+            is_vacant: false,
         }
+    }
+
+    /// The snapshot that leaves the replica vacant at this position.
+    pub(crate) fn vacant(machine: &Arc<StateMachine>, position: AppliedPosition) -> Self {
+        let mut snapshot = Self::begin(machine, 0, position);
+        snapshot.is_vacant = true;
+        snapshot
+    }
+
+    /// Bytes of streams that it has in the journal so far.
+    pub(crate) fn hot_bytes(&self) -> u64 {
+        self.live.values().sum()
     }
 
     /// Whether this transfer has just begun, and the journal has bytes of the group from before.
@@ -318,6 +333,7 @@ impl StateMachine {
             batch.delete_range(old.from, old.to);
             batch.put(Key::Generation { group }.encode(), number::encode(generation));
             incoming.position.put(&mut batch, group, true);
+            self.set_vacant(&mut batch, incoming.is_vacant);
 
             state.generation = generation;
             let segments = incoming.live.keys().copied().collect();

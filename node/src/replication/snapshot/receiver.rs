@@ -1,7 +1,7 @@
 //! State of the receiving side of a group: its one transfer at a time, and counters.
 
 use std::sync::PoisonError;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use net::rt::{self, Mutex, MutexGuard};
 
@@ -20,6 +20,8 @@ pub(crate) struct SnapshotReceiver {
     pub(crate) installed: AtomicU64,
     /// Bytes of streams that came with snapshots.
     pub(crate) bytes: AtomicU64,
+    /// Bytes of streams that the current transfer has so far.
+    pub(crate) progress: AtomicU64,
 }
 
 /// Limits how often a transfer is attempted on a disk that is low on space.
@@ -42,6 +44,7 @@ impl SnapshotReceiver {
     }
 
     pub(crate) fn keep(&self, incoming: IncomingSnapshot) {
+        self.progress.store(incoming.hot_bytes(), Ordering::Relaxed);
         let replaced = self.incoming().replace(incoming);
         // Not under the lock: this deletes its rows.
         drop(replaced);

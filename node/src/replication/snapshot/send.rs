@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -33,6 +33,26 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Result<T> = std::result::Result<T, StreamingError<Types>>;
 
+/// The one transfer of a group to a member. Two of them would restart each other for ever.
+struct OnlyTransfer<'a>(&'a PeerClient);
+
+impl<'a> OnlyTransfer<'a> {
+    fn begin(client: &'a PeerClient) -> Result<Self> {
+        let targets = client.network.snapshot_targets.lock();
+        if targets.unwrap_or_else(PoisonError::into_inner).insert(client.target) {
+            return Ok(Self(client));
+        }
+        Err(unreachable(&io::Error::other("a Raft snapshot is being sent already")))
+    }
+}
+
+impl Drop for OnlyTransfer<'_> {
+    fn drop(&mut self) {
+        let targets = self.0.network.snapshot_targets.lock();
+        targets.unwrap_or_else(PoisonError::into_inner).remove(&self.0.target);
+    }
+}
+
 impl PeerClient {
     /// Sends the state of a group.
     pub(crate) async fn send_snapshot(
@@ -42,6 +62,7 @@ impl PeerClient {
         cancel: impl Future<Output = ReplicationClosed>,
     ) -> Result<SnapshotResponse<Types>> {
         let sending = async {
+            let _only = OnlyTransfer::begin(self)?;
             // A node that is down is tried again and again, and a view pins segments. So an empty offer finds out first whether it
             // responds.
             let (id, runs) = (rt::random_u64(), Vec::new());

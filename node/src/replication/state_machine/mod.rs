@@ -8,6 +8,7 @@
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
+//! | `vacancy` | whether the replica was released |
 //! | `digests` | recent digests of the state, to compare replicas |
 //! | `retention`, `keep_log` | what keeps log entries from being purged |
 //! | `backlog` | finding pending work without scanning finished work |
@@ -31,6 +32,7 @@ pub(super) mod rows;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
+mod vacancy;
 mod write_signal;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +64,7 @@ use position::AppliedPosition;
 use retention::LogRetention;
 use rows::Rows;
 use tier_accounting::TierAccounting;
+use vacancy::Vacancy;
 use write_signal::WriteSignal;
 
 /// The state of a group, shared by everything that applies, reads, flushes or sends it.
@@ -83,6 +86,7 @@ pub(crate) struct StateMachine {
     pub(crate) maintenance_due: Arc<Notify>,
     /// One past the last entry applied, or a little less. Read without the lock.
     applied_next: AtomicU64,
+    vacancy: Vacancy,
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
     pub(crate) limits: Limits,
@@ -224,6 +228,7 @@ impl StateMachine {
         };
         Ok(Self {
             group,
+            vacancy: Vacancy::load(&*index, group)?,
             index,
             journal: log.shared.journal.clone(),
             cold,

@@ -8,6 +8,7 @@ mod expiry;
 mod invalid_messages;
 mod one_node;
 mod openraft_suite;
+mod placement;
 mod snapshot_resume;
 pub(super) mod subscriptions;
 mod three_nodes;
@@ -185,6 +186,11 @@ struct TestTransport {
 }
 
 impl Transport for TestTransport {
+    fn peers(&self) -> Vec<MemberId> {
+        let nodes = self.network.nodes.lock().unwrap();
+        nodes.keys().copied().filter(|node| *node != self.member_id).collect()
+    }
+
     fn call(
         &self,
         to: MemberId,

@@ -1,10 +1,12 @@
 //! Client of one group for one peer: calls with deadlines, and their errors as openraft expects them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
+use net::rt::Mutex;
 use openraft::RPCTypes;
 use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
 use openraft::network::RPCOption;
@@ -39,6 +41,8 @@ pub(crate) struct Network {
     pub(crate) first_sent: Arc<AtomicU64>,
     /// The log that entries are sent from.
     pub(crate) log: GroupLog,
+    /// The members that a Raft snapshot is being sent to.
+    pub(crate) snapshot_targets: Arc<Mutex<BTreeSet<MemberId>>>,
 }
 
 /// Calls of one group to one node.
