@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} is unreachable
           description: >-
-            Prometheus has failed to scrape {{ $labels.instance }} for two minutes. A three-node cluster loses its quorum if another node
+            Prometheus has failed to scrape {{ $labels.instance }} for two minutes. Its groups may lose their quorum if another node
             fails.
           runbook: docs/operations.md#a-node-is-lost
 
@@ -30,15 +30,18 @@ groups:
           runbook: docs/operations.md#when-a-leader-fails
 
       # A leader that lost its majority still calls itself the leader, so HoldfastGroupWithoutLeader doesn't see it.
+      # The share of connected peers is for nodes of earlier versions, in which every node has every group.
       - alert: HoldfastMajorityLost
-        expr: avg by (job, instance) (holdfast_peer_connected) < 0.5
+        expr: >-
+          min by (job, instance) (holdfast_raft_quorum_connected) == 0
+          or (avg by (job, instance) (holdfast_peer_connected) < 0.5 unless on (job, instance) holdfast_raft_quorum_connected)
         for: 1m
         labels:
           severity: page
         annotations:
           summary: Node {{ $labels.instance }} cannot reach a quorum
           description: >-
-            {{ $labels.instance }} is connected to {{ $value | humanizePercentage }} of its peers. It rejects writes and linearizable reads.
+            {{ $labels.instance }} is connected to too few voters of a group, whose writes and linearizable reads may fail.
           runbook: docs/operations.md#a-node-is-lost
 
       - alert: HoldfastGroupWithoutLeader
@@ -97,6 +100,26 @@ groups:
           summary: Cluster {{ $labels.job }} has only two nodes
           description: The cluster loses its quorum if either node fails. Add a third node.
           runbook: docs/clusters.md#add-a-node
+
+      - alert: HoldfastPlacementUnsatisfied
+        expr: max by (job) (holdfast_placement_unsatisfied) > 0
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: Cluster {{ $labels.job }} cannot place its replicas as configured
+          description: It has too few nodes or zones. `holdfast cluster status` says what is missing.
+          runbook: docs/monitoring.md#replicas-cannot-be-placed
+
+      - alert: HoldfastMoveStalled
+        expr: changes(holdfast_placement_received_bytes[15m]) == 0 and holdfast_placement_received_bytes
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The move of group {{ $labels.group }} to node {{ $labels.instance }} makes no progress
+          description: The move is not finished, and no data has arrived for 15 minutes.
+          runbook: docs/monitoring.md#replicas-cannot-be-placed
 
       - alert: HoldfastVersionsDiffer
         expr: count by (job) (count by (job, version) (holdfast_build_info)) > 1
@@ -215,8 +238,8 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} is nearly full
           description: >-
-            {{ $value | humanizePercentage }} of the disk is free. All nodes fill at the same rate, and the cluster rejects appends when
-            their disks are full.
+            {{ $value | humanizePercentage }} of the disk is free. The replicas of a group grow at the same rate, and it rejects appends
+            when their disks are full.
           runbook: docs/operations.md#disks
 
       - alert: HoldfastDiskFilling

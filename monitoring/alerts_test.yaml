@@ -17,7 +17,7 @@ tests:
             exp_annotations:
               summary: Node b:4437 is unreachable
               description: >-
-                Prometheus has failed to scrape b:4437 for two minutes. A three-node cluster loses its quorum if another node fails.
+                Prometheus has failed to scrape b:4437 for two minutes. Its groups may lose their quorum if another node fails.
               runbook: docs/operations.md#a-node-is-lost
   # A link fails between two nodes that both answer Prometheus.
   - interval: 1m
@@ -61,8 +61,56 @@ tests:
           - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
-              description: a:4437 is connected to 0% of its peers. It rejects writes and linearizable reads.
+              description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
               runbook: docs/operations.md#a-node-is-lost
+  # One node reaches most peers but no quorum of a group; another reaches all quorums but few peers.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_peer_connected{job="holdfast",instance="a:4437",peer="2"}', values: '1x10' }
+      - { series: 'holdfast_raft_quorum_connected{job="holdfast",instance="a:4437",group="0"}', values: '1x10' }
+      - { series: 'holdfast_raft_quorum_connected{job="holdfast",instance="a:4437",group="1"}', values: '0x10' }
+      - { series: 'holdfast_peer_connected{job="holdfast",instance="b:4437",peer="7"}', values: '0x10' }
+      - { series: 'holdfast_raft_quorum_connected{job="holdfast",instance="b:4437",group="0"}', values: '1x10' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: HoldfastMajorityLost
+        exp_alerts:
+          - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
+            exp_annotations:
+              summary: Node a:4437 cannot reach a quorum
+              description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
+              runbook: docs/operations.md#a-node-is-lost
+  # One cluster lacks a zone, another one nothing.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_placement_unsatisfied{job="holdfast",instance="a:4437"}', values: '1x90' }
+      - { series: 'holdfast_placement_unsatisfied{job="holdfast-two",instance="c:4437"}', values: '0x90' }
+    alert_rule_test:
+      - { eval_time: 50m, alertname: HoldfastPlacementUnsatisfied, exp_alerts: [] }
+      - eval_time: 70m
+        alertname: HoldfastPlacementUnsatisfied
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast }
+            exp_annotations:
+              summary: Cluster holdfast cannot place its replicas as configured
+              description: It has too few nodes or zones. `holdfast cluster status` says what is missing.
+              runbook: docs/monitoring.md#replicas-cannot-be-placed
+  # One move stands still, one is slow, and one has finished.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_placement_received_bytes{job="holdfast",instance="a:4437",group="0"}', values: '500x30' }
+      - { series: 'holdfast_placement_received_bytes{job="holdfast",instance="b:4437",group="1"}', values: '0+1x30' }
+      - { series: 'holdfast_placement_received_bytes{job="holdfast",instance="c:4437",group="2"}', values: '_x3 500 stale' }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: HoldfastMoveStalled, exp_alerts: [] }
+      - eval_time: 18m
+        alertname: HoldfastMoveStalled
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast, instance: "a:4437", group: "0" }
+            exp_annotations:
+              summary: The move of group 0 to node a:4437 makes no progress
+              description: The move is not finished, and no data has arrived for 15 minutes.
+              runbook: docs/monitoring.md#replicas-cannot-be-placed
   # Group 1 loses its leader, group 0 is led by another node.
   - interval: 1m
     input_series:
@@ -362,7 +410,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 is nearly full
               description: >-
-                10% of the disk is free. All nodes fill at the same rate, and the cluster rejects appends when their disks are full.
+                10% of the disk is free. The replicas of a group grow at the same rate, and it rejects appends when their disks are full.
               runbook: docs/operations.md#disks
   # One disk has 20 % left, another 40 %.
   - interval: 1m

@@ -42,6 +42,7 @@ const LANES = {
     "jumps to offsets and times": navigation.jumps,
     "search and download": navigation.searchAndDownload,
     "subscriptions": subscriptions,
+    "placement on four nodes": cluster.placement,
   },
 };
 

@@ -38,13 +38,46 @@ export async function lostNodes(lane) {
   await link(page, "Details").click();
   await shows(page, ".verdict h2", "Writes are unavailable");
   const groups = page.getByRole("table", { name: "Groups" }).locator("tbody tr");
-  await shows(page, groups, /^(\s*Group \d\s+no leader\s+1, 2, 3\s+[\d,]+\s+unknown\s*){4}$/);
+  await shows(page, groups, /^(\s*Group \d\s+no leader\s+1, 2, 3\s+\S+ \w+\s+[\d,]+\s+unknown\s*){4}$/);
   await picture(page, "no-quorum-cluster");
   await shows(restricted, "#health", "Writes are unavailable. This node cannot confirm a leader with a quorum in 4 groups.");
   await picture(restricted, "no-quorum-restricted");
 
   await node.server.kill();
   await shows(page, ".verdict h2", "Health unknown");
+}
+
+/** @param {Node} lane */
+export async function placement(lane) {
+  const nodes = (await Server.cluster("spread", 4)).map((server) => new Node(server));
+  await Promise.all(nodes.map((member) => member.start()));
+  const node = nodes[3];
+  const page = await lane.open("#/cluster", { node, expected: /status of 503/ });
+  const rows = (name) => page.getByRole("table", { name }).locator("tbody tr");
+  await shows(page, "#placement", "Each group is to have 3 voters. No moves are pending.");
+  await shows(page, rows("Replicas by node"), /^(\s*Node \d\s+none\s+3\s+\d\s+\S+ \w+\s+\d, \d, \d\s*){4}$/);
+  await shows(page, rows("Groups"), "no replica");
+  await shows(page, ".verdict h2", "Healthy");
+  await picture(page, "placement");
+
+  // A real move of so little data ends between two polls.
+  const report = await (await fetch(`http://${node.address}/cluster/nodes`)).json();
+  report.nodes[0].zone = "<img src=x onerror=alert(1)>";
+  Object.assign(report.placement, {
+    balanced: false,
+    tolerated_zone_failures: 0,
+    unsatisfied: ["too few zones"],
+    moves: [{ group: 2, from: 1, to: 4, reason: "ordered", bytes: 8 << 20, bytes_remaining: 2 << 20 }],
+  });
+  report.operations = { 1: { do: "move", group: 2, from: 1, to: 4, state: "running", began_ms: Date.now(), changed_ms: Date.now() } };
+  await page.route("**/cluster/nodes", (route) => route.fulfill({ json: report }));
+  await page.reload();
+  await shows(page, rows("Moves in progress"), /Group 2\s+node 1\s+node 4\s+ordered\s+2 MiB of 8 MiB/);
+  await shows(page, "#placement", /rebalancing[^]*Too few zones[^]*<img src=x/);
+  await shows(page, rows("Operations"), "Move group 2 from node 1 to node 4");
+  await picture(page, "placement-moving");
+  await page.close();
+  await Promise.all(nodes.map((member) => member.server.kill()));
 }
 
 /** @param {Node} node */

@@ -20,7 +20,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::cluster::roster::{OperationState, Order, Role, Turn};
+pub use crate::cluster::roster::{MoveReason, OperationState, Order, Role, Turn};
+pub use crate::config::NodeRole;
 use crate::ids::{GroupId, MemberId, NodeId};
 pub use crate::replication::ScrubReport;
 pub use crate::webhook::Rotation;
@@ -70,8 +71,47 @@ pub struct ClusterReport {
     pub nodes: Vec<NodeReport>,
     /// The Raft groups.
     pub groups: Vec<GroupReport>,
+    /// Where the replicas are, and are going. `None`: the server is of a version in which every node has every group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub placement: Option<PlacementReport>,
     /// The most recent operations.
     pub operations: OperationList,
+}
+
+/// The placement of replicas.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlacementReport {
+    /// Whether each group has its own nodes. If not, every node has a replica of every group.
+    pub placed: bool,
+    /// How many voters each group is to have.
+    pub voters: usize,
+    /// Whether no replica is moving, and no rebalance is pending. A move by an operator may have left the nodes uneven.
+    pub balanced: bool,
+    /// How many more zones, whichever they are, may fail before a group loses its quorum. `None`: no node has a zone.
+    pub tolerated_zone_failures: Option<usize>,
+    /// The moves in progress, by ascending group.
+    pub moves: Vec<MoveReport>,
+    /// What the cluster cannot achieve with its nodes and zones.
+    pub unsatisfied: Vec<String>,
+}
+
+/// A replica that is being moved, added or removed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MoveReport {
+    /// Its group.
+    pub group: GroupId,
+    /// The node that gives it up. `None`: it is an additional replica.
+    pub from: Option<NodeId>,
+    /// The node that receives it. `None`: it is removed.
+    pub to: Option<NodeId>,
+    /// Why it moves.
+    pub reason: Extensible<MoveReason>,
+    /// The stream bytes to copy in all: the group's hot data.
+    pub bytes: Option<u64>,
+    /// Those that have not arrived. `None`: a node that knows is unreachable.
+    pub bytes_remaining: Option<u64>,
 }
 
 /// The summary of a cluster's health.
@@ -110,6 +150,16 @@ pub struct NodeReport {
     pub free_bytes: Option<u64>,
     /// Corrupt records that are not repaired yet.
     pub corrupt_records: Option<u64>,
+    /// Its `server.zone`.
+    pub zone: Option<String>,
+    /// Its `server.role`. `None`: the server is of an earlier version.
+    pub kind: Option<Extensible<NodeRole>>,
+    /// The number of groups of which it is a voter or learner.
+    pub replicas: usize,
+    /// The number of groups that it leads.
+    pub leaders: usize,
+    /// The stream bytes that its replicas have in the journal.
+    pub hot_bytes: Option<u64>,
 }
 
 /// The condition of a member's disk.
@@ -148,6 +198,8 @@ pub struct GroupReport {
     pub tolerated_failures: usize,
     /// Whether it has its target membership.
     pub as_wanted: bool,
+    /// The stream bytes that one replica has in the journal.
+    pub hot_bytes: Option<u64>,
     /// What its membership change waits for, if the server is its leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
@@ -179,10 +231,19 @@ pub struct Operation {
     /// The kind of its order.
     #[serde(rename = "do")]
     pub action: Extensible<Action>,
-    /// The group of a transfer.
+    /// The group of a transfer or a move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<GroupId>,
-    /// The node that it concerns, unless it is a restart.
+    /// The node that gives up its replica in a move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<NodeId>,
+    /// The node that receives it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<NodeId>,
+    /// The new number of voters of each group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub voters: Option<usize>,
+    /// The node that it concerns, if it is a single one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// Whether the node of a removal is lost.
@@ -232,6 +293,10 @@ pub enum Action {
     Transfer,
     /// [`Order::Restart`]
     Restart,
+    /// [`Order::Move`]
+    Move,
+    /// [`Order::Set`]
+    Set,
 }
 
 /// A node as it was before an operation.
@@ -294,6 +359,16 @@ impl Operation {
                 operation.nodes = Some(nodes);
                 operation.version = version;
                 Action::Restart
+            }
+            Order::Move { group, from, to } => {
+                operation.group = Some(group);
+                operation.from = Some(from);
+                operation.to = Some(to);
+                Action::Move
+            }
+            Order::Set { voters } => {
+                operation.voters = Some(voters);
+                Action::Set
             }
         };
         operation.action = Extensible::Known(action);
@@ -463,6 +538,8 @@ mod tests {
             (r#""do":"drain","node":3"#, progress.to_owned()),
             (r#""do":"activate","node":3"#, progress.to_owned()),
             (r#""do":"transfer","group":0,"node":3"#, progress.to_owned()),
+            (r#""do":"move","group":0,"from":3,"to":4"#, progress.to_owned()),
+            (r#""do":"set","voters":5"#, progress.to_owned()),
             (r#""do":"restart","nodes":[]"#, progress.to_owned()),
             (
                 r#""do":"restart","nodes":[1,2],"version":"2""#,
@@ -481,8 +558,11 @@ mod tests {
         let golden = concat!(
             r#"{"healthy":true,"tolerated_failures":0,"writes_available":true,"problems":[],"warnings":[],"nodes":[{"node":1,"member":1,"#,
             r#""address":"a:1","role":"active","reachable":true,"version":"2","lag":0,"disk":"nearly_full","free_bytes":9,"#,
-            r#""corrupt_records":null}],"groups":[{"group":0,"leader":1,"voters":[1],"learners":[],"members":[{"node":1,"member":1,"#,
-            r#""voter":true,"former":false,"lag":0}],"tolerated_failures":0,"as_wanted":true}],"operations":{}}"#
+            r#""corrupt_records":null,"zone":"a","kind":"storage","replicas":1,"leaders":1,"hot_bytes":7}],"#,
+            r#""groups":[{"group":0,"leader":1,"voters":[1],"learners":[],"members":[{"node":1,"member":1,"#,
+            r#""voter":true,"former":false,"lag":0}],"tolerated_failures":0,"as_wanted":true,"hot_bytes":7}],"#,
+            r#""placement":{"placed":true,"voters":3,"balanced":false,"tolerated_zone_failures":0,"moves":[{"group":0,"from":null,"#,
+            r#""to":2,"reason":"voters","bytes":7,"bytes_remaining":5}],"unsatisfied":[]},"operations":{}}"#
         );
         let report: ClusterReport = serde_json::from_str(golden).unwrap();
         assert_eq!(serde_json::to_string(&report).unwrap(), golden);
@@ -492,7 +572,7 @@ mod tests {
     fn responses_of_a_later_version_are_accepted() {
         let later = r#"{
             "healthy": true, "tolerated_failures": 1, "writes_available": true, "zones": 3,
-            "nodes": [{ "node": 1, "role": "witness", "disk": "worn", "zone": "a" }],
+            "nodes": [{ "node": 1, "role": "witness", "disk": "worn", "kind": "archive", "rack": "a" }],
             "operations": {
                 "7": { "do": "rebalance", "state": "queued", "share": 0.5 },
                 "8": { "do": "drain", "node": 1, "state": "running", "force": true }

@@ -7,9 +7,11 @@ use storage::journal::{Journal, SYNC_BOUNDS_US};
 
 use super::exposition::{self, Metric, Samples, metric_table};
 use crate::{
+    cluster::roster::quorum::tolerated_failures,
+    ids::GroupId,
     objects::TrafficNow,
     peer::{PeerState, PeerStatus},
-    replication::{EntryId, GroupStatus, IntegrityStatus, TierSizes},
+    replication::{EntryId, GroupStatus, IntegrityStatus, Leader, TierSizes},
     service::{Service, subscriptions::figures::Figures},
 };
 
@@ -59,25 +61,30 @@ const METRICS: &[Metric<Node>] = metric_table! {
         Samples::optional(valid_from_ms.map(|ms| ms / 1000))
     };
 
-    Gauge "holdfast_raft_term" "Current Raft term." |node| node.each_group(|group| group.term);
+    Gauge "holdfast_raft_replica" "1 if this node has a replica of the group." |node| node.each_group(|group| u8::from(group.is_local));
+    Gauge "holdfast_raft_quorum_connected" "1 if this node is connected to a quorum of the group's voters."
+        |node| node.each_quorum(|spare| usize::from(spare.is_some()));
+    Gauge "holdfast_raft_tolerated_failures" "Voters beyond a quorum that this node is connected to."
+        |node| node.each_quorum(Option::unwrap_or_default);
+    Gauge "holdfast_raft_term" "Current Raft term." |node| node.each_replica(|group| group.term);
     Gauge "holdfast_raft_leads" "1 if this node is the leader of the group." |node| {
         let own_id = node.service.membership.member_id();
-        node.each_group(|group| u8::from(group.leader == Some(own_id)))
+        node.each_group(|group| u8::from(group.is_local && group.leader == Some(own_id)))
     };
     Gauge "holdfast_raft_leader_known" "1 if this node knows the leader of the group."
-        |node| node.each_group(|group| u8::from(group.leader.is_some()));
+        |node| node.each_group(|group| u8::from(node.service.groups.leader(group.group) != Leader::Unknown));
     Gauge "holdfast_raft_log_entries" "Last log index plus 1."
-        |node| node.each_group(|group| one_past(group.last_log));
+        |node| node.each_replica(|group| one_past(group.last_log));
     Gauge "holdfast_raft_committed_entries" "Last committed index known to this node, plus 1."
-        |node| node.each_group(|group| one_past(group.committed));
+        |node| node.each_replica(|group| one_past(group.committed));
     Gauge "holdfast_raft_applied_entries" "Last applied index plus 1."
-        |node| node.each_group(|group| one_past(group.applied));
+        |node| node.each_replica(|group| one_past(group.applied));
     Gauge "holdfast_raft_caught_up" "1 if this node has caught up since it started, and is not lagging the leader."
-        |node| node.each_group(|group| u8::from(node.service.leaders.is_caught_up(group.group)));
+        |node| node.each_replica(|group| u8::from(node.service.leaders.is_caught_up(group.group)));
     Gauge "holdfast_raft_flushed_entries" "Last index whose effect is durable without the log, plus 1."
-        |node| node.each_group(|group| one_past(group.flushed));
+        |node| node.each_replica(|group| one_past(group.flushed));
     Gauge "holdfast_raft_purged_entries" "Last purged index plus 1."
-        |node| node.each_group(|group| one_past(group.purged));
+        |node| node.each_replica(|group| one_past(group.purged));
     Counter "holdfast_raft_snapshots_installed_total" "Raft snapshots installed from other nodes."
         |node| node.each_group(|group| group.snapshots);
     Counter "holdfast_raft_snapshot_bytes_total" "Stream bytes received in Raft snapshots."
@@ -146,7 +153,8 @@ const METRICS: &[Metric<Node>] = metric_table! {
 struct Node {
     service: Arc<Service>,
     groups: Vec<GroupStatus>,
-    tiers: Vec<TierSizes>,
+    /// Of the groups that have a replica here.
+    tiers: Vec<(GroupId, TierSizes)>,
     peers: Vec<PeerStatus>,
     integrity: IntegrityStatus,
     subscriptions: Figures,
@@ -156,10 +164,11 @@ struct Node {
 
 /// Adds the metrics of a node to a page.
 pub(crate) fn write(service: &Arc<Service>, page: &mut String) {
-    let tier = |group| service.groups.view(group).tier_sizes();
+    let local = service.groups.ids().filter(|group| service.groups.is_local(*group));
+    let tier = |group| (group, service.groups.view(group).tier_sizes());
     let node = Node {
         groups: service.groups.status(),
-        tiers: service.groups.ids().map(tier).collect(),
+        tiers: local.map(tier).collect(),
         peers: service.peers.status(),
         integrity: service.groups.integrity(),
         subscriptions: service.subscriptions.figures(),
@@ -179,8 +188,24 @@ impl Node {
         Samples::labelled(groups.map(|group| (vec![("group", group.group.to_string())], value(group))))
     }
 
+    /// One value for each group that has a replica here. The log of another group stands still, which would look like lag.
+    fn each_replica<V: Display>(&self, value: impl Fn(&GroupStatus) -> V) -> Samples {
+        let local = self.groups.iter().filter(|group| group.is_local);
+        Samples::labelled(local.map(|group| (vec![("group", group.group.to_string())], value(group))))
+    }
+
+    /// One value for each group whose voters are known, from the number of connected voters beyond its quorum.
+    fn each_quorum(&self, value: fn(Option<usize>) -> usize) -> Samples {
+        let reachable = self.service.leaders.reachable();
+        Samples::labelled(self.service.groups.ids().filter_map(|group| {
+            let voters = self.service.groups.voter_sets(group);
+            let spare = tolerated_failures(&voters, &reachable);
+            (!voters.is_empty()).then(|| (vec![("group", group.to_string())], value(spare)))
+        }))
+    }
+
     fn each_tier(&self, value: fn(&TierSizes) -> u64) -> Samples {
-        let tiers = self.tiers.iter().enumerate();
+        let tiers = self.tiers.iter();
         Samples::labelled(tiers.map(|(group, tier)| (vec![("group", group.to_string())], value(tier))))
     }
 

@@ -27,7 +27,7 @@ pub(crate) use ready::{ready_cluster, ready_local, ready_serving};
 pub use warnings::credential_warnings;
 pub(crate) use warnings::warnings;
 
-use crate::{replication::TierSizes, service::Service};
+use crate::{ids::GroupId, replication::TierSizes, service::Service};
 
 /// The answer of an endpoint: whether all is well, and the body.
 pub(crate) struct Report {
@@ -90,18 +90,23 @@ pub(crate) fn tier_sizes(service: &Service) -> Report {
     // The same condition refuses appends: see `Machine::is_full`.
     let is_full = |group: &TierSizes| service.cold.is_some() && group.hot_bytes > service.config.cold.hot_max;
     let tier = |group| service.groups.view(group).tier_sizes();
-    let groups: Vec<TierSizes> = service.groups.ids().map(tier).collect();
+    let local: Vec<GroupId> = service
+        .groups
+        .ids()
+        .filter(|group| service.groups.is_local(*group))
+        .collect();
+    let groups: Vec<TierSizes> = local.iter().copied().map(tier).collect();
     let sum = |of: fn(&TierSizes) -> u64| groups.iter().map(of).sum::<u64>();
     let total = json!({
+        "replicas": groups.len(),
         "hot_bytes": sum(|group| group.hot_bytes),
         "hot_streams": sum(|group| group.hot_streams),
         "cold_bytes": sum(|group| group.cold_bytes),
         "objects": sum(|group| group.objects),
         "dead_bytes": sum(|group| group.dead_bytes),
     });
-    let per_group: Vec<Value> = service
-        .groups
-        .ids()
+    let per_group: Vec<Value> = local
+        .into_iter()
         .zip(&groups)
         .map(|(number, group)| {
             let mut shown = json!(group);

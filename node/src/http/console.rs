@@ -26,6 +26,7 @@ const FILES: &[(&str, &[u8])] = embedded![
     "forms.js",
     "health.js",
     "page.js",
+    "placement.js",
     "position.js",
     "rates.js",
     "reader.js",

@@ -3,10 +3,12 @@
 //! | file | holds |
 //! |---|---|
 //! | `status` | nodes, groups and the verdict on their health |
+//! | `placement` | moves in progress, balance, and the settings that `set` changes |
 //! | `order` | warnings, confirmation and submission of operations |
 //! | `scrub` | verification of all journals |
 
 mod order;
+mod placement;
 mod scrub;
 mod status;
 
@@ -32,10 +34,11 @@ use super::{
     client::{Server, parse},
     failure::Failure,
     finish, retry,
-    table::table,
+    table::{printable, table},
     target,
 };
 use order::Confirmation;
+use placement::Setting;
 
 /// How often an operation or a scrub is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -51,7 +54,7 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Subcommand, Debug)]
 enum ClusterCommand {
-    /// Show nodes, groups and fault tolerance. Exits with 0 only if all nodes are reachable, caught up and healthy.
+    /// Show nodes, groups, placement and fault tolerance. Exits with 0 only if all nodes are reachable, caught up and healthy.
     Status,
     /// Verify the journals of all nodes, and repair corrupt records. Exits with 1 if corruption remains or a node was not verified.
     Scrub,
@@ -60,7 +63,7 @@ enum ClusterCommand {
         /// The node's `server.node_id`.
         node: NodeId,
     },
-    /// Transfer leadership away from a node, and demote it to a learner. It keeps its replicas.
+    /// Move leadership and votes away from a node, and its replicas if other nodes can take them. It keeps serving requests.
     Drain {
         /// The node's `server.node_id`.
         node: NodeId,
@@ -72,7 +75,7 @@ enum ClusterCommand {
         /// The node's `server.node_id`.
         node: NodeId,
     },
-    /// Remove a node from the cluster permanently. Its data directory cannot rejoin.
+    /// Move a node's replicas away, and remove it from the cluster permanently. Its data directory cannot rejoin.
     Remove {
         /// The node's `server.node_id`.
         node: NodeId,
@@ -90,6 +93,28 @@ enum ClusterCommand {
         /// The new leader's `server.node_id`.
         #[arg(long, value_name = "NODE")]
         to: NodeId,
+    },
+    /// Move one replica of a group to another node.
+    Move {
+        /// The Raft group.
+        #[arg(long)]
+        group: GroupId,
+        /// The `server.node_id` of the node that gives up its replica.
+        #[arg(long, value_name = "NODE")]
+        from: NodeId,
+        /// The `server.node_id` of the node that receives it.
+        #[arg(long, value_name = "NODE")]
+        to: NodeId,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Change the replication factor, and add or remove replicas to reach it.
+    Set {
+        /// The number of voters of each group, such as `voters=5`.
+        #[arg(value_name = "voters=N")]
+        setting: Setting,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Perform a rolling restart: each node restarts when the previous one has caught up.
     Restart {
@@ -165,6 +190,16 @@ async fn execute(
             lost,
             confirmation,
         } => (Order::Remove { node, lost }, Some(confirmation)),
+        ClusterCommand::Move {
+            group,
+            from,
+            to,
+            confirmation,
+        } => (Order::Move { group, from, to }, Some(confirmation)),
+        ClusterCommand::Set {
+            setting: Setting::Voters(voters),
+            confirmation,
+        } => (Order::Set { voters }, Some(confirmation)),
         ClusterCommand::Restart {
             nodes,
             to,
@@ -221,6 +256,12 @@ fn describe_operation(number: u64, operation: &Operation) -> String {
     let mut text = format!("operation {number}   {}", operation.action);
     for node in operation.node.iter().chain(operation.nodes.iter().flatten()) {
         text += &format!(" {node}");
+    }
+    if let (Some(group), Some(from), Some(to)) = (operation.group, operation.from, operation.to) {
+        text += &format!(" group {group} from {from} to {to}");
+    }
+    if let Some(voters) = operation.voters {
+        text += &format!(" voters={voters}");
     }
     text += &format!("   {}", operation.state);
     if let Some(note) = &operation.note {
@@ -344,6 +385,9 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
             operation.restarted.len(),
             current.unwrap_or_default()
         );
+    }
+    if let Some(moving) = report.placement.as_ref().and_then(placement::progress) {
+        return moving;
     }
     let done = report.groups.iter().filter(|group| group.as_wanted).count();
     let mut text = format!("{done} of {} groups are done", report.groups.len());

@@ -1,8 +1,8 @@
-//! `holdfast cluster status`: prints nodes, groups, the open operation and the verdict.
+//! `holdfast cluster status`: prints nodes, groups, placement, the open operation and the verdict.
 
-use node::admin_api::{ClusterReport, DiskCondition, GroupMember, GroupReport, NodeReport};
+use node::admin_api::{ClusterReport, DiskCondition, GroupMember, GroupReport, NodeReport, NodeRole, Role};
 
-use super::{describe_operation, get, parse, print_json, size, table};
+use super::{describe_operation, get, parse, placement, print_json, printable, size, table};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
@@ -42,9 +42,26 @@ fn assess_earlier_version(report: &mut ClusterReport) {
     );
 }
 
+/// The columns that only some clusters need.
+#[derive(Clone, Copy)]
+struct Columns {
+    zone: bool,
+    /// Replicas, leaders and data.
+    load: bool,
+}
+
 fn describe(report: &ClusterReport) -> String {
-    let mut lines = table(report.nodes.iter().map(node_cells).collect());
-    lines.extend(table(report.groups.iter().map(group_cells).collect()));
+    let columns = Columns {
+        zone: report.nodes.iter().any(|node| node.zone.is_some()),
+        load: report.placement.as_ref().is_some_and(|placement| placement.placed),
+    };
+    let nodes = report.nodes.iter().map(|node| node_cells(node, columns));
+    let groups = report.groups.iter().map(|group| group_cells(group, columns));
+    let mut lines = table(nodes.collect());
+    lines.extend(table(groups.collect()));
+    if let Some(placement) = &report.placement {
+        lines.extend(placement::describe(placement, &report.nodes));
+    }
     let open = report.operations.iter().filter(|(_, operation)| operation.is_open());
     lines.extend(open.map(|(number, operation)| describe_operation(*number, operation)));
     lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
@@ -59,25 +76,52 @@ fn summary(report: &ClusterReport) -> Option<String> {
     } else {
         "unhealthy"
     };
-    Some(match verdict.tolerated_failures {
-        _ if !verdict.writes_available => format!("{health}: writes are unavailable"),
-        0 => format!("{health}: tolerates no failure"),
-        1 => format!("{health}: tolerates 1 failure"),
-        failures => format!("{health}: tolerates {failures} failures"),
-    })
+    let nodes = match verdict.tolerated_failures {
+        _ if !verdict.writes_available => return Some(format!("{health}: writes are unavailable")),
+        0 => return Some(format!("{health}: tolerates no failure")),
+        1 => "1 failure".to_owned(),
+        failures => format!("{failures} failures"),
+    };
+    let placement = report.placement.as_ref();
+    let zones = match placement.and_then(|placement| placement.tolerated_zone_failures) {
+        None => String::new(),
+        Some(0) => ", but not the loss of a zone".to_owned(),
+        Some(1) => ", or the loss of 1 zone".to_owned(),
+        Some(zones) => format!(", or the loss of {zones} zones"),
+    };
+    Some(format!("{health}: tolerates {nodes}{zones}"))
 }
 
-fn node_cells(node: &NodeReport) -> Vec<String> {
-    let mut cells = vec![
-        format!("node {}", node.node),
-        node.address.clone(),
-        node.role.to_string(),
-    ];
+/// "active" for a storage node, "edge" for an active edge node, "edge, leaving" for another.
+fn role(node: &NodeReport) -> String {
+    match node.kind.as_ref().filter(|kind| **kind != NodeRole::Storage) {
+        None => node.role.to_string(),
+        Some(kind) if node.role == Role::Active => kind.to_string(),
+        Some(kind) => format!("{kind}, {}", node.role),
+    }
+}
+
+fn known(value: Option<String>) -> String {
+    value.unwrap_or_else(|| "?".into())
+}
+
+fn node_cells(node: &NodeReport, columns: Columns) -> Vec<String> {
+    let mut cells = vec![format!("node {}", node.node), node.address.clone(), role(node)];
+    if columns.zone {
+        let zone = node.zone.as_deref().map(|zone| format!("zone {}", printable(zone)));
+        cells.push(zone.unwrap_or_else(|| "no zone".into()));
+    }
+    if columns.load {
+        cells.push(format!("replicas {}", node.replicas));
+        cells.push(format!("leads {}", node.leaders));
+    }
     if !node.reachable {
         cells.push("unreachable".into());
         return cells;
     }
-    let known = |value: Option<String>| value.unwrap_or_else(|| "?".into());
+    if columns.load {
+        cells.push(format!("data {}", known(node.hot_bytes.map(size))));
+    }
     cells.push(format!("lag {}", known(node.lag.map(|lag| lag.to_string()))));
     cells.push(format!("free {}", known(node.free_bytes.map(size))));
     let corrupt = node.corrupt_records.map(|records| records.to_string());
@@ -91,15 +135,15 @@ fn node_cells(node: &NodeReport) -> Vec<String> {
     cells
 }
 
-fn group_cells(group: &GroupReport) -> Vec<String> {
+fn group_cells(group: &GroupReport, columns: Columns) -> Vec<String> {
     let leader = group
         .leader
         .map_or("no leader".into(), |node| format!("led by node {node}"));
-    let mut cells = vec![
-        format!("group {}", group.group),
-        leader,
-        format!("voters {}", names(group, true)),
-    ];
+    let mut cells = vec![format!("group {}", group.group), leader];
+    if columns.load {
+        cells.push(format!("data {}", known(group.hot_bytes.map(size))));
+    }
+    cells.push(format!("voters {}", names(group, true)));
     if !group.learners.is_empty() {
         cells.push(format!("learners {}", names(group, false)));
     }
@@ -154,6 +198,40 @@ mod tests {
             group 0   led by node 1   voters 1 3(old)   learners 3(new)   paused\n\
             operation 1   replace 3   paused\n\
             unhealthy: tolerates no failure";
+        assert_eq!(describe(&serde_json::from_value(report).unwrap()), expected);
+    }
+
+    #[test]
+    fn a_placed_cluster_shows_zones_load_and_moves() {
+        let report = json!({
+            "healthy": false, "problems": ["node 4 is unreachable"], "tolerated_failures": 1, "writes_available": true,
+            "nodes": [
+                { "node": 1, "address": "a:1", "role": "active", "kind": "storage", "zone": "east", "reachable": true, "lag": 0,
+                  "free_bytes": 3 << 20, "corrupt_records": 0, "replicas": 2, "leaders": 1, "hot_bytes": 8 << 20 },
+                { "node": 4, "address": "d:1", "role": "active", "kind": "edge" },
+            ],
+            "groups": [{ "group": 0, "leader": 1, "voters": [1, 2, 3], "learners": [5], "hot_bytes": 4 << 20 }],
+            "placement": {
+                "placed": true, "voters": 3, "tolerated_zone_failures": 0, "unsatisfied": ["too few zones"],
+                "moves": [
+                    { "group": 0, "from": 3, "to": 5, "reason": "ordered", "bytes": 4 << 20, "bytes_remaining": 1 << 20 },
+                    { "group": 1, "to": 6, "reason": "voters" },
+                    { "group": 2, "from": 1, "reason": "drain" },
+                ],
+            },
+            "operations": { "1": { "do": "move", "group": 0, "from": 3, "to": 5, "state": "running" } },
+        });
+        let expected = "\
+            node 1   a:1   active   zone east   replicas 2   leads 1   data 8.0 MiB   lag 0   free 3.0 MiB   corrupt 0\n\
+            node 4   d:1   edge     no zone     replicas 0   leads 0   unreachable\n\
+            group 0   led by node 1   data 4.0 MiB   voters 1 2 3   learners 5\n\
+            placement   voters=3   replicas per node 2   rebalancing\n\
+            moving group 0     from node 3 to node 5 (ordered)   1.0 MiB of 4.0 MiB remaining\n\
+            adding group 1     to node 6 (voters)                progress unknown\n\
+            removing group 2   from node 1 (drain)\n\
+            unsatisfied: too few zones\n\
+            operation 1   move group 0 from 3 to 5   running\n\
+            unhealthy: tolerates 1 failure, but not the loss of a zone";
         assert_eq!(describe(&serde_json::from_value(report).unwrap()), expected);
     }
 

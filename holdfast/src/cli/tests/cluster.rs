@@ -1,4 +1,4 @@
-//! `holdfast cluster …` against three nodes in this process.
+//! `holdfast cluster …` against clusters in this process.
 
 use std::{io::Cursor, time::Duration};
 
@@ -7,8 +7,8 @@ use net::rt;
 use node::ids::NodeId;
 use node::{
     Node,
-    admin_api::NodeProgress,
-    config::{Cluster, Config},
+    admin_api::{ClusterReport, NodeProgress},
+    config::{Cluster, Config, NodeRole},
 };
 
 use super::{Finished, Output, environment};
@@ -63,17 +63,24 @@ async fn until_status(node: &Node, expected: &str) -> Finished {
 
 /// Runs a test against a healthy cluster of three nodes.
 fn with_cluster(test: impl AsyncFnOnce(&[Node])) {
+    with_nodes([(NodeRole::Storage, None); 3], test);
+}
+
+/// Runs a test against a healthy cluster whose nodes have these roles and zones.
+fn with_nodes<const N: usize>(profiles: [(NodeRole, Option<&str>); N], test: impl AsyncFnOnce(&[Node])) {
     let whole = async {
-        let addresses = ports::free_authorities::<3>();
+        let addresses = ports::free_authorities::<N>();
         let mut nodes = Vec::new();
-        for (number, address) in (1..).zip(&addresses) {
+        for ((number, address), (role, zone)) in (1..).zip(&addresses).zip(profiles) {
             let mut config = Config::default();
             config.server.node_id = NodeId(number);
+            config.server.role = role;
+            config.server.zone = zone.map(str::to_owned);
             config.server.listen = address.clone();
             config.server.advertise = Some(address.clone());
             config.raft.heartbeat = Duration::from_millis(100);
             config.cluster = Some(Cluster {
-                name: "three".to_owned(),
+                name: "cli".to_owned(),
                 bootstrap_node_id: NodeId(1),
                 routes: addresses.iter().filter(|other| *other != address).cloned().collect(),
                 ..Cluster::default()
@@ -151,4 +158,55 @@ fn a_drain_down_to_two_voters_warns_before_it_acts() {
             confirmed.err
         );
     });
+}
+
+/// Polls `status` until the cluster is healthy and no replica is due to move.
+async fn until_settled(node: &Node) -> ClusterReport {
+    loop {
+        let status = run(node, "status --json", None).await;
+        let report: ClusterReport = serde_json::from_slice(&status.out).unwrap_or_default();
+        if status.code == 0 && report.placement.as_ref().is_some_and(|placement| placement.balanced) {
+            return report;
+        }
+        rt::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[test]
+fn an_edge_node_shows_placement_and_takes_orders() {
+    let storage = |zone| (NodeRole::Storage, Some(zone));
+    let edge = (NodeRole::Edge, None);
+    with_nodes(
+        [storage("a"), storage("b"), storage("c"), storage("c"), edge],
+        async |nodes| {
+            let edge = &nodes[4];
+            let report = until_settled(edge).await;
+            let replicas: Vec<usize> = report.nodes.iter().map(|node| node.replicas).collect();
+            assert_eq!(replicas, [4, 4, 2, 2, 0]);
+            until_status(edge, "healthy: tolerates 1 failure, or the loss of 1 zone").await;
+
+            let mut groups = report.groups.iter();
+            let group = groups.find(|group| group.voters.contains(&NodeId(3))).unwrap().group;
+            let rejected = run(edge, &format!("move --group {group} --from 3 --to 5"), None).await;
+            assert!(rejected.code == 1 && rejected.err.contains("edge"), "{}", rejected.err);
+            for line in [&format!("move --group {group} --from 3 --to 4"), "operations --wait 1"] {
+                let finished = run(edge, line, None).await;
+                assert_eq!(finished.code, 0, "{line}: {}", finished.err);
+            }
+            let report = until_settled(edge).await;
+            assert_eq!(report.groups[group.index()].voters, [1, 2, 4].map(NodeId).into());
+
+            let rejected = run(edge, "set voters=4", None).await;
+            assert_eq!(rejected.code, 1, "{}", text(&rejected));
+            let listed = text(&run(edge, "operations", None).await);
+            assert_eq!(listed, format!("operation 1   move group {group} from 3 to 4   done\n"));
+
+            // The edge node still reports when every replica is gone.
+            for node in &nodes[..4] {
+                node.shutdown(Duration::ZERO).await;
+            }
+            let status = until_status(edge, "writes are unavailable: no quorum in all groups").await;
+            assert!(text(&status).contains("voters 1 2 4"), "{}", text(&status));
+        },
+    );
 }

@@ -26,7 +26,10 @@ pub(super) async fn watch(service: &Service) {
     loop {
         let now = Instant::now();
         for number in changed.map(GroupId) {
-            if let Some(changed) = groups[number.index()].update(leader(number), now) {
+            // The replicas report the leader of a group. The term and the changes of an idle Raft instance say nothing about it.
+            if !service.groups.is_local(number) {
+                groups[number.index()] = Leadership::new(grace);
+            } else if let Some(changed) = groups[number.index()].update(leader(number), now) {
                 log(&changed, number, service.groups.status_of(number).term);
             }
         }

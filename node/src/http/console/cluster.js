@@ -1,6 +1,7 @@
-// The cluster: what is wrong now, its nodes, groups and operations, and where the bytes of streams are.
+// The cluster: what is wrong now, its nodes, placement, groups and operations, and where the bytes of streams are.
 import { healthUpdates } from "./health.js";
 import { ago, capital, count, counted, duration, element, rounded, size, table, update } from "./page.js";
+import { placement } from "./placement.js";
 import { send } from "./server.js";
 
 /** The cluster as the node that served this page sees it. */
@@ -16,7 +17,11 @@ export async function showCluster(view, names, query, signal) {
       const responses = await Promise.all(paths.map((path) => send("GET", path, { as: "json", signal })));
       const [node, storage] = responses.map(({ body }) => body);
       const { cluster } = health;
-      if (cluster) sections = [verdict(health, node), nodes(cluster, node), groups(cluster, node), stored(storage), operations(cluster)];
+      if (cluster) {
+        sections = [
+          verdict(health, node), nodes(cluster, node), placement(cluster), groups(cluster, node), stored(storage, cluster), operations(cluster),
+        ];
+      }
     } catch (error) {
       if (!error.passes) throw error;
     }
@@ -45,11 +50,15 @@ function verdict({ level, title, problems, cluster }, node) {
 /** The node puts commands between backticks. */
 const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? element("code", {}, part) : part));
 
-const tolerance = ({ tolerated_failures: failures }) =>
-  `The cluster tolerates ${failures ? counted(failures, "failure") : "no further failure"}.`;
+function tolerance({ tolerated_failures: failures, placement }) {
+  if (!failures) return "The cluster tolerates no further failure.";
+  const zones = placement?.tolerated_zone_failures ?? null;
+  const ofZones = zones === null ? "" : zones ? `, or the loss of ${counted(zones, "zone")}` : ", but not the loss of a zone";
+  return `The cluster tolerates ${counted(failures, "failure")}${ofZones}.`;
+}
 
 const PEER_STATES = { connected: "connected", connecting: "connecting", unreachable: "unreachable", closed: "disconnected" };
-const ROLES = { active: "active", drained: "drained (learner)", leaving: "leaving" };
+const ROLES = { active: "active", drained: "drained", leaving: "leaving" };
 
 function nodes(cluster, node) {
   const peers = new Map(node.peers.map((peer) => [peer.node_id, peer]));
@@ -57,13 +66,13 @@ function nodes(cluster, node) {
   const all = cluster.nodes ?? [
     { node: node.node_id, address: node.advertise }, ...node.peers.map((peer) => ({ node: peer.node_id, address: peer.address })),
   ];
-  const rows = all.map(({ node: number, address, role, lag, free_bytes, corrupt_records }) => {
+  const rows = all.map(({ node: number, address, role, kind = "storage", lag, free_bytes, corrupt_records }) => {
     const peer = peers.get(number);
     const isHere = number === node.node_id;
     const state = isHere ? "this node" : PEER_STATES[peer?.state] ?? "unknown";
     return [
       [`Node ${number}`, element("small", {}, address)],
-      ROLES[role] ?? "unknown",
+      [kind !== "storage" && kind, (kind === "storage" || role !== "active") && (ROLES[role] ?? "unknown")].filter(Boolean).join(", "),
       [element("span", { class: isHere || peer?.state === "connected" ? "state ok" : "state" }, state),
         peer?.reason && element("small", {}, peer.reason),
         peer?.reason && peer.last_answer_ms && element("small", {}, `last response ${duration(peer.last_answer_ms / 1000)} ago`)],
@@ -95,14 +104,16 @@ function groups(cluster, node) {
     // A replica keeps naming its last leader after the quorum is lost; only the survey confirms one.
     const group = known.get(here.group) ?? { ...here, leader: undefined };
     const isChanging = group.as_wanted === false;
+    const isLocal = here.is_local ?? true;
     const behind = (here.committed?.index ?? 0) - (here.applied?.index ?? 0);
     const lag = behind > 0 ? `${count(behind)} ${behind === 1 ? "entry" : "entries"}` : "none";
     return [
       `Group ${here.group}`,
       group.leader ? `node ${group.leader}` : element("span", { class: "state" }, "no leader"),
       [voters(group), group.learners?.length > 0 && element("small", {}, `learners: ${group.learners.join(", ")}`)],
-      count(here.committed?.index ?? 0),
-      group.leader ? lag : element("span", { class: "note" }, "unknown"),
+      typeof group.hot_bytes === "number" && size(group.hot_bytes),
+      isLocal && count(here.committed?.index ?? 0),
+      isLocal && group.leader ? lag : element("span", { class: "note" }, isLocal ? "unknown" : "no replica"),
       isChanging && `changing${group.waits_for ? `: ${group.waits_for}` : ""}`,
     ];
   });
@@ -110,11 +121,14 @@ function groups(cluster, node) {
     element("h2", {}, "Groups"),
     element("p", { class: "note" },
       "Each stream belongs to one Raft group. An append is acknowledged when a quorum of the group's voters has stored it."),
-    table("Groups", ["Group", "Leader", "Voters", ["Commit index", "number"], ["Local lag", "number"], "Membership"], rows, true));
+    table("Groups", [
+      "Group", "Leader", "Voters", ...["Hot data", "Commit index", "Local lag"].map((title) => [title, "number"]), "Membership",
+    ], rows, true));
 }
 
-function stored({ backend, total, traffic }) {
-  if (!total) return element("section");
+function stored({ backend, total, traffic }, { placement }) {
+  const hasReplicas = !placement?.placed || total?.replicas > 0;
+  if (!total || !hasReplicas) return element("section");
   const stores = { local: "local directory", s3: "S3" };
   const rows = [
     ["Hot data", size(total.hot_bytes)],
@@ -124,7 +138,7 @@ function stored({ backend, total, traffic }) {
     ["Failed requests", count(traffic?.failures ?? 0)],
   ];
   return element("section", {},
-    element("h2", {}, "Storage"),
+    element("h2", {}, placement?.placed ? "Storage of this node's replicas" : "Storage"),
     element("p", { class: "note" }, backend
       ? `Cold data is tiered to the object store (${stores[backend] ?? backend}).`
       : "Tiering is disabled: all data stays in the journal."),
@@ -134,9 +148,10 @@ function stored({ backend, total, traffic }) {
 
 function operations({ operations = {} }) {
   const rows = Object.entries(operations).reverse().map(([number, operation]) => {
-    const { do: action, node, group, nodes, version, lost, state, note, began_ms, changed_ms } = operation;
+    const { do: action, node, group, from, to, voters, nodes, version, lost, state, note, began_ms, changed_ms } = operation;
     const order = [
-      action, group !== undefined && `group ${group} to`, node !== undefined && `node ${node}`,
+      action, group !== undefined && `group ${group}`, from !== undefined && `from node ${from}`, group !== undefined && "to",
+      (node ?? to) !== undefined && `node ${node ?? to}`, voters !== undefined && `voters to ${voters}`,
       nodes && (nodes.length ? `nodes ${nodes.join(", ")}` : "all nodes"), version && `to version ${version}`, lost && "(lost)",
     ];
     const text = capital(order.filter(Boolean).join(" "));
@@ -147,5 +162,5 @@ function operations({ operations = {} }) {
     rows.length
       ? table("Operations", [["ID", "number"], "Operation", "State", "Started", "Updated"], rows, true)
       : element("p", { class: "note" },
-        "No operations. Use ", element("code", {}, "holdfast cluster"), " to replace, drain, restart or remove nodes."));
+        "No operations. Use ", element("code", {}, "holdfast cluster"), " to replace, drain, restart or remove nodes, or to move replicas."));
 }

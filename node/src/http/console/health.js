@@ -105,7 +105,7 @@ function publish(banner, health) {
       // The first sentence is the problem; a remedy may follow it.
       first && `${capital(first.split(". ")[0])}${others.length ? ` (and ${counted(others.length, "more problem")})` : ""}. `,
       may("metrics") && element("a", { href: "#/cluster" }, "Details")),
-    isCutOff && element("p", {}, "Streams are read from this node's replica, and may be stale."),
+    isCutOff && element("p", {}, "Streams are read without a quorum, and may be stale."),
   ]));
   updates.dispatchEvent(new Event("health"));
 }

@@ -21,6 +21,7 @@ pub(super) async fn report(cx: &Context, endpoint: AdminEndpoint) -> Response<Re
             cx.counts.write(&mut page);
             cx.process.write_metrics(&mut page);
             admin::metrics::write(&cx.node, &mut page);
+            cx.operations.write_metrics(&mut page);
             return response::metrics(page);
         }
         AdminEndpoint::OpenApi => return response::openapi(),

@@ -4,10 +4,14 @@
 //! |---|---|
 //! | `survey` | collects a fresh report from every member |
 //! | `verdict` | judges the reports: pure |
+//! | `placement` | tolerated zone failures, and the progress of moves: pure |
+//! | `metrics` | placement in `/metrics` |
 //! | `report` | the body of `/cluster/nodes` |
 //!
 //! Nothing here touches the object store, and the result does not depend on which node is asked.
 
+mod metrics;
+mod placement;
 mod report;
 mod survey;
 #[cfg(test)]

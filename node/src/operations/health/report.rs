@@ -1,16 +1,19 @@
-//! The body of `/cluster/nodes`: health, nodes, groups and operations.
+//! The body of `/cluster/nodes`: health, nodes, groups, placement and operations.
 
 use std::sync::PoisonError;
 
+use storage::disk::Space;
+
 use super::{
+    placement::placement_report,
     survey::{Survey, survey},
     verdict::{group_tolerance, is_former, total_lag, verdict},
 };
 use crate::ids::{GroupId, MemberId};
 use crate::{
-    admin_api::{ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, Verdict},
+    admin_api::{ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, PlacementReport, Verdict},
     cluster::roster::{Roster, quorum::has_quorum},
-    operations::{Operations, OrderRefused},
+    operations::{Operations, OrderRefused, planner},
 };
 
 const ROSTER_UNKNOWN: &str =
@@ -25,8 +28,8 @@ impl Operations {
         let survey = survey(&self.service).await;
         // After the survey, in which this node has caught up if it can.
         let (roster, warning) = match self.roster_without_quorum(&survey) {
-            Some(roster) => (roster, Some(ROSTER_UNKNOWN.to_owned())),
-            None => (self.store.read(true, self.deadline()).await?, None),
+            Some(known) => known,
+            None => (self.known_roster().await?, None),
         };
         let reachable = self.reachable();
         let as_wanted = (0..).map(GroupId).zip(&survey.groups).map(|(number, group)| {
@@ -51,27 +54,52 @@ impl Operations {
             warnings: health.warnings,
             nodes: node_reports(&survey, &roster),
             groups: groups.collect(),
+            placement: Some(self.placement(&survey, &roster)),
             operations: Operation::list(roster.operations),
         })
     }
 
-    /// The last known members, if this node would need a quorum to read the roster and there is none.
-    fn roster_without_quorum(&self, survey: &Survey) -> Option<Roster> {
+    /// The report on placement, with the planner's view of the surveyed disks and groups.
+    fn placement(&self, survey: &Survey, roster: &Roster) -> PlacementReport {
+        let mut facts = self.facts(roster);
+        for (member, report) in &survey.reports {
+            let space = report.free_bytes.zip(report.disk_bytes);
+            facts
+                .space
+                .extend(space.map(|(free, total)| (member.node(), Space { free, total })));
+        }
+        for (facts, group) in facts.groups.iter_mut().zip(&survey.groups) {
+            facts.bytes = group.hot_bytes.unwrap_or_default();
+        }
+        let report = placement_report(survey, roster);
+        PlacementReport {
+            balanced: report.balanced && planner::is_at_rest(roster, &facts),
+            unsatisfied: planner::shortfalls(roster, &facts),
+            ..report
+        }
+    }
+
+    /// The last known roster and a warning about it, if this node would need a quorum to read the roster and there is none.
+    fn roster_without_quorum(&self, survey: &Survey) -> Option<(Roster, Option<String>)> {
         let service = &self.service;
         let number = self.store.group();
         let group = &survey.groups[number.index()];
         let responded = survey.reports.keys().copied().collect();
         let may_have_quorum = group.committed.is_some() || has_quorum(&group.voters, &responded);
-        if may_have_quorum || service.groups.serves_local_reads(number) {
+        if may_have_quorum || service.groups.is_local(number) && service.groups.serves_local_reads(number) {
             return None;
         }
-        Some(Roster::of_bootstrap(&service.membership.bootstrap_record()?))
+        Some(match self.followed() {
+            Some(followed) => (Roster::clone(&followed), None),
+            None => (service.membership.first_roster()?, Some(ROSTER_UNKNOWN.to_owned())),
+        })
     }
 }
 
 fn node_reports(survey: &Survey, roster: &Roster) -> Vec<NodeReport> {
     let reports = roster.nodes.iter().map(|(number, node)| {
         let report = survey.reports.get(&node.member);
+        let groups = || survey.groups.iter();
         NodeReport {
             node: *number,
             member: node.member,
@@ -79,10 +107,15 @@ fn node_reports(survey: &Survey, roster: &Roster) -> Vec<NodeReport> {
             role: Extensible::Known(node.role),
             reachable: report.is_some(),
             version: report.and_then(|report| report.version.clone()),
-            lag: total_lag(survey, node.member, node.role),
+            lag: total_lag(survey, roster, node),
             disk: report.map(|report| report.disk).unwrap_or_default(),
             free_bytes: report.and_then(|report| report.free_bytes),
             corrupt_records: report.and_then(|report| report.corrupt_records),
+            zone: node.profile.zone.clone(),
+            kind: Some(Extensible::Known(node.profile.role)),
+            replicas: groups().filter(|group| group.members.contains(&node.member)).count(),
+            leaders: groups().filter(|group| group.leader == Some(node.member)).count(),
+            hot_bytes: report.and_then(|report| report.replicas.iter().map(|replica| replica.hot_bytes).sum()),
         }
     });
     reports.collect()
@@ -118,6 +151,7 @@ fn group_report(
         members,
         tolerated_failures: group_tolerance(survey, index),
         as_wanted,
+        hot_bytes: group.hot_bytes,
         waits_for,
     }
 }

@@ -50,6 +50,8 @@ pub(super) struct MemberReport {
     pub(super) version: Option<String>,
     pub(super) disk: DiskCondition,
     pub(super) free_bytes: Option<u64>,
+    /// The size of its disk.
+    pub(super) disk_bytes: Option<u64>,
     /// Corrupt records that are not repaired yet.
     pub(super) corrupt_records: Option<u64>,
     pub(super) is_shutting_down: bool,
@@ -65,8 +67,12 @@ pub(super) struct MemberReport {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ReplicaReport {
-    /// How many entries it has applied.
+    /// How many entries it has applied. 0 if it has released its replica.
     pub(super) applied: u64,
+    /// The stream bytes that it has in the journal.
+    pub(super) hot_bytes: Option<u64>,
+    /// The stream bytes of the Raft snapshot that it is receiving.
+    pub(super) incoming_bytes: u64,
     /// How many entries are committed, if the request lacked that and a quorum confirms this member as the leader.
     pub(super) committed: Option<u64>,
     pub(super) voters: Vec<BTreeSet<MemberId>>,
@@ -92,12 +98,19 @@ pub(super) struct GroupSurvey {
     pub(super) voters: Vec<BTreeSet<MemberId>>,
     /// Voters and learners.
     pub(super) members: BTreeSet<MemberId>,
+    /// The stream bytes that a replica has in the journal. `None`: no replica has reported that.
+    pub(super) hot_bytes: Option<u64>,
 }
 
 impl Survey {
+    /// What a member has reported of a group.
+    pub(super) fn replica(&self, member: MemberId, group: usize) -> Option<&ReplicaReport> {
+        self.reports.get(&member)?.replicas.get(group)
+    }
+
     /// How many committed entries of a group a member has not applied, if that is known.
     pub(super) fn lag(&self, member: MemberId, group: usize) -> Option<u64> {
-        let replica = self.reports.get(&member)?.replicas.get(group)?;
+        let replica = self.replica(member, group)?;
         Some(self.groups[group].committed?.saturating_sub(replica.applied))
     }
 }
@@ -147,13 +160,16 @@ fn merge(
     let committed = committed.or(confirmed.and_then(|(_, replica)| replica.committed));
     let leader = confirmed.map(|(member, _)| member).or(leader);
     let leader = leader.filter(|_| committed.is_some());
-    let best = replicas().max_by_key(|(member, replica)| (Some(*member) == leader, replica.applied));
+    // If no replica has responded, the other nodes may still know the members from an announcement.
+    let best = replicas()
+        .max_by_key(|(member, replica)| (Some(*member) == leader, replica.applied, !replica.voters.is_empty()));
     let best = best.map(|(_, replica)| replica.clone()).unwrap_or_default();
     GroupSurvey {
         leader,
         committed,
         voters: best.voters,
         members: best.members,
+        hot_bytes: best.hot_bytes.filter(|_| best.applied > 0),
     }
 }
 
@@ -229,6 +245,7 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         disk,
         free_bytes: journal.space().map(|space| space.free),
+        disk_bytes: journal.space().map(|space| space.total),
         corrupt_records: Some(groups.integrity().corrupt),
         is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
         unreachable,
@@ -243,7 +260,10 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
         None if groups.leader(group) == Leader::ThisNode => groups.read_index(group, deadline).await.ok(),
         _ => None,
     };
-    if let Some(index) = committed.map(|entries| entries.saturating_sub(1)).or(confirmed) {
+    let is_member = || groups.applied_members(group).1.contains(&groups.member_id());
+    if let Some(index) = committed.map(|entries| entries.saturating_sub(1)).or(confirmed)
+        && (groups.is_local(group) || is_member())
+    {
         // If this fails, the report shows the lag.
         let _applied = rt::timeout_at(deadline, groups.wait_applied(group, index)).await;
     }
@@ -255,8 +275,14 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
             voters.push(set);
         }
     }
+    let view = groups.view(group);
+    let applied = view.applied_next();
+    let status = groups.status_of(group);
     ReplicaReport {
-        applied: groups.view(group).applied_next(),
+        // A vacant replica has a position, but none of the data.
+        applied: if status.is_vacant { 0 } else { applied },
+        hot_bytes: Some(view.tier_sizes().hot_bytes),
+        incoming_bytes: status.incoming_bytes,
         committed: confirmed.map(|index| index + 1),
         voters,
         members,

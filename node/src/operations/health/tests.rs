@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 
 use super::{
+    placement::placement_report,
     survey::{GroupSurvey, MemberReport, ReplicaReport, Survey},
     verdict::{ClusterHealth, quorum_without, verdict},
 };
-use crate::admin_api::DiskCondition;
-use crate::cluster::roster::{Order, Role, Roster, tests::roster};
+use crate::admin_api::{DiskCondition, PlacementReport};
+use crate::cluster::roster::{Move, MoveReason, Order, Role, Roster, tests::roster};
 use crate::ids::{MemberId, NodeId};
 
 type Change = fn(&mut Cluster);
 
 const GROUPS: usize = 3;
 const COMMITTED: u64 = 100;
+const HOT_BYTES: u64 = 1000;
 const NEW_THREE: MemberId = MemberId::new(NodeId(3), 1);
 
 struct Cluster {
@@ -30,6 +32,7 @@ impl Cluster {
             committed: Some(COMMITTED),
             voters: vec![(1..=voters).map(MemberId).collect()],
             members: (1..=nodes).map(MemberId).collect(),
+            hot_bytes: Some(HOT_BYTES),
         };
         let replica = ReplicaReport {
             applied: COMMITTED,
@@ -54,6 +57,39 @@ impl Cluster {
             roster: roster(nodes),
             as_wanted: [true; GROUPS],
         }
+    }
+
+    /// A healthy cluster in which each group is on its own nodes. `zones` has one letter for each node; `-` is no zone.
+    fn placed(zones: &str, groups: [&[u64]; GROUPS]) -> Self {
+        let mut cluster = Self::new(zones.len() as u64, 3);
+        for (node, zone) in cluster.roster.nodes.values_mut().zip(zones.chars()) {
+            node.profile.zone = (zone != '-').then(|| zone.to_string());
+        }
+        let voters = groups.map(|nodes| nodes.iter().copied().map(MemberId).collect::<BTreeSet<_>>());
+        cluster.roster.voters = groups[0].len();
+        cluster.roster.place(&voters);
+        cluster.roster.set_balancing(false);
+        for (number, voters) in voters.into_iter().enumerate() {
+            for (member, report) in &mut cluster.survey.reports {
+                let is_member = voters.contains(member);
+                report.replicas[number].applied = if is_member { COMMITTED } else { 0 };
+                report.replicas[number].hot_bytes = Some(if is_member { HOT_BYTES } else { 0 });
+            }
+            let group = &mut cluster.survey.groups[number];
+            group.leader = voters.first().copied();
+            group.voters = vec![voters.clone()];
+            group.members = voters;
+        }
+        cluster
+    }
+
+    /// Six nodes in three zones.
+    fn spread() -> Self {
+        Self::placed("abcabc", [&[1, 2, 3], &[4, 5, 6], &[1, 5, 3]])
+    }
+
+    fn placement(&self) -> PlacementReport {
+        placement_report(&self.survey, &self.roster)
     }
 
     fn report(&mut self, member: u64) -> &mut MemberReport {
@@ -249,5 +285,78 @@ fn a_quorum_without_a_member_consists_of_intact_replicas() {
         change(&mut cluster);
         let result = quorum_without(&cluster.survey, MemberId(3));
         assert_eq!(result.is_ok(), expected, "row {row}: {result:?}");
+    }
+}
+
+#[test]
+fn each_group_is_judged_by_its_own_members() {
+    let health = Cluster::spread().health();
+    assert!(health.is_healthy && health.tolerated_failures == 1, "{health:?}");
+
+    // The change, the tolerated failures, and whether every group has a quorum without node 1.
+    let table: [(Change, usize, bool); 5] = [
+        (|it| it.stop(4), 0, true),
+        (|it| it.stop(5), 0, false),
+        (|it| it.report(2).replicas[0].applied = 0, 0, false),
+        // They share no group.
+        (|it| it.report(1).unreachable = [4].map(MemberId).into(), 1, true),
+        (|it| it.report(1).unreachable = [5].map(MemberId).into(), 0, true),
+    ];
+    for (row, (change, tolerated, has_quorum)) in table.into_iter().enumerate() {
+        let mut cluster = Cluster::spread();
+        change(&mut cluster);
+        let health = cluster.health();
+        assert_eq!(health.problems.len(), 1, "row {row}: {health:?}");
+        assert_eq!(health.tolerated_failures, tolerated, "row {row}");
+        let result = quorum_without(&cluster.survey, MemberId(1));
+        assert_eq!(result.is_ok(), has_quorum, "row {row}: {result:?}");
+    }
+}
+
+#[test]
+fn the_largest_zones_of_the_weakest_group_decide_the_zone_tolerance() {
+    let five: &[u64] = &[1, 2, 3, 4, 5];
+    let table: [(&str, &[u64], Option<usize>); 8] = [
+        // zones, voters, tolerated zone failures
+        ("---", &[1, 2, 3], None),
+        ("abc", &[1, 2, 3], Some(1)),
+        ("a--", &[1, 2, 3], Some(1)),
+        ("aab", &[1, 2, 3], Some(0)),
+        ("aaa", &[1, 2, 3], Some(0)),
+        ("aabbc", five, Some(1)),
+        ("aaabc", five, Some(0)),
+        ("abcde", five, Some(2)),
+    ];
+    for (zones, voters, tolerated) in table {
+        let report = Cluster::placed(zones, [voters; GROUPS]).placement();
+        assert_eq!(report.tolerated_zone_failures, tolerated, "{zones}");
+    }
+    let mut cluster = Cluster::spread();
+    assert_eq!(cluster.placement().tolerated_zone_failures, Some(1));
+    cluster.stop(6);
+    assert_eq!(cluster.placement().tolerated_zone_failures, Some(0));
+}
+
+#[test]
+fn a_move_reports_the_bytes_that_its_target_lacks() {
+    let table: [(Change, Option<u64>); 5] = [
+        (|_| {}, Some(HOT_BYTES)),
+        (|it| it.report(4).replicas[0].incoming_bytes = 300, Some(700)),
+        (|it| it.report(4).replicas[0].hot_bytes = Some(900), Some(100)),
+        (|it| it.report(4).replicas[0].applied = COMMITTED, Some(0)),
+        (|it| it.stop(4), None),
+    ];
+    assert!(Cluster::spread().placement().balanced);
+    for (row, (change, remaining)) in table.into_iter().enumerate() {
+        let mut cluster = Cluster::spread();
+        cluster.roster.placement.as_mut().unwrap().groups[0].begin(Move {
+            from: Some(NodeId(1)),
+            to: Some(NodeId(4)),
+            reason: MoveReason::Ordered,
+        });
+        change(&mut cluster);
+        let report = cluster.placement();
+        assert!(!report.balanced);
+        assert_eq!(report.moves[0].bytes_remaining, remaining, "row {row}");
     }
 }

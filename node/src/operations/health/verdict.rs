@@ -1,6 +1,7 @@
 //! The verdict on a survey. Pure.
 //!
-//! A cluster is healthy if it has no problem. Then each group tolerates as many failures as its number of voters allows.
+//! A cluster is healthy if it has no problem. Then each group tolerates as many failures as its number of voters allows. Each group is
+//! judged by its own members.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +10,10 @@ use crate::ids::MemberId;
 use crate::{
     admin_api::DiskCondition,
     cluster::roster::{
-        Role, Roster,
+        Role, Roster, RosterNode,
         quorum::{has_quorum, tolerated_failures},
     },
+    config::NodeRole,
     operations::error::QuorumError,
     service::reachability::RECOVERY_HINT,
 };
@@ -37,7 +39,7 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
     let writes_available = problems.is_empty();
     problems.extend(former_voters(survey, roster));
     for (number, node) in &roster.nodes {
-        let defects = defects(survey, node.member, node.role);
+        let defects = defects(survey, roster, node);
         problems.extend(defects.iter().map(|defect| format!("node {number} {defect}")));
     }
     let broken_links = broken_links(survey).into_iter();
@@ -64,15 +66,21 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
 
 /// How many more failures a group tolerates.
 pub(super) fn group_tolerance(survey: &Survey, group: usize) -> usize {
+    tolerated_failures(&survey.groups[group].voters, &healthy_voters(survey, group)).unwrap_or_default()
+}
+
+/// The voters that a group can count on.
+pub(super) fn healthy_voters(survey: &Survey, group: usize) -> BTreeSet<MemberId> {
     let can_store = |report: &MemberReport| has_working_disk(report) && !report.is_shutting_down;
     let mut healthy = &intact_members(survey, group) & &members_where(survey, can_store);
+    healthy.retain(|member| survey.groups[group].voters.iter().any(|set| set.contains(member)));
     for (from, to) in broken_links(survey) {
         // The two cannot be in one quorum after an election.
         if healthy.contains(&from) && healthy.contains(&to) {
             healthy.remove(&from.max(to));
         }
     }
-    tolerated_failures(&survey.groups[group].voters, &healthy).unwrap_or_default()
+    healthy
 }
 
 /// Checks that every group has a quorum of intact replicas without `member`.
@@ -105,15 +113,19 @@ pub(super) fn is_former(roster: &Roster, member: MemberId) -> bool {
     node.is_none_or(|node| node.member != member)
 }
 
-/// How many committed entries a node has not applied, over all groups; `None` if that is known of none.
-pub(super) fn total_lag(survey: &Survey, member: MemberId, role: Role) -> Option<u64> {
-    let lags = (0..survey.groups.len()).filter_map(|group| lag_of_node(survey, member, role, group));
+/// How many committed entries a node has not applied, over its groups; `None` if that is known of none.
+pub(super) fn total_lag(survey: &Survey, roster: &Roster, node: &RosterNode) -> Option<u64> {
+    let lags = (0..survey.groups.len()).filter_map(|group| lag_of_node(survey, roster, node, group));
     lags.reduce(u64::saturating_add)
 }
 
-fn lag_of_node(survey: &Survey, member: MemberId, role: Role, group: usize) -> Option<u64> {
-    let has_left = role == Role::Leaving && !survey.groups[group].members.contains(&member);
-    survey.lag(member, group).filter(|_| !has_left)
+/// A node does not lag in a group that it is not meant to have.
+fn lag_of_node(survey: &Survey, roster: &Roster, node: &RosterNode, group: usize) -> Option<u64> {
+    let lag = survey.lag(node.member, group)?;
+    let gets_every_group =
+        roster.placement.is_none() && node.role != Role::Leaving && node.profile.role != NodeRole::Edge;
+    let has_group = gets_every_group || survey.groups[group].members.contains(&node.member);
+    Some(if has_group { lag } else { 0 })
 }
 
 /// The members that have every committed entry of a group, and no known corruption.
@@ -182,8 +194,8 @@ fn former_voters(survey: &Survey, roster: &Roster) -> Vec<String> {
 }
 
 /// What is wrong with a node, each as the predicate of a sentence.
-fn defects(survey: &Survey, member: MemberId, role: Role) -> Vec<String> {
-    let Some(report) = survey.reports.get(&member) else {
+fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
+    let Some(report) = survey.reports.get(&node.member) else {
         return vec!["is unreachable".to_owned()];
     };
     let disk = match report.disk {
@@ -192,8 +204,8 @@ fn defects(survey: &Survey, member: MemberId, role: Role) -> Vec<String> {
         DiskCondition::Full => Some("has a full disk"),
         DiskCondition::Stalled => Some("has a stalled disk"),
     };
-    let behind = groups_where(survey, |group| lag_of_node(survey, member, role, group) > Some(0));
-    let lag = total_lag(survey, member, role).unwrap_or_default();
+    let behind = groups_where(survey, |group| lag_of_node(survey, roster, node, group) > Some(0));
+    let lag = total_lag(survey, roster, node).unwrap_or_default();
     let corrupt = report.corrupt_records.filter(|records| *records > 0);
     let diverged = report
         .diverged
