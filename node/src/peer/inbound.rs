@@ -16,7 +16,7 @@ use futures_util::{Stream, future::BoxFuture, stream::FuturesUnordered, task::At
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    BULK, NotExecuted, PeerOptions,
+    BULK, Message, NotExecuted, PeerOptions,
     batching::Batching,
     connection::{Connection, Disconnect, FRAMES_PER_TURN},
     frame::{FrameHeader, FrameType},
@@ -65,7 +65,7 @@ pub(super) struct InboundConnection<'a, IO> {
     options: &'a PeerOptions,
     running: FuturesUnordered<Running>,
     /// Requests and their bytes in `running`, by class.
-    load: [(usize, usize); 3],
+    load: [(usize, usize); 4],
     batching: Batching,
     /// Bytes of an incomplete frame at the last check. A large frame may take longer than a check.
     incomplete: usize,
@@ -86,7 +86,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
             handle,
             options,
             running: [Running::forever()].into_iter().collect(),
-            load: [(0, 0); 3],
+            load: [(0, 0); 4],
             batching: Batching::default(),
             incomplete: 0,
         }
@@ -120,7 +120,11 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
         let bytes = payload.len();
         let class = class(header.kind, bytes);
         let (calls, held) = &mut self.load[class];
-        if *calls >= self.options.serving_calls_max || (*held > 0 && *held + bytes > self.options.serving_bytes_max) {
+        let calls_max = match class {
+            LONG_POLL => self.options.long_polls_max,
+            _ => self.options.serving_calls_max,
+        };
+        if *calls >= calls_max || (*held > 0 && *held + bytes > self.options.serving_bytes_max) {
             return self.refuse(header, "too many concurrent requests from one peer");
         }
         *calls += 1;
@@ -233,11 +237,15 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Future for InboundConnection<'_, IO> {
     }
 }
 
-/// The class of a request, each with bounds of its own: short, long or bulk. Entries that take long to be stored must
-/// not keep heartbeats and votes out.
+/// The class of requests that wait for a stream to change.
+const LONG_POLL: usize = 3;
+
+/// The class of a request, each with bounds of its own: short, long, bulk or long-poll. Entries that take long to be
+/// stored must not keep heartbeats and votes out.
 fn class(kind: u8, bytes: usize) -> usize {
     const SHORT_BYTES: usize = 1024;
     match kind {
+        _ if kind == Message::Wait.kind() => LONG_POLL,
         BULK.. => 2,
         _ => usize::from(bytes > SHORT_BYTES),
     }

@@ -16,7 +16,7 @@ use net::rt::{self, Instant, Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 use super::{
-    BULK, HandshakePolicy, PeerError, PeerErrorKind, PeerOptions, PeerState, PeerStatus,
+    BULK, HandshakePolicy, Message, PeerError, PeerErrorKind, PeerOptions, PeerState, PeerStatus,
     frame::{Batch, FrameHeader, FrameType},
 };
 use crate::ids::{GroupId, MemberId};
@@ -38,7 +38,7 @@ struct LinkState {
     address: String,
     reason: Option<String>,
     /// By class, in the order in which they are sent.
-    queues: [Queue; 3],
+    queues: [Queue; 4],
     /// Every call without an answer, queued or sent.
     waiting: BTreeMap<u64, Waiting>,
     next_id: u64,
@@ -72,9 +72,13 @@ struct Waiting {
 /// The class of calls that are sent before all others.
 const URGENT: usize = 0;
 
-/// The class of a call: urgent, ordinary or bulk.
+/// The class of calls that the peer holds for long. There is one for each mirrored stream, and they must not crowd out others.
+const LONG_POLL: usize = 3;
+
+/// The class of a call: urgent, ordinary, bulk or long-poll.
 fn class(kind: u8, is_urgent: bool) -> usize {
     match kind {
+        _ if kind == Message::Wait.kind() => LONG_POLL,
         BULK.. => 2,
         _ if is_urgent => URGENT,
         _ => 1,
@@ -169,9 +173,11 @@ impl Link {
             }
         }
         let queue = &state.queues[class];
-        if queue.waiting >= self.options.calls_max
-            || (queue.bytes > 0 && queue.bytes + bytes > self.options.queue_bytes_max)
-        {
+        let calls_max = match class {
+            LONG_POLL => self.options.long_polls_max,
+            _ => self.options.calls_max,
+        };
+        if queue.waiting >= calls_max || (queue.bytes > 0 && queue.bytes + bytes > self.options.queue_bytes_max) {
             return Err(PeerError::unsent(PeerErrorKind::Overloaded));
         }
         let id = state.next_id;

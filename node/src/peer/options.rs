@@ -19,6 +19,8 @@ pub struct PeerOptions {
     pub serving_bytes_max: usize,
     /// Requests of one peer that may be executing here, in each of these classes.
     pub serving_calls_max: usize,
+    /// Long-polls ([`Message::Wait`](super::Message::Wait)) to one peer, and of one peer. They are a class of their own on both sides.
+    pub long_polls_max: usize,
     /// Deadline for connecting, and for each step of the handshake.
     pub handshake: Duration,
     /// How often a silent peer is pinged.
@@ -42,6 +44,7 @@ impl Default for PeerOptions {
             calls_max: 4096,
             serving_bytes_max: 32 << 20,
             serving_calls_max: 4096,
+            long_polls_max: 1 << 17,
             handshake: Duration::from_secs(2),
             ping_every: Duration::from_secs(1),
             silent_pings_max: 3,

@@ -22,8 +22,8 @@ use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 use super::{
-    BULK, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, NotExecuted, PeerErrorKind, PeerOptions, PeerState, Peers,
-    Reply,
+    BULK, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, Message, NotExecuted, PeerErrorKind, PeerOptions,
+    PeerState, Peers, Reply,
     handshake::{self, Purpose, Welcome},
 };
 use crate::identity::{Hello, LogFormats, UniqueId};
@@ -72,6 +72,7 @@ const NOTE: u8 = 2;
 const HANG: u8 = 3;
 const REFUSE: u8 = 4;
 const SLOW_ECHO: u8 = BULK;
+const LONG_POLL: u8 = Message::Wait.kind();
 
 #[derive(Default)]
 struct TestHandler {
@@ -96,7 +97,7 @@ impl Handler for TestHandler {
                 self.noted.lock().unwrap().push(payload);
                 async { Ok(Vec::new()) }.boxed()
             }
-            HANG => {
+            HANG | LONG_POLL => {
                 self.hanging.fetch_add(1, Ordering::SeqCst);
                 let hanging = Hanging(self.hanging.clone());
                 async move {
@@ -717,6 +718,31 @@ fn calls_beyond_the_bound_are_not_sent() {
             .await
             .unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::TooLarge(9 << 20)));
+    });
+}
+
+#[test]
+fn long_polls_have_their_own_bound_and_crowd_out_nothing() {
+    run(async {
+        let options = |long_polls_max| PeerOptions {
+            calls_max: 2,
+            serving_calls_max: 2,
+            long_polls_max,
+            ..quick()
+        };
+        let one = start_node("prod", 1, "127.0.0.1:0", options(6)).await;
+        let two = start_node("prod", 2, "127.0.0.1:0", options(5)).await;
+        one.peers.set_address(MemberId(2), &two.address);
+        let call = |kind, wait| one.peers.call(MemberId(2), kind, GroupId(0), text("x"), wait);
+        let polls = join_all((0..7).map(|_| call(LONG_POLL, Duration::from_millis(500))));
+        let others = async {
+            until("five are held", || two.handler.hanging.load(Ordering::SeqCst) == 5).await;
+            assert_eq!(call(ECHO, LONG).await.unwrap(), "1 0 x");
+            assert_eq!(call(SLOW_ECHO, LONG).await.unwrap(), "x");
+        };
+        let (mut polls, ()) = futures_util::future::join(polls, others).await;
+        assert_eq!(polls.pop().unwrap().unwrap_err().kind, PeerErrorKind::Overloaded);
+        assert!(polls.pop().unwrap().unwrap_err().is_rejection());
     });
 }
 

@@ -23,10 +23,18 @@ pub struct TailCache {
     inner: Mutex<Inner>,
 }
 
+struct Entry {
+    /// The offset of the first byte.
+    offset: u64,
+    bytes: Bytes,
+    /// The commit time, for bytes from another node. A replica has it in its index.
+    time_ms: Option<u64>,
+}
+
 #[derive(Default)]
 struct Inner {
-    /// The entries of each stream, with the offset of their first byte, in order of offsets.
-    streams: FxHashMap<StreamKey, VecDeque<(u64, Bytes)>>,
+    /// The entries of each stream, in order of offsets. Those from another node may overlap those of the local replica.
+    streams: FxHashMap<StreamKey, VecDeque<Entry>>,
     /// Stream, offset and size of each entry, oldest first. An entry that is put again keeps its position.
     order: VecDeque<(StreamKey, u64, usize)>,
     bytes: usize,
@@ -43,6 +51,11 @@ impl TailCache {
 
     /// Adds bytes of a stream from an offset on.
     pub fn put(&self, group: GroupId, incarnation: u64, offset: u64, bytes: Bytes) {
+        self.put_timed(group, incarnation, offset, bytes, None);
+    }
+
+    /// As [`TailCache::put`], with the commit time of all of the bytes if it is known.
+    pub(crate) fn put_timed(&self, group: GroupId, incarnation: u64, offset: u64, bytes: Bytes, time_ms: Option<u64>) {
         let size = bytes.len() + OVERHEAD;
         if size > self.bytes_max {
             return;
@@ -54,16 +67,20 @@ impl TailCache {
             .streams
             .entry(stream)
             .or_insert_with(|| VecDeque::with_capacity(1));
+        let entry = Entry { offset, bytes, time_ms };
         // An append follows the last entry.
-        if entries.back().is_none_or(|(last, _)| *last < offset) {
-            entries.push_back((offset, bytes));
+        if entries.back().is_none_or(|last| last.offset < offset) {
+            entries.push_back(entry);
         } else {
-            match entries.binary_search_by_key(&offset, |(offset, _)| *offset) {
+            match entries.binary_search_by_key(&offset, |entry| entry.offset) {
                 Ok(at) => {
-                    entries[at].1 = bytes;
+                    // Another length would falsify the size.
+                    if entries[at].bytes.len() == entry.bytes.len() {
+                        entries[at] = entry;
+                    }
                     return;
                 }
-                Err(at) => entries.insert(at, (offset, bytes)),
+                Err(at) => entries.insert(at, entry),
             }
         }
         inner.order.push_back((stream, offset, size));
@@ -76,11 +93,15 @@ impl TailCache {
     /// The bytes from `offset` to the end of their entry, if there is one.
     pub fn get(&self, group: GroupId, incarnation: u64, offset: u64) -> Option<Bytes> {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let entries = inner.streams.get(&(group, incarnation))?;
-        let after = entries.partition_point(|(first, _)| *first <= offset);
-        let (first, bytes) = entries.get(after.checked_sub(1)?)?;
-        let skip = usize::try_from(offset - first).ok()?;
-        (skip < bytes.len()).then(|| bytes.slice(skip..))
+        let entry = inner.find((group, incarnation), offset)?;
+        Some(entry.bytes.slice((offset - entry.offset) as usize..))
+    }
+
+    /// The end and the commit time of the entry with the byte at `offset`, if there is one with a time.
+    pub(crate) fn time(&self, group: GroupId, incarnation: u64, offset: u64) -> Option<(u64, u64)> {
+        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = inner.find((group, incarnation), offset)?;
+        Some((entry.offset + entry.bytes.len() as u64, entry.time_ms?))
     }
 
     /// By how much it is larger than it may be.
@@ -95,6 +116,13 @@ impl TailCache {
 }
 
 impl Inner {
+    fn find(&self, stream: StreamKey, offset: u64) -> Option<&Entry> {
+        let entries = self.streams.get(&stream)?;
+        let after = entries.partition_point(|entry| entry.offset <= offset);
+        let entry = entries.get(after.checked_sub(1)?)?;
+        (offset - entry.offset < entry.bytes.len() as u64).then_some(entry)
+    }
+
     fn evict_oldest(&mut self) {
         let Some((stream, offset, size)) = self.order.pop_front() else {
             return;
@@ -102,7 +130,7 @@ impl Inner {
         self.bytes -= size;
         if let Some(entries) = self.streams.get_mut(&stream) {
             // Nearly always the first.
-            if let Ok(at) = entries.binary_search_by_key(&offset, |(offset, _)| *offset) {
+            if let Ok(at) = entries.binary_search_by_key(&offset, |entry| entry.offset) {
                 entries.remove(at);
             }
             if entries.is_empty() {
@@ -146,6 +174,19 @@ mod tests {
         cache.put(GroupId(1), 4, 0, vec![10; 10].into());
         assert_eq!([first(0), first(10), first(30)], [None; 3]);
         assert_eq!(cache.bytes(), 3 * (10 + OVERHEAD));
+    }
+
+    #[test]
+    fn overlapping_entries_keep_their_bytes_times_and_size() {
+        let cache = TailCache::new(10_000);
+        cache.put(GroupId(1), 1, 0, Bytes::from_static(b"ab"));
+        cache.put_timed(GroupId(1), 1, 0, Bytes::from_static(b"abcd"), Some(5));
+        cache.put_timed(GroupId(1), 1, 1, Bytes::from_static(b"bcd"), Some(5));
+        assert_eq!(cache.get(GroupId(1), 1, 0).unwrap(), "ab");
+        assert_eq!(cache.get(GroupId(1), 1, 2).unwrap(), "cd");
+        let times = [0, 2, 4].map(|offset| cache.time(GroupId(1), 1, offset));
+        assert_eq!(times, [None, Some((4, 5)), None]);
+        assert_eq!(cache.bytes(), 5 + 2 * OVERHEAD);
     }
 
     #[test]

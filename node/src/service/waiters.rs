@@ -7,9 +7,11 @@
 //! | file | holds |
 //! |---|---|
 //! | `topic` | one stream: its last change, and its waiting readers |
+//! | `mirrored` | topics whose changes come from another node |
 //! | `prefixes` | readers that wait for streams to be created |
 //! | `shared` | events that were encoded once for all readers at the same offset |
 
+mod mirrored;
 mod prefixes;
 mod shared;
 mod topic;
@@ -25,6 +27,7 @@ use std::{
 
 use net::rt::{Mutex, MutexGuard};
 
+pub(crate) use mirrored::{Feed, Mirrored};
 pub(crate) use prefixes::Created;
 pub(crate) use shared::{Event, EventPlace};
 pub(crate) use topic::StreamChange;
@@ -55,7 +58,7 @@ pub(crate) struct Waiters {
 /// A stream with waiting readers.
 struct Watched {
     topic: Arc<Topic>,
-    /// How many. The entry is removed with the last one.
+    /// How many, and one for a [`Feed`]. The entry is removed with the last one.
     waiters: usize,
 }
 
@@ -157,6 +160,11 @@ impl Waiters {
     /// Whether the node is shutting down.
     pub(crate) fn is_over(&self) -> bool {
         self.over.load(Ordering::SeqCst)
+    }
+
+    /// Makes the readers of one prefix list its streams again.
+    pub(crate) fn invalidate_prefix(&self, bucket: &str, prefix: &str) {
+        self.prefixes.invalidate_one(bucket, prefix);
     }
 
     /// Ends all waits, now and later.

@@ -125,7 +125,7 @@ impl Events {
                 continue;
             };
             // The other streams of the round are still served, so that an unreadable one does not block them on every reconnection.
-            if !self.follower.is_outdated(key) {
+            if !self.follower.is_outdated(key).await {
                 self.fail(&error);
             }
             if is_first && self.visit(&mut round, key, 0).await.is_err() {

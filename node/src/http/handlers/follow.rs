@@ -34,7 +34,7 @@ pub(super) async fn follow(
         let upgraded = log_format::wait_for(&node.membership, LOG_FORMAT_HISTORY).await;
         upgraded.map_err(|_| refusal::upgrade_unfinished())?;
     }
-    let started = Follower::start(node.reader.clone(), node.tails.clone(), request.query, cx.deadline()).await;
+    let started = Follower::start(node.reader.clone(), node.mirrors.clone(), request.query, cx.deadline()).await;
     let follower = started.map_err(|error| failed(cx, error))?;
     let mut usage = context.follow_usage.take();
     if let Some(usage) = &mut usage {

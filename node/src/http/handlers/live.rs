@@ -1,6 +1,6 @@
 //! Live reads: long-poll and server-sent events.
 //!
-//! Both begin like any other read, linearizable by default. Then they wait for what this node applies.
+//! Both begin like any other read, linearizable by default. Then they wait for what this node applies or mirrors.
 
 use std::future::pending;
 
@@ -29,10 +29,11 @@ use crate::{
     },
     service::{
         Service,
+        mirror::Watch,
         read::Reading,
-        waiters::{StreamChange, TooMany, Waiter},
+        waiters::{StreamChange, TooMany},
     },
-    stream::{StreamName, group_of},
+    stream::StreamName,
 };
 
 /// Handles a live read, which ends with its `lease`.
@@ -132,7 +133,7 @@ async fn until_something(
     let _kept = cx.node.reader.keep_alive(stream, reading.lifetime());
     while waiter.last_change() != StreamChange::Shutdown {
         reading
-            .go_on(stream, cx.node.config.http.max_read)
+            .go_on(&waiter, cx.node.config.http.max_read)
             .map_err(refusal::read_failed)?;
         if says_something(reading) {
             break;
@@ -150,10 +151,7 @@ fn says_something(reading: &Reading) -> bool {
 }
 
 /// Begins to wait for a stream. Callers read the stream afterwards, so that they miss no change.
-fn wait(service: &Service, stream: &StreamName) -> Result<Waiter, ApiError> {
-    let group = group_of(stream, service.groups.count());
-    service
-        .tails
-        .wait(group, stream)
-        .map_err(|TooMany| refusal::too_many_wait())
+fn wait(service: &Service, stream: &StreamName) -> Result<Watch, ApiError> {
+    let watch = service.mirrors.watch(stream);
+    watch.map_err(|TooMany| refusal::too_many_wait())
 }

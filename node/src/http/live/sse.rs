@@ -43,8 +43,9 @@ use crate::{
     service::{
         Broken,
         leaders::Leaders,
+        mirror::Watch,
         read::Reading,
-        waiters::{Event, EventPlace, StreamChange, Waiter},
+        waiters::{Event, EventPlace, StreamChange},
     },
     stream::{Offset, StreamPosition},
 };
@@ -63,7 +64,7 @@ pub(in crate::http) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The client of an event stream.
 pub(in crate::http) struct Subscriber {
     /// Registered before the stream is read again, so that no change is missed.
-    pub(in crate::http) waiter: Waiter,
+    pub(in crate::http) waiter: Watch,
     /// The cursor that the client sent.
     pub(in crate::http) cursor: Option<Cursor>,
     pub(in crate::http) format: EventFormat,
@@ -76,7 +77,7 @@ pub(in crate::http) struct Subscriber {
 /// The events for one reader.
 struct EventStream {
     state: State,
-    waiter: Waiter,
+    waiter: Watch,
     format: EventFormat,
     /// Whether the reader has received its position.
     sent_position: bool,
@@ -271,10 +272,10 @@ impl EventStream {
             let (next, up_to_date, closed) = (plan.end, plan.at_tail, plan.closed);
             return self.send_position(reading, next, up_to_date, closed);
         }
-        match self.waiter.last_change() {
+        match self.waiter.change_after(reading.row().position()) {
             StreamChange::Shutdown | StreamChange::Gone => return Next::Continue,
             StreamChange::Unknown => {
-                if reading.go_on(self.waiter.stream(), self.event_bytes).is_err() {
+                if reading.go_on(&self.waiter, self.event_bytes).is_err() {
                     return Next::Continue;
                 }
                 let (end, closed) = (reading.plan().end, reading.plan().closed);
@@ -290,7 +291,7 @@ impl EventStream {
             }
             StreamChange::At(position) => {
                 let at = reading.at();
-                if position.incarnation != reading.plan().incarnation || position.earliest > at {
+                if position.earliest > at {
                     return Next::Continue;
                 }
                 if position.tail > self.seen.max(at) || position.closed && position.tail > at {
@@ -325,7 +326,7 @@ impl EventStream {
             None
         };
         let Some(event) = event else {
-            if reading.go_on(self.waiter.stream(), self.event_bytes).is_ok() {
+            if reading.go_on(&self.waiter, self.event_bytes).is_ok() {
                 self.state = State::Between(reading);
             }
             return Next::Continue;

@@ -6,7 +6,7 @@
 //! | `checkpoint` | the positions in all streams, as an event id |
 //! | `ready` | the queue of streams that have changed |
 //!
-//! An idle stream costs a [`Waiter`] and a position. A change enqueues its stream, and only queued streams are looked up. No data is
+//! An idle stream costs a [`Watch`], its row and a position. A change enqueues its stream, and only queued streams are looked up. No data is
 //! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority.
 
 mod checkpoint;
@@ -15,13 +15,12 @@ mod start;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::Arc,
     task::{Context, Poll, Waker},
 };
 
 use futures_util::future::join_all;
-use net::rt::{self, Instant};
+use net::rt::Instant;
 
 pub(crate) use checkpoint::{Checkpoint, Progress};
 pub(crate) use ready::Key;
@@ -32,13 +31,14 @@ use super::{
     fork_chain::ForkChain,
     keep_alive::KeepAlive,
     listing::{self, Listing},
+    mirror::{Known, Mirrors, PrefixMirror, Watch},
     read::{Identity, Reading},
     reader::Reader,
-    waiters::{Created, PrefixWaiter, TooMany, Waiter, Waiters},
+    view::View,
+    waiters::{Created, PrefixWaiter, TooMany},
 };
 use crate::{
     ids::GroupId,
-    replication::GroupView,
     stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
 };
 use ready::ReadyQueue;
@@ -89,7 +89,7 @@ pub(crate) enum Update {
 /// A reader of many streams.
 pub(crate) struct Follower {
     reader: Arc<Reader>,
-    tails: Arc<Waiters>,
+    mirrors: Arc<Mirrors>,
     selection: Selection,
     local: bool,
     /// The follower resumed without a barrier, so this node may still apply the creation of a stream whose deletion the client has seen.
@@ -105,17 +105,23 @@ pub(crate) struct Follower {
 /// The state of following a prefix.
 struct Discovery {
     waiter: PrefixWaiter,
+    /// Reports the creations in groups that have no replica here.
+    mirror: Option<Arc<PrefixMirror>>,
     /// The names in [`Follower::streams`].
-    names: BTreeSet<String>,
+    names: BTreeMap<String, Key>,
     /// Some new streams had to wait until deleted ones are removed.
     is_incomplete: bool,
 }
 
 struct Followed {
-    waiter: Waiter,
+    waiter: Watch,
     /// Enqueues the stream.
     waker: Waker,
-    view: GroupView,
+    /// The newest row that was seen, unless the stream was absent.
+    row: Option<Arc<StreamRow>>,
+    known: Known,
+    /// The read floor when the name was last reported or listed. An absence in an older mirror may precede that creation.
+    discovered_at: u64,
     /// `None` until an incarnation is found, which is then read from its beginning.
     position: Option<Position>,
 }
@@ -132,11 +138,17 @@ struct Position {
     _keep_alive: Option<Arc<KeepAlive>>,
 }
 
-/// The row of a stream that exists as of this node's state.
-fn live_row(view: &GroupView, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, ReadError> {
-    // The time first: a renewal in between makes the row newer, never the time.
-    let now_ms = view.now_ms();
-    let row = view.row(stream).map_err(Broken::of)?;
+/// The result of a lookup.
+enum Presence {
+    Present(Arc<StreamRow>),
+    Absent,
+    /// No row is known, but the mirror is too old to show an absence. The stream is enqueued when that changes.
+    Unknown,
+}
+
+/// The row of a stream that exists as of the read floor.
+async fn live_row(view: &View, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, Broken> {
+    let (row, now_ms) = view.timed_row(stream).await?;
     Ok(row.filter(|row| !row.is_tombstone && !row.is_expired(now_ms)))
 }
 
@@ -153,7 +165,7 @@ impl Follower {
 
     /// Whether the node is shutting down. [`Follower::poll_ready`] wakes its task then.
     pub(crate) fn is_shutting_down(&self) -> bool {
-        self.tails.is_over()
+        self.mirrors.tails.is_over()
     }
 
     /// Ready if a stream may have changed or been created.
@@ -204,18 +216,27 @@ impl Follower {
     /// # Errors
     /// If there are too many, or the index fails.
     pub(crate) async fn discover(&mut self) -> Result<(), FollowError> {
-        let (Some(discovery), Selection::Prefix { bucket, prefix }) = (&self.discovery, &self.selection) else {
+        let capacity = self.limit() - self.streams.len();
+        let (Some(discovery), Selection::Prefix { bucket, prefix }) = (&mut self.discovery, &self.selection) else {
             return Ok(());
         };
-        let capacity = self.limit() - self.streams.len();
-        let is_new = |name: &String| !discovery.names.contains(name);
         let names = match discovery.waiter.take() {
             Created::Names(names) if !discovery.is_incomplete && names.len() <= capacity => names,
             // Only a listing shows how many streams exist: some of the created and followed ones may be deleted.
-            _ => self.list(bucket, prefix).await?,
+            _ => {
+                // A replica may have been released.
+                discovery.mirror = self.mirrors.mirror_prefix(bucket, prefix);
+                self.list(bucket, prefix).await?
+            }
         };
-        let new = names.into_iter().filter(is_new);
-        let new: Vec<_> = new.map(|name| StreamName::from_parts(bucket, &name)).collect();
+        let mut new = Vec::new();
+        for name in names {
+            let key = self.discovery.as_ref().and_then(|discovery| discovery.names.get(&name));
+            match key.and_then(|key| self.streams.get_mut(key)) {
+                Some(stream) => stream.discovered_at = self.mirrors.floor(stream.waiter.group()),
+                None => new.push(StreamName::from_parts(bucket, &name)),
+            }
+        }
         let is_incomplete = new.len() > capacity;
         if is_incomplete {
             for key in self.streams.keys() {
@@ -226,7 +247,7 @@ impl Follower {
             discovery.is_incomplete = is_incomplete;
         }
         for stream in new.iter().take(capacity) {
-            self.add(stream, None)?;
+            self.add(stream, None, None)?;
         }
         Ok(())
     }
@@ -236,37 +257,42 @@ impl Follower {
     /// # Errors
     /// If this node cannot read the stream.
     pub(crate) async fn update(&mut self, key: Key, want_bytes: u64) -> Result<Option<Update>, ReadError> {
-        let mut row = self.watch_and_look_up(key)?;
-        let is_new = |stream: &Followed| stream.position.is_none();
-        if self.needs_barrier && row.is_some() && self.streams.get(&key).is_some_and(is_new) {
+        let mut presence = self.watch_and_look_up(key)?;
+        let is_new = |stream: &Followed| stream.position.is_none() && stream.row.is_some();
+        if self.needs_barrier && self.streams.get(&key).is_some_and(is_new) {
             Box::pin(self.prepare_read(false, self.deadline())).await?;
             self.needs_barrier = false;
-            row = self.watch_and_look_up(key)?;
+            for stream in self.streams.values_mut().filter(|stream| stream.position.is_none()) {
+                stream.row = None;
+                stream.known = Known::as_of(self.mirrors.floor(stream.waiter.group()));
+            }
+            presence = self.watch_and_look_up(key)?;
         }
         let Some(stream) = self.streams.get_mut(&key) else {
             return Ok(None);
         };
-        let current = row.as_ref().map(|row| row.incarnation);
+        let current = stream.row.as_ref().map(|row| row.incarnation);
         let gone = stream.position.take_if(|old| Some(old.incarnation) != current);
         if let Some(gone) = gone.filter(|gone| gone.is_known) {
             // The successor, if any, is reported in a later round.
             self.ready.push(key);
             return Ok(Some(Update::Deleted(gone.identity.token)));
         }
-        let Some(row) = row else {
-            if let Some(discovery) = &mut self.discovery {
+        let Presence::Present(row) = presence else {
+            if let (Presence::Absent, Some(discovery)) = (presence, &mut self.discovery) {
                 discovery.names.remove(stream.waiter.stream().name());
                 self.streams.remove(&key);
             }
             return Ok(None);
         };
         let (name, renews) = (stream.waiter.stream(), self.discovery.is_none());
+        let view = self.reader.views.of(stream.waiter.group());
         let position = stream.position.get_or_insert_with(|| {
             if renews && row.lifetime.ttl_ms().is_some() {
                 self.reader.renew_later(name);
             }
             let keep_alive = renews.then(|| self.reader.keep_alive(name, row.lifetime)).flatten();
-            Position::new(&row, Identity::of(&stream.view, name, &row), row.earliest, keep_alive)
+            Position::new(&row, Identity::of(&view, name, &row), row.earliest, keep_alive)
         });
         let (identity, from) = (position.identity, position.next);
         if from < row.earliest {
@@ -278,10 +304,10 @@ impl Follower {
         let config = &self.reader.leaders.config;
         let plan = ReadPlan::of(&row, from, Offset(from.0.saturating_add(want_bytes)).min(row.tail));
         let chain = if plan.is_empty() || row.base.is_none() {
-            ForkChain::own(stream.view.clone(), &row)
+            ForkChain::own(view, &row)
         } else {
             let deadline = Instant::now() + config.http.request_deadline;
-            Box::pin(self.reader.fork_chain(&stream.view, name, &row, from, deadline)).await?
+            Box::pin(self.reader.fork_chain(&view, name, &row, from, deadline)).await?
         };
         let reading = Reading::of(chain, row, plan, config.cache.read_piece, identity);
         Ok(Some(Update::Data(Box::new(reading))))
@@ -310,40 +336,64 @@ impl Follower {
     }
 
     /// Whether a stream was deleted or trimmed past its position, which explains a failed read. Its next update reports that.
-    pub(crate) fn is_outdated(&self, key: Key) -> bool {
+    pub(crate) async fn is_outdated(&self, key: Key) -> bool {
         let stream = self.streams.get(&key);
         let Some((stream, position)) = stream.and_then(|stream| Some((stream, stream.position.as_ref()?))) else {
             return false;
         };
         let is_readable =
             |row: Arc<StreamRow>| row.incarnation == position.incarnation && row.earliest <= position.next;
-        live_row(&stream.view, stream.waiter.stream()).is_ok_and(|row| !row.is_some_and(is_readable))
+        let view = self.reader.views.of(stream.waiter.group());
+        let row = Box::pin(live_row(&view, stream.waiter.stream())).await;
+        row.is_ok_and(|row| !row.is_some_and(is_readable))
     }
 
-    /// The current row of a stream. Any later change enqueues the stream again.
-    fn watch_and_look_up(&mut self, key: Key) -> Result<Option<Arc<StreamRow>>, ReadError> {
+    /// Updates the row of a stream. Any later change enqueues the stream again.
+    fn watch_and_look_up(&mut self, key: Key) -> Result<Presence, ReadError> {
         let Some(stream) = self.streams.get_mut(&key) else {
-            return Ok(None);
+            return Ok(Presence::Absent);
         };
         stream.waiter.last_change();
         let changed = stream.waiter.poll_change(&mut Context::from_waker(&stream.waker));
         if changed.is_ready() {
             self.ready.push(key);
         }
-        live_row(&stream.view, stream.waiter.stream())
+        let Some(sighting) = stream.waiter.look(stream.known)? else {
+            return Ok(stream.row.clone().map_or(Presence::Unknown, Presence::Present));
+        };
+        stream.row = sighting.live_row().cloned();
+        if let Some(row) = &stream.row {
+            stream.known = Known::row(row);
+            return Ok(Presence::Present(row.clone()));
+        }
+        stream.known = Known::as_of(sighting.applied_next.max(stream.discovered_at));
+        if sighting.applied_next < stream.discovered_at {
+            // The next lookup asks for a newer mirror.
+            self.ready.push(key);
+            return Ok(Presence::Unknown);
+        }
+        Ok(Presence::Absent)
     }
 
     /// Starts to follow a stream, and enqueues it.
-    fn add(&mut self, stream: &StreamName, position: Option<Position>) -> Result<(), TooMany> {
-        let (key, group) = (self.next_key, self.group(stream));
+    fn add(
+        &mut self,
+        stream: &StreamName,
+        row: Option<Arc<StreamRow>>,
+        position: Option<Position>,
+    ) -> Result<(), TooMany> {
+        let key = self.next_key;
+        let floor = self.mirrors.floor(self.group(stream));
         let followed = Followed {
-            waiter: self.tails.wait(group, stream)?,
+            waiter: self.mirrors.watch(stream)?,
             waker: self.ready.waker(key),
-            view: self.reader.leaders.groups.view(group),
+            known: row.as_deref().map_or(Known::as_of(floor), Known::row),
+            row,
+            discovered_at: floor,
             position,
         };
         if let Some(discovery) = &mut self.discovery {
-            discovery.names.insert(stream.name().to_owned());
+            discovery.names.insert(stream.name().to_owned(), key);
         }
         self.streams.insert(key, followed);
         self.next_key += 1;
@@ -351,14 +401,10 @@ impl Follower {
         Ok(())
     }
 
-    /// The names with a prefix, as of this node's state.
+    /// The names with a prefix, as of the read floors.
     async fn list(&self, bucket: &str, prefix: &str) -> Result<BTreeSet<String>, FollowError> {
         let groups = &self.reader.leaders.groups;
-        let with_time = |view: GroupView| {
-            let now_ms = view.now_ms();
-            (view, now_ms)
-        };
-        let views: Vec<_> = groups.ids().map(|group| with_time(groups.view(group))).collect();
+        let views: Vec<_> = groups.ids().map(|group| (self.reader.views.of(group), 0)).collect();
         let listing = Listing {
             prefix: prefix.to_owned(),
             after: None,
@@ -366,10 +412,8 @@ impl Follower {
             local: true,
             only: None,
         };
-        let bucket = bucket.to_owned();
-        let gathered = rt::blocking(move || listing::gather(&views, &bucket, &listing)).await;
-        let page = gathered.map_err(io::Error::other).and_then(|page| page);
-        let page = page.map_err(|error| ReadError::from(Broken::of(error)))?;
+        let page = Box::pin(listing::gather(&views, bucket, &listing)).await;
+        let page = page.map_err(ReadError::from)?;
         if page.has_more {
             return Err(FollowError::TooManyStreams);
         }

@@ -10,12 +10,13 @@ use net::rt::Instant;
 
 use super::{Checkpoint, Discovery, FollowError, Follower, Position, Progress, Selection, live_row};
 use crate::{
-    replication::GroupView,
+    ids::GroupId,
     service::{
         error::{Bound, ReadError},
+        mirror::Mirrors,
         read::{Identity, MESSAGE_END},
         reader::{Query, Reader, Window},
-        waiters::Waiters,
+        view::View,
     },
     stream::{IncarnationToken, Offset, ReadPosition, StreamName, StreamRow},
 };
@@ -47,7 +48,7 @@ pub(crate) struct FollowQuery {
 /// A selected stream, and where the client starts in it.
 struct Selected {
     stream: StreamName,
-    view: GroupView,
+    view: View,
     found: Option<(Arc<StreamRow>, Identity)>,
     from: StartOffset,
     /// From the checkpoint.
@@ -104,7 +105,7 @@ impl Follower {
     /// If there are too many streams or waiters, an offset is invalid, or the streams cannot be read.
     pub(crate) async fn start(
         reader: Arc<Reader>,
-        tails: Arc<Waiters>,
+        mirrors: Arc<Mirrors>,
         query: FollowQuery,
         deadline: Instant,
     ) -> Result<Self, FollowError> {
@@ -115,7 +116,7 @@ impl Follower {
         } = query;
         let mut follower = Self {
             reader,
-            tails,
+            mirrors,
             selection,
             local,
             needs_barrier: false,
@@ -144,9 +145,9 @@ impl Follower {
                 resolving.push(follower.resolve(selected, window, deadline));
             }
             let positions = join_all(resolving).await;
-            for (Selected { stream, .. }, position) in batch.iter().zip(positions) {
+            for (Selected { stream, found, .. }, position) in batch.iter().zip(positions) {
                 let position = position.map_err(|error| FollowError::Stream(stream.clone(), error))?;
-                follower.add(stream, position)?;
+                follower.add(stream, found.as_ref().map(|(row, _)| row.clone()), position)?;
             }
         }
         Ok(follower)
@@ -155,8 +156,9 @@ impl Follower {
     fn watch_prefix(&mut self) -> Result<(), FollowError> {
         if let Selection::Prefix { bucket, prefix } = &self.selection {
             self.discovery = Some(Discovery {
-                waiter: self.tails.wait_for_prefix(bucket, prefix, self.limit())?,
-                names: BTreeSet::new(),
+                waiter: self.mirrors.tails.wait_for_prefix(bucket, prefix, self.limit())?,
+                mirror: self.mirrors.mirror_prefix(bucket, prefix),
+                names: BTreeMap::new(),
                 is_incomplete: false,
             });
         }
@@ -174,14 +176,14 @@ impl Follower {
             }
         };
         let mut looking_up = Vec::new();
-        for stream in &streams {
+        for (stream, row) in streams.iter().zip(self.live_rows(&streams, deadline).await?) {
             let now_ms = leaders_ms.get(&self.group(stream)).copied().unwrap_or(0);
-            looking_up.push(self.look_up(stream, now_ms, deadline));
+            looking_up.push(self.look_up(stream, row, now_ms, deadline));
         }
         let rows = join_all(looking_up).await;
         let mut selected = Vec::with_capacity(streams.len());
         for (index, (stream, row)) in streams.into_iter().zip(rows).enumerate() {
-            let view = self.reader.leaders.groups.view(self.group(&stream));
+            let view = self.reader.views.of(self.group(&stream)).until(deadline);
             let found = row?.map(|row| {
                 let identity = Identity::of(&view, &stream, &row);
                 (row, identity)
@@ -198,15 +200,42 @@ impl Follower {
         Ok(selected)
     }
 
+    /// The rows of the streams that exist as of the read floors, with few queries per group.
+    async fn live_rows(
+        &self,
+        streams: &[StreamName],
+        deadline: Instant,
+    ) -> Result<Vec<Option<Arc<StreamRow>>>, ReadError> {
+        let mut by_group: BTreeMap<GroupId, (Vec<usize>, Vec<StreamName>)> = BTreeMap::new();
+        for (index, stream) in streams.iter().enumerate() {
+            let (indexes, names) = by_group.entry(self.group(stream)).or_default();
+            indexes.push(index);
+            names.push(stream.clone());
+        }
+        let mut queries = Vec::new();
+        for (group, (indexes, names)) in by_group {
+            let view = self.reader.views.of(group).until(deadline);
+            queries.push(async move { (indexes, view.timed_rows(&names).await) });
+        }
+        let mut live = vec![None; streams.len()];
+        for (indexes, found) in join_all(queries).await {
+            let (rows, now_ms) = found?;
+            for (index, row) in indexes.into_iter().zip(rows) {
+                live[index] = row.filter(|row| !row.is_tombstone && !row.is_expired(now_ms));
+            }
+        }
+        Ok(live)
+    }
+
     /// The row of a stream at the leader's time, which is 0 for a local read. A listed stream has its TTL renewed.
     async fn look_up(
         &self,
         stream: &StreamName,
+        row: Option<Arc<StreamRow>>,
         leaders_ms: u64,
         deadline: Instant,
     ) -> Result<Option<Arc<StreamRow>>, ReadError> {
-        let view = self.reader.leaders.groups.view(self.group(stream));
-        let Some(row) = live_row(&view, stream)? else {
+        let Some(row) = row else {
             return Ok(None);
         };
         let renews = self.discovery.is_none();
@@ -254,11 +283,11 @@ impl Follower {
             ReadPosition::Start | ReadPosition::At(_) => match self.plan_start(&query, selected, row).await {
                 Ok(start) => start,
                 // The stream was deleted or trimmed meanwhile. The first update reports that.
-                Err(error) if is_overtaken(&error, selected, row) => match read_from {
-                    ReadPosition::At(offset) => offset,
-                    _ => return Ok(None),
+                Err(error) => match (is_overtaken(&error, selected, row).await, read_from) {
+                    (true, ReadPosition::At(offset)) => offset,
+                    (true, _) => return Ok(None),
+                    (false, _) => return Err(error),
                 },
-                Err(error) => return Err(error),
             },
         };
         let renews = self.discovery.is_none();
@@ -281,8 +310,11 @@ impl Follower {
 }
 
 /// Whether a read failed because its stream was deleted or trimmed since it had this row.
-fn is_overtaken(error: &ReadError, selected: &Selected, row: &StreamRow) -> bool {
+async fn is_overtaken(error: &ReadError, selected: &Selected, row: &StreamRow) -> bool {
     let is_gone = matches!(error, ReadError::NotFound) || matches!(error, ReadError::Broken(broken) if broken.gone);
     let is_same = |now: Arc<StreamRow>| (now.incarnation, now.earliest) == (row.incarnation, row.earliest);
-    is_gone && live_row(&selected.view, &selected.stream).is_ok_and(|now| !now.is_some_and(is_same))
+    is_gone
+        && live_row(&selected.view, &selected.stream)
+            .await
+            .is_ok_and(|now| !now.is_some_and(is_same))
 }

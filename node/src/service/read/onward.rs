@@ -1,13 +1,18 @@
 //! Live reads: going on from where a reading ended.
 //!
-//! Only the start of a live read needs a majority. After that the node's own state is enough: every byte in it is committed, and it
-//! never goes back behind what the reader has seen.
+//! Only the start of a live read needs a majority. After that any replica will do: every byte in it is committed, and a
+//! [`Watch`] never goes back behind what the reader has seen.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Reading;
-use crate::service::error::{Broken, ReadError};
-use crate::stream::{Offset, ReadPosition, StreamName, plan};
+use crate::service::{
+    error::ReadError,
+    mirror::{Known, Watch},
+};
+use crate::stream::{Offset, ReadPosition, StreamRow, plan};
 
 impl Reading {
     /// Where the reader stands: one past the last byte handed out.
@@ -15,24 +20,13 @@ impl Reading {
         self.at
     }
 
-    /// Plans at most `want_bytes` from where the reader stands, as of what this node has applied by now. `stream` is the
-    /// one that is being read. If there is nothing new the plan is empty.
+    /// Plans at most `want_bytes` from where the reader stands, as of what this node knows by now. `watch` is on the
+    /// stream that is being read. If there is nothing new the plan is empty.
     ///
     /// # Errors
     /// When the stream was deleted, or has forgotten those bytes.
-    pub(crate) fn go_on(&mut self, stream: &StreamName, want_bytes: u64) -> Result<(), ReadError> {
-        let view = self.chain.view();
-        let row = view.row(stream).map_err(Broken::of)?;
-        let now_ms = view.now_ms();
-        let Some(row) = row.filter(|row| row.incarnation == self.plan.incarnation) else {
-            return Err(ReadError::NotFound);
-        };
-        if row.is_tombstone {
-            return Err(ReadError::Gone);
-        }
-        if row.is_expired(now_ms) {
-            return Err(ReadError::of_expired(&row));
-        }
+    pub(crate) fn go_on(&mut self, watch: &Watch, want_bytes: u64) -> Result<(), ReadError> {
+        let row = self.newest_row(watch)?;
         debug_assert!(
             !row.position().is_behind(self.row.position()),
             "a live read sees its stream go back from {:?} to {:?}",
@@ -47,6 +41,23 @@ impl Reading {
             self.is_page = false;
         }
         Ok(())
+    }
+
+    /// The row of the incarnation that is read. The reader's own, if this node has no newer one.
+    fn newest_row(&self, watch: &Watch) -> Result<Arc<StreamRow>, ReadError> {
+        let Some(sighting) = watch.look(Known::row(&self.row))? else {
+            return Ok(self.row.clone());
+        };
+        let Some(row) = sighting.row.filter(|row| row.incarnation == self.plan.incarnation) else {
+            return Err(ReadError::NotFound);
+        };
+        if row.is_tombstone {
+            return Err(ReadError::Gone);
+        }
+        if row.is_expired(sighting.now_ms) {
+            return Err(ReadError::of_expired(&row));
+        }
+        Ok(row)
     }
 
     /// Leaves all but the first bytes of the plan for later.

@@ -57,6 +57,16 @@ impl Default for Created {
     }
 }
 
+impl Created {
+    /// Whether one of the names may satisfy a condition.
+    pub(crate) fn may_include(&self, condition: impl Fn(&str) -> bool) -> bool {
+        match self {
+            Self::Names(names) => names.iter().any(|name| condition(name)),
+            Self::Unknown => true,
+        }
+    }
+}
+
 impl Prefixes {
     #[track_caller]
     fn buckets(&self) -> MutexGuard<'_, BTreeMap<String, ByLength>> {
@@ -116,6 +126,22 @@ impl Prefixes {
         }
         for watch in matching {
             watch.notify(Some(name));
+        }
+    }
+
+    /// Makes the readers of one prefix list its streams again.
+    pub(super) fn invalidate_one(&self, bucket: &str, prefix: &str) {
+        let mut matching = Vec::new();
+        if let Some(watches) = self
+            .buckets()
+            .get(bucket)
+            .and_then(|by_length| by_length.get(&prefix.len()))
+        {
+            let range = (prefix.to_owned(), 0)..=(prefix.to_owned(), u64::MAX);
+            matching.extend(watches.range(range).map(|(_, watch)| watch.clone()));
+        }
+        for watch in matching {
+            watch.notify(None);
         }
     }
 
@@ -212,6 +238,10 @@ mod tests {
         assert_eq!(watch.take(), names(&["5"]));
         prefixes.invalidate();
         create("6");
+        assert_eq!(watch.take(), Created::Unknown);
+        prefixes.invalidate_one("b", "other");
+        assert_eq!(watch.take(), names(&[]));
+        prefixes.invalidate_one("b", "");
         assert_eq!(watch.take(), Created::Unknown);
     }
 }

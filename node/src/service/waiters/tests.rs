@@ -145,3 +145,57 @@ fn an_event_is_encoded_once_for_all_readers_and_not_kept_for_a_single_one() {
     drop((one, other));
     assert_eq!(tails.shared_bytes.load(Ordering::Relaxed), 0);
 }
+
+fn sighting(row: Option<StreamRow>, applied_next: u64) -> crate::replication::Sighting {
+    crate::replication::Sighting {
+        row: row.map(Arc::new),
+        applied_next,
+        now_ms: 0,
+    }
+}
+
+#[test]
+fn a_mirrored_topic_ignores_the_local_replica_until_its_feed_ends() {
+    let tails = tails();
+    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
+    let feed = waiter.start_feed(0).unwrap();
+    assert!(waiter.start_feed(0).is_none());
+    feed.publish(sighting(Some(row(1, 9)), 5));
+    tails.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
+    assert_eq!(waiter.last_change(), StreamChange::At(row(1, 9).position()));
+    feed.publish(sighting(Some(row(1, 9)), 6));
+    assert_eq!(poll(&mut waiter), Poll::Pending);
+    drop(feed);
+    assert_eq!(poll(&mut waiter), Poll::Ready(()));
+    assert_eq!(waiter.last_change(), StreamChange::Unknown);
+    tails.changed(GroupId(0), &name("a"), Some(&row(1, 12)));
+    assert_eq!(waiter.last_change(), StreamChange::At(row(1, 12).position()));
+}
+
+#[test]
+fn a_reader_that_is_ahead_of_the_mirror_is_woken_when_that_catches_up() {
+    let tails = tails();
+    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
+    let feed = waiter.start_feed(0).unwrap();
+    feed.publish(sighting(None, 5));
+    waiter.last_change();
+    // The reader has seen incarnation 7, which is deleted again before the mirror does.
+    assert!(matches!(waiter.mirrored(8), Mirrored::Pending));
+    assert_eq!(feed.wanted(), 8);
+    feed.publish(sighting(None, 9));
+    assert_eq!(poll(&mut waiter), Poll::Ready(()));
+    assert!(matches!(waiter.mirrored(8), Mirrored::Current(seen) if seen.row.is_none()));
+}
+
+#[test]
+fn a_feed_keeps_the_mirror_between_two_readers() {
+    let tails = tails();
+    let feed = tails.wait(GroupId(0), &name("a")).unwrap().start_feed(0).unwrap();
+    feed.publish(sighting(Some(row(1, 9)), 5));
+    assert_eq!((topics(&tails), tails.waiters()), (1, 0));
+    let next = tails.wait(GroupId(0), &name("a")).unwrap();
+    assert!(matches!(next.mirrored(2), Mirrored::Current(_)));
+    assert_eq!(feed.arrivals(), 1);
+    drop((next, feed));
+    assert_eq!(topics(&tails), 0);
+}

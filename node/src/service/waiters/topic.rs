@@ -9,6 +9,7 @@ use net::rt::{Mutex, MutexGuard};
 
 use super::shared::{Event, EventPlace, Shared};
 use crate::ids::GroupId;
+use crate::replication::Sighting;
 use crate::stream::{StreamName, StreamPosition};
 
 /// What is known of a stream.
@@ -33,7 +34,7 @@ pub(super) struct Topic {
 }
 
 #[derive(Default)]
-struct Changes {
+pub(super) struct Changes {
     /// The number of changes.
     count: u64,
     /// The last change, if it is known.
@@ -41,6 +42,31 @@ struct Changes {
     /// The waker of each reader, for the next change.
     wakers: Vec<Option<Waker>>,
     free: Vec<usize>,
+    /// Set while the changes come from another node.
+    pub(super) mirror: Option<Box<Mirror>>,
+}
+
+/// A copy of the stream's row on another node.
+#[derive(Default)]
+pub(super) struct Mirror {
+    /// `None` until the first response.
+    pub(super) sighting: Option<Sighting>,
+    /// The number of applied entries that readers require of it.
+    pub(super) wanted: u64,
+    /// The number of readers that have entered since it began.
+    pub(super) arrivals: u64,
+    /// Wakes the task that updates it.
+    pub(super) feed: Option<Waker>,
+}
+
+impl Changes {
+    pub(super) fn readers(&self) -> usize {
+        self.wakers.len() - self.free.len()
+    }
+
+    fn take_feed(&mut self) -> Option<Waker> {
+        self.mirror.as_mut()?.feed.take()
+    }
 }
 
 impl Topic {
@@ -54,7 +80,7 @@ impl Topic {
     }
 
     #[track_caller]
-    fn changes(&self) -> MutexGuard<'_, Changes> {
+    pub(super) fn changes(&self) -> MutexGuard<'_, Changes> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -68,6 +94,9 @@ impl Topic {
                 changes.wakers.len() - 1
             }
         };
+        if let Some(mirror) = &mut changes.mirror {
+            mirror.arrivals += 1;
+        }
         (slot, changes.count)
     }
 
@@ -75,13 +104,30 @@ impl Topic {
         let mut changes = self.changes();
         let waker = changes.wakers[slot].take();
         changes.free.push(slot);
+        let feed = if changes.readers() == 0 {
+            changes.take_feed()
+        } else {
+            None
+        };
         drop(changes);
         drop(waker);
+        feed.into_iter().for_each(Waker::wake);
     }
 
-    /// Notes a change, with the new position if it is known and the stream still exists, and wakes all readers.
+    /// Notes a change on this node, with the new position if it is known and the stream still exists. A mirrored topic ignores
+    /// positions: the local replica may be behind the mirror.
     pub(super) fn notify(&self, position: Option<Option<StreamPosition>>) {
         let mut changes = self.changes();
+        if position.is_some() && changes.mirror.is_some() {
+            return;
+        }
+        let feed = changes.take_feed();
+        Self::record(changes, position);
+        feed.into_iter().for_each(Waker::wake);
+    }
+
+    /// Counts a change, and wakes all readers.
+    pub(super) fn record(mut changes: MutexGuard<'_, Changes>, position: Option<Option<StreamPosition>>) {
         debug_assert!(
             !matches!((changes.last_change, position), (Some(StreamChange::At(last)), Some(Some(new))) if new.is_behind(last)),
             "live readers are notified of {position:?} after {:?}",
@@ -126,10 +172,7 @@ impl Topic {
 
     /// See [`super::Waiter::shared`]. The lock is held while the event is encoded, so that this happens once.
     pub(super) fn shared(&self, place: EventPlace, make: impl FnOnce() -> Option<Event>) -> Option<Event> {
-        let others = {
-            let changes = self.changes();
-            changes.wakers.len() - changes.free.len() > 1
-        };
+        let others = self.changes().readers() > 1;
         if !others {
             return make();
         }
