@@ -34,7 +34,8 @@ pub(super) fn max_len(pieces: &[Bytes]) -> usize {
 /// Writes the array for whole messages that are in memory: the bytes of the stream of `reading` from `from` on.
 ///
 /// # Errors
-/// If they were trimmed or deleted, so that their times are unknown. `out` then has a part of the array.
+/// If their times are not at hand: they were trimmed or deleted, or only another node knows them.
+/// `out` then has a part of the array.
 pub(super) fn encode(
     reading: &Reading,
     from: Offset,
@@ -47,7 +48,10 @@ pub(super) fn encode(
     encoder.at = from;
     for piece in pieces {
         encoder.piece = piece.clone();
-        encoder.write(&|from| reading.times(from, end), out, usize::MAX)?;
+        encoder.write(&|from| reading.times_at_hand(from, end), out, usize::MAX);
+        if !encoder.piece.is_empty() {
+            return Err(Broken::of("the commit times are not available on this node"));
+        }
     }
     encoder.finish(out);
     Ok(())
@@ -105,7 +109,10 @@ impl Encoder {
             self.piece = reading.next().await?;
         }
         let (fetched, limit) = (reading.at(), out.len() + STEP_BYTES);
-        self.write(&|from| reading.times(from, fetched), out, limit)?;
+        if !self.piece.is_empty() && self.state != State::Inside && self.run().is_none() {
+            self.runs = reading.times(self.at, fetched).await?.into();
+        }
+        self.write(&|from| reading.times_at_hand(from, fetched), out, limit);
         let is_complete = self.piece.is_empty() && reading.left() == 0;
         if is_complete {
             self.finish(out);
@@ -113,18 +120,16 @@ impl Encoder {
         Ok(is_complete)
     }
 
-    /// Encodes `piece` until it is empty or `out` has `limit` bytes. `times` returns the next runs from an offset on.
-    fn write(
-        &mut self,
-        times: &impl Fn(Offset) -> Result<Vec<TimedRun>, Broken>,
-        out: &mut Vec<u8>,
-        limit: usize,
-    ) -> Result<(), Broken> {
+    /// Encodes `piece` until it is empty, `out` has `limit` bytes, or a time is missing. `times` returns the next runs from an offset on.
+    fn write(&mut self, times: &impl Fn(Offset) -> Vec<TimedRun>, out: &mut Vec<u8>, limit: usize) {
         while !self.piece.is_empty() && out.len() < limit {
             let part = self.piece.len().min(limit - out.len());
             if self.state != State::Inside {
-                let time_ms = self.time(times)?;
-                self.open(out, time_ms);
+                if self.run().is_none() {
+                    self.runs = times(self.at).into();
+                }
+                let Some(run) = self.run() else { return };
+                self.open(out, run.time_ms);
             }
             let end = self.piece[..part].iter().position(|byte| *byte == json::END);
             out.extend_from_slice(&self.piece[..end.unwrap_or(part)]);
@@ -135,18 +140,14 @@ impl Encoder {
                 self.close(out);
             }
         }
-        Ok(())
     }
 
-    /// The commit time of the next byte.
-    fn time(&mut self, times: &impl Fn(Offset) -> Result<Vec<TimedRun>, Broken>) -> Result<Option<u64>, Broken> {
+    /// The run of the next byte, if it is known.
+    fn run(&mut self) -> Option<TimedRun> {
         while self.runs.front().is_some_and(|run| run.end <= self.at) {
             self.runs.pop_front();
         }
-        if self.runs.is_empty() {
-            self.runs = times(self.at)?.into();
-        }
-        Ok(self.runs.front().and_then(|run| run.time_ms))
+        self.runs.front().copied()
     }
 
     fn open(&mut self, out: &mut Vec<u8>, time_ms: Option<u64>) {

@@ -3,16 +3,23 @@
 //!
 //! Appends never come here: a stream that exists keeps its bucket alive.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    num::NonZeroUsize,
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use net::rt::{self, Instant};
+use lru::LruCache;
+use net::rt::{self, Instant, Mutex, MutexGuard};
+use rustc_hash::FxBuildHasher;
 
 use super::{
-    error::{Broken, ReadError, WriteError},
+    error::{ReadError, WriteError},
     leaders::Leaders,
     leftovers::Leftovers,
+    view::Views,
     write::Writer,
 };
 use crate::ids::GroupId;
@@ -47,6 +54,12 @@ const ORPHANED: Duration = Duration::from_millis(2500);
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 const DELETIONS_MAX: usize = 64;
 
+/// Buckets that a node without the registry remembers.
+const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
+
+/// For each bucket, an index of group 0 as of which it existed, and its default retention then.
+type BucketCache = LruCache<String, (u64, Retention), FxBuildHasher>;
+
 /// Whether a stream may be created in a bucket.
 pub(crate) enum Admission {
     /// Yes: the bucket existed as of this index of group 0, with this retention for its streams.
@@ -57,12 +70,25 @@ pub(crate) enum Admission {
 /// Requests on buckets.
 pub(crate) struct Buckets {
     pub(super) leaders: Arc<Leaders>,
+    pub(super) views: Arc<Views>,
     writer: Arc<Writer>,
+    /// An entry is as safe as a lagging replica of the registry: once it is outdated, every group rejects its index.
+    cache: Mutex<BucketCache>,
 }
 
 impl Buckets {
-    pub(super) fn new(leaders: Arc<Leaders>, writer: Arc<Writer>) -> Self {
-        Self { leaders, writer }
+    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>) -> Self {
+        Self {
+            leaders,
+            views,
+            writer,
+            cache: Mutex::new(LruCache::with_hasher(CACHED_MAX, FxBuildHasher)),
+        }
+    }
+
+    #[track_caller]
+    fn cache(&self) -> MutexGuard<'_, BucketCache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Carries a create to the group of its stream, as of a moment when its bucket existed.
@@ -104,8 +130,30 @@ impl Buckets {
         at_least: u64,
         deadline: Instant,
     ) -> Result<Admission, WriteError> {
+        if self.leaders.groups.is_local(REGISTRY_GROUP) {
+            return self.admit_by_registry(bucket, missing, at_least, deadline).await;
+        }
+        let cached = self.cache().get(bucket).copied();
+        if let Some((registry_index, retention)) = cached.filter(|(index, _)| *index >= at_least) {
+            return Ok(Admission::Open(registry_index, retention));
+        }
+        let admission = self.admit_by_registry(bucket, missing, at_least, deadline).await?;
+        match admission {
+            Admission::Open(index, retention) => self.cache().put(bucket.to_owned(), (index, retention)),
+            Admission::Refused(_) => self.cache().pop(bucket),
+        };
+        Ok(admission)
+    }
+
+    async fn admit_by_registry(
+        &self,
+        bucket: &str,
+        missing: Missing,
+        at_least: u64,
+        deadline: Instant,
+    ) -> Result<Admission, WriteError> {
         let not_stored = |because: String| WriteError::NoLeader { because };
-        let groups = &self.leaders.groups;
+        let registry = self.views.of(REGISTRY_GROUP).until(deadline);
         if at_least > 0 {
             let applied = self
                 .leaders
@@ -114,7 +162,7 @@ impl Buckets {
         }
         let mut confirmed = false;
         loop {
-            let seen = groups.view(REGISTRY_GROUP).bucket(bucket);
+            let seen = registry.bucket(bucket).await;
             match seen.map_err(|error| not_stored(error.to_string()))? {
                 (Some(row), registry_index) if row.deleting.is_none() => {
                     debug_assert!(
@@ -209,10 +257,11 @@ impl Buckets {
             return Ok(None);
         };
         let groups = &self.leaders.groups;
+        let buckets = [bucket.to_owned()];
         let count = async |group| {
             self.leaders.prepare_read(group, local, deadline).await?;
-            let streams = groups.view(group).streams_in(bucket);
-            streams.map_err(|error| ReadError::from(Broken::of(error)))
+            let counts = self.views.of(group).until(deadline).streams_in(&buckets).await?;
+            Ok::<u64, ReadError>(counts.into_iter().sum())
         };
         let counts = join_all(groups.ids().map(count)).await;
         let streams: Result<u64, ReadError> = counts.into_iter().sum();
@@ -230,10 +279,8 @@ impl Buckets {
         deadline: Instant,
     ) -> Result<Option<BucketRow>, ReadError> {
         self.leaders.prepare_read(REGISTRY_GROUP, local, deadline).await?;
-        match self.leaders.groups.view(REGISTRY_GROUP).bucket(bucket) {
-            Ok((row, _)) => Ok(row),
-            Err(error) => Err(Broken::of(error).into()),
-        }
+        let (row, _) = self.views.of(REGISTRY_GROUP).until(deadline).bucket(bucket).await?;
+        Ok(row)
     }
 
     /// Deletes a bucket that holds no streams.
@@ -339,9 +386,11 @@ pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
         if groups.leader(REGISTRY_GROUP) != Leader::ThisNode {
             continue;
         }
-        let under_way = match groups.view(REGISTRY_GROUP).bucket_deletions(DELETIONS_MAX) {
-            Ok(under_way) => under_way,
-            Err(error) => {
+        let registry = buckets.views.of(REGISTRY_GROUP);
+        let under_way = match registry.locally(|replica| replica.bucket_deletions(DELETIONS_MAX)) {
+            Some(Ok(under_way)) => under_way,
+            None => continue,
+            Some(Err(error)) => {
                 tracing::warn!(%error, "failed to read pending bucket deletions");
                 continue;
             }

@@ -1,6 +1,8 @@
 //! Why a request has no result.
 
-use std::fmt;
+use std::{fmt, io};
+
+use serde::{Deserialize, Serialize};
 
 use crate::{
     objects::ColdReadError,
@@ -85,15 +87,15 @@ pub enum ReadError {
     /// The read needs commit times, which the group does not store yet.
     #[error("not all nodes of the cluster are upgraded")]
     UpgradeUnfinished,
-    /// No majority confirmed the newest state before the deadline.
+    /// No majority confirmed the newest state, or no replica responded, before the deadline.
     #[error("linearizable read failed: {because}")]
     Unavailable {
         /// What the last attempt met.
         because: String,
     },
-    /// This node's copy cannot be read.
+    /// The replica cannot be read.
     #[error(transparent)]
-    Broken(#[from] Broken),
+    Broken(Broken),
 }
 
 /// One of the two offsets that delimit a read. Displays as the name of its parameter.
@@ -139,18 +141,21 @@ impl ReadError {
     }
 }
 
-/// Bytes that exist and cannot be read.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+/// Bytes that exist and cannot be read. Responses to queries contain it: the order of its fields is a format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{because}")]
 pub struct Broken {
     /// What stands in the way.
     pub because: String,
-    /// Whether that may pass by itself: the object store does not answer.
+    /// Whether that may pass by itself: the object store, or every replica, does not answer.
     pub may_pass: bool,
     /// Whether no node can read them: an object is missing or damaged.
     pub everywhere: bool,
     /// Whether the stream was deleted or trimmed since it was looked up: another look tells which.
     pub(crate) gone: bool,
+    /// Whether the group is not local, and none of its replicas responded.
+    #[serde(skip)]
+    is_unreachable: bool,
 }
 
 impl Broken {
@@ -161,7 +166,39 @@ impl Broken {
             may_pass: false,
             everywhere: false,
             gone: false,
+            is_unreachable: false,
         }
+    }
+
+    /// No replica responded.
+    pub(super) fn unreachable(because: String) -> Self {
+        Self {
+            may_pass: true,
+            is_unreachable: true,
+            ..Self::of(because)
+        }
+    }
+
+    /// Whether another replica may be intact.
+    pub(super) fn is_of_one_replica(&self) -> bool {
+        !(self.may_pass || self.everywhere || self.gone)
+    }
+}
+
+impl From<Broken> for ReadError {
+    fn from(broken: Broken) -> Self {
+        match broken.is_unreachable {
+            true => Self::Unavailable {
+                because: broken.because,
+            },
+            false => Self::Broken(broken),
+        }
+    }
+}
+
+impl From<io::Error> for Broken {
+    fn from(error: io::Error) -> Self {
+        Self::of(error)
     }
 }
 
@@ -171,7 +208,7 @@ impl From<replication::ReadError> for Broken {
             may_pass: matches!(error, replication::ReadError::Cold(ColdReadError::Unreachable { .. })),
             everywhere: matches!(&error, replication::ReadError::Cold(cold) if cold.is_for_good()),
             gone: matches!(error, replication::ReadError::Gone),
-            because: error.to_string(),
+            ..Self::of(error)
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Fork chains: where the bytes of a stream are. A fork has its own, and reads the others from the streams it is based on.
 //!
 //! A fork may be in another group than its source, and this node may have applied more of the one than of the other. So a read of the
-//! source's bytes first waits until this node has applied the reference that the fork holds, which came after those bytes. They never
-//! change, and stay as long as the fork does.
+//! source's bytes is answered by a replica that has applied the reference that the fork holds, which came after those bytes. They
+//! never change, and stay as long as the fork does.
 
 use std::sync::Arc;
 
@@ -12,11 +12,9 @@ use net::rt::Instant;
 use super::{
     error::{Broken, ReadError},
     reader::Reader,
+    view::{TimedRun, View},
 };
-use crate::{
-    replication::GroupView,
-    stream::{ForkBase, Offset, StreamName, StreamRow, group_of},
-};
+use crate::stream::{ForkBase, Offset, StreamName, StreamRow, group_of};
 
 /// A stream, and the sources that its bytes are read from. Never empty: first the stream itself, then one source after the other.
 #[derive(Clone)]
@@ -25,7 +23,7 @@ pub(super) struct ForkChain(Vec<Link>);
 /// One stream of the chain, with the bytes that are read from it.
 #[derive(Clone)]
 pub(super) struct Link {
-    pub(super) view: GroupView,
+    pub(super) view: View,
     pub(super) incarnation: u64,
     /// One past the last byte that is read from it: where the next younger one begins.
     pub(super) until: Offset,
@@ -35,20 +33,8 @@ pub(super) struct Link {
     base: Option<Box<ForkBase>>,
 }
 
-/// Consecutive bytes with the same commit time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TimedRun {
-    /// One past the last byte.
-    pub(crate) end: Offset,
-    /// `None` for bytes from before the group stored times.
-    pub(crate) time_ms: Option<u64>,
-}
-
-/// Runs that [`ForkChain::times`] returns at once.
-const RUNS_MAX: usize = 4096;
-
 impl Link {
-    fn new(view: GroupView, row: &StreamRow, until: Offset) -> Self {
+    fn new(view: View, row: &StreamRow, until: Offset) -> Self {
         Self {
             view,
             incarnation: row.incarnation,
@@ -71,7 +57,7 @@ impl Reader {
     /// When this node has not caught up in time, or the stream was deleted.
     pub(super) async fn fork_chain(
         &self,
-        view: &GroupView,
+        view: &View,
         stream: &StreamName,
         row: &StreamRow,
         from: Offset,
@@ -97,8 +83,9 @@ impl Reader {
             && let Some(base) = &oldest.base
         {
             let until = oldest.start();
-            let Some((view, source)) = self.source(base, deadline).await? else {
-                return Err(lost(&chain.0[0], stream));
+            // Boxed: few streams are forks.
+            let Some((view, source)) = Box::pin(self.source(base, deadline)).await? else {
+                return Err(Box::pin(lost(self, &chain.0[0], stream, deadline)).await);
             };
             chain.0.push(Link::new(view, &source, until));
         }
@@ -106,36 +93,38 @@ impl Reader {
     }
 
     /// What a fork is based on, with all bytes it may need.
-    async fn source(
-        &self,
-        base: &ForkBase,
-        deadline: Instant,
-    ) -> Result<Option<(GroupView, Arc<StreamRow>)>, ReadError> {
+    async fn source(&self, base: &ForkBase, deadline: Instant) -> Result<Option<(View, Arc<StreamRow>)>, ReadError> {
         let group = group_of(&base.source, self.leaders.groups.count());
         self.leaders
             .wait_applied(group, base.reference_index, Instant::now(), deadline)
             .await?;
-        let view = self.leaders.groups.view(group);
+        let view = self.views.of(group);
         debug_assert!(
-            !view.visibly_lacks(base.reference_index),
+            !self.leaders.groups.may_miss(group, base.reference_index),
             "the source of a fork is read before its reference {} is applied",
             base.reference_index
         );
-        let row = view.row(&base.source).map_err(Broken::of)?;
+        let row = view.until(deadline).row(&base.source).await?;
         let row = row.filter(|row| row.incarnation == base.incarnation);
         Ok(row.map(|row| (view, row)))
     }
 }
 
 /// A source stays as long as its fork does: if it is missing, the fork was deleted since it was looked up, or the index is wrong.
-fn lost(fork: &Link, stream: &StreamName) -> ReadError {
-    match fork.view.row(stream) {
+///
+/// A fork is deleted before its reference is released, but a replica of its group may lag. So this comes after a barrier.
+async fn lost(reader: &Reader, fork: &Link, stream: &StreamName, deadline: Instant) -> ReadError {
+    let group = group_of(stream, reader.leaders.groups.count());
+    if let Err(error) = reader.leaders.barrier(group, deadline).await {
+        return error;
+    }
+    match fork.view.until(deadline).row(stream).await {
         Ok(Some(now)) if now.incarnation == fork.incarnation => {
             tracing::error!(%stream, "fork source is missing from the index");
             Broken::of("the source of this fork is missing from the index").into()
         }
         Ok(_) => ReadError::NotFound,
-        Err(error) => Broken::of(error).into(),
+        Err(broken) => broken.into(),
     }
 }
 
@@ -152,12 +141,12 @@ impl ForkChain {
     }
 
     /// The chain of a stream without its sources.
-    pub(super) fn own(view: GroupView, row: &StreamRow) -> Self {
+    pub(super) fn own(view: View, row: &StreamRow) -> Self {
         Self(vec![Link::new(view, row, Offset(u64::MAX))])
     }
 
     /// A chain of one incarnation.
-    pub(super) fn alone(view: GroupView, incarnation: u64) -> Self {
+    pub(super) fn alone(view: View, incarnation: u64) -> Self {
         Self(vec![Link {
             view,
             incarnation,
@@ -169,10 +158,10 @@ impl ForkChain {
 
     /// Where appends end, the next ones from `from` on, and up to where that is all of them. Where a fork begins counts as an end,
     /// also in the middle of an append of its source.
-    pub(super) fn ends(&self, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), Broken> {
+    pub(super) async fn ends(&self, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), Broken> {
         let link = self.of(from);
         let found = link.view.append_ends(link.incarnation, from, to.min(link.until));
-        let (mut ends, known) = found.map_err(Broken::of)?;
+        let (mut ends, known) = found.await?;
         ends.retain(|end| *end < link.until);
         if known >= link.until {
             ends.push(link.until);
@@ -181,30 +170,20 @@ impl ForkChain {
     }
 
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
-    pub(super) fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+    pub(super) async fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
         let link = self.of(from);
-        let to = to.min(link.until);
-        let (appends, known) = link.view.append_times(link.incarnation, from, to)?;
-        let mut runs: Vec<TimedRun> = Vec::new();
-        for (end, time_ms) in appends {
-            let (end, is_full) = (end.min(to), runs.len() == RUNS_MAX);
-            match runs.last_mut() {
-                Some(last) if last.end == to || is_full => break,
-                Some(last) if last.time_ms == time_ms => last.end = end,
-                _ => runs.push(TimedRun { end, time_ms }),
-            }
-        }
-        if runs.is_empty() {
-            // All of these bytes are inside one long append.
-            let (end, time_ms) = (known.min(to), link.view.time_at(link.incarnation, from)?);
-            runs.push(TimedRun { end, time_ms });
-        }
-        Ok(runs)
+        link.view.times(link.incarnation, from, to.min(link.until)).await
     }
 
-    /// The stream itself.
-    pub(super) fn view(&self) -> &GroupView {
-        &self.0[0].view
+    /// The same without waiting; none if another node would have to be asked, or they are gone.
+    pub(super) fn times_at_hand(&self, from: Offset, to: Offset) -> Vec<TimedRun> {
+        let link = self.of(from);
+        link.view.times_at_hand(link.incarnation, from, to.min(link.until))
+    }
+
+    /// Whether all links are read from replicas on this node.
+    pub(super) fn is_local(&self) -> bool {
+        self.0.iter().all(|link| link.view.is_local())
     }
 
     /// The bytes from `at` up to `to`, if one stream has all of them, in memory.
@@ -219,8 +198,7 @@ impl ForkChain {
     /// The bytes from `at` on, in pieces: at least one byte, at most up to `to`, and at most about a MiB.
     pub(super) async fn read(&self, at: Offset, to: Offset) -> Result<Vec<Bytes>, Broken> {
         let link = self.of(at);
-        let pieces = link.view.read(link.incarnation, at, to.min(link.until));
-        Ok(pieces.await?)
+        link.view.read(link.incarnation, at, to.min(link.until)).await
     }
 
     /// Whether a message ends at `at`, which is past the beginning. Messages end with the byte `end`.
@@ -229,25 +207,24 @@ impl ForkChain {
         let pieces = match self.recent(last, at) {
             Some(pieces) => pieces,
             // Where an append ends, a message does, too: the byte itself may be in the object store.
-            None if self.ends_append(at)? => return Ok(true),
+            None if self.ends_append(at).await? => return Ok(true),
             None => self.read(last, at).await?,
         };
         Ok(pieces.first().and_then(|piece| piece.first()) == Some(&end))
     }
 
     /// Whether an append ends at `at`, which is past the beginning.
-    fn ends_append(&self, at: Offset) -> Result<bool, Broken> {
+    async fn ends_append(&self, at: Offset) -> Result<bool, Broken> {
         let last = Offset(at.0 - 1);
         let link = self.of(last);
         let end = link.view.append_end(link.incarnation, last);
-        Ok(end.map_err(Broken::of)? == Some(at))
+        Ok(end.await? == Some(at))
     }
 
     /// Where the append ends that has the byte at `at`, or the part of it that the fork has.
-    pub(super) fn append_end(&self, at: Offset) -> Result<Option<Offset>, Broken> {
+    pub(super) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, Broken> {
         let link = self.of(at);
-        let end = link.view.append_end(link.incarnation, at);
-        let end = end.map_err(Broken::of)?;
+        let end = link.view.append_end(link.incarnation, at).await?;
         Ok(end.map(|end| end.min(link.until)))
     }
 }

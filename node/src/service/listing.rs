@@ -1,29 +1,38 @@
 //! Listing of buckets, and of a bucket's streams: by name, a page at a time, gathered from all groups.
 //!
 //! Each group is read after a barrier of its own. So a page shows every stream that existed during the whole call, and none that
-//! didn't exist at all; one that was created or deleted meanwhile may be on it or not. Memory is bounded by the page: each group is
-//! read in small steps, and no further than the page still reaches.
+//! didn't exist at all; one that was created or deleted meanwhile may be on it or not. Memory is bounded by the page: few groups are
+//! read at once, each in small steps, and no further than the page still reaches.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::Arc,
 };
 
 use futures_util::future::join_all;
-use net::rt::{self, Instant};
+use net::rt::Instant;
+use serde::{Deserialize, Serialize};
 
 use super::{
     buckets::Buckets,
     error::{Broken, ReadError},
+    view::{Handler, Query, View, WireRow},
 };
 use crate::{
     replication::GroupView,
     stream::{REGISTRY_GROUP, StreamRow},
 };
 
-/// Rows a group is asked for at once.
+pub(super) const QUERIES: &[Handler] = &[Handler::of::<StreamPage>(), Handler::of::<BucketPage>()];
+
+/// Rows that a replica reads at once.
 const ROWS: usize = 256;
+
+/// Streams in the output of one query.
+const STREAMS_MAX: usize = 1024;
+
+/// Groups that are queried at once.
+const GROUPS_AT_ONCE: usize = 4;
 
 /// Which streams are listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,20 +74,13 @@ impl Buckets {
         }
         let ready = async |group| {
             let leaders_ms = self.leaders.prepare_read(group, listing.local, deadline).await?;
-            let view = self.leaders.groups.view(group);
-            let now_ms = leaders_ms.max(view.now_ms());
-            Ok::<_, ReadError>((view, now_ms))
+            Ok::<_, ReadError>((self.views.of(group).until(deadline), leaders_ms))
         };
         let views = join_all(self.leaders.groups.ids().map(ready)).await;
-        let views: Vec<(GroupView, u64)> = views.into_iter().collect::<Result<_, _>>()?;
-        let bucket: Arc<str> = bucket.into();
-        let gathered = rt::blocking(move || gather(&views, &bucket, &listing)).await;
-        let page = gathered.map_err(io::Error::other).and_then(|page| page);
-        page.map(Some).map_err(|error| Broken::of(error).into())
+        let views: Vec<(View, u64)> = views.into_iter().collect::<Result<_, _>>()?;
+        Ok(Some(gather(&views, bucket, &listing).await?))
     }
-}
 
-impl Buckets {
     /// A page of the buckets, each with the number of its streams, and whether there are more. Each group is counted at a moment of its own.
     ///
     /// # Errors
@@ -90,47 +92,105 @@ impl Buckets {
     ) -> Result<(Vec<(String, u64)>, bool), ReadError> {
         let ready = async |group| {
             self.leaders.prepare_read(group, listing.local, deadline).await?;
-            Ok::<_, ReadError>(self.leaders.groups.view(group))
+            Ok::<_, ReadError>(self.views.of(group).until(deadline))
         };
         let views = join_all(self.leaders.groups.ids().map(ready)).await;
-        let views: Vec<GroupView> = views.into_iter().collect::<Result<_, _>>()?;
-        let counting = rt::blocking(move || {
-            let registry = &views[REGISTRY_GROUP.index()];
-            let (prefix, after, most) = (&listing.prefix, listing.after.as_deref(), listing.limit + 1);
-            let mut names = match &listing.only {
-                None => registry.buckets(prefix, after, most)?,
-                Some(only) => {
-                    let listed =
-                        |name: &&String| name.starts_with(prefix) && after.is_none_or(|after| name.as_str() > after);
-                    let exists = |name: &String| Ok(registry.bucket(name)?.0.is_some().then(|| name.clone()));
-                    let existing = only.iter().filter(listed).filter_map(|name| exists(name).transpose());
-                    existing.take(most).collect::<io::Result<Vec<_>>>()?
+        let views: Vec<View> = views.into_iter().collect::<Result<_, _>>()?;
+        let page = BucketPage {
+            prefix: listing.prefix,
+            after: listing.after,
+            limit: listing.limit + 1,
+            only: listing.only,
+        };
+        let mut names = views[REGISTRY_GROUP.index()].query(page).await?;
+        let has_more = names.len() > listing.limit;
+        names.truncate(listing.limit);
+        let mut totals = vec![0; names.len()];
+        for views in views.chunks(GROUPS_AT_ONCE) {
+            let mut counting = Vec::new();
+            for view in views {
+                counting.push(view.streams_in(&names));
+            }
+            for counts in join_all(counting).await {
+                for (total, count) in totals.iter_mut().zip(counts?) {
+                    *total += count;
                 }
-            };
-            let has_more = names.len() > listing.limit;
-            names.truncate(listing.limit);
-            let count = |name: String| {
-                let streams = views
-                    .iter()
-                    .map(|view| view.streams_in(&name))
-                    .sum::<io::Result<u64>>()?;
-                Ok((name, streams))
-            };
-            let buckets = names.into_iter().map(count).collect::<io::Result<Vec<_>>>()?;
-            Ok((buckets, has_more))
-        });
-        let counted = counting.await.map_err(io::Error::other).and_then(|page| page);
-        counted.map_err(|error| Broken::of(error).into())
+            }
+        }
+        Ok((names.into_iter().zip(totals).collect(), has_more))
     }
 }
 
-/// A page of the streams in these groups, each with the time by which its streams expire. Blocks.
-pub(super) fn gather(views: &[(GroupView, u64)], bucket: &str, listing: &Listing) -> io::Result<Page> {
+/// A page of the streams in these groups. Each has its leader's time, or 0: streams expire by that or by the time of the replica,
+/// whichever is later.
+///
+/// # Errors
+/// If a group cannot be read.
+pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, Broken> {
     let mut page = Page::default();
-    for (view, now_ms) in views {
-        let mut after = listing.after.clone();
-        'group: loop {
-            let rows = view.list(bucket, &listing.prefix, after.as_deref(), ROWS)?;
+    for views in views.chunks(GROUPS_AT_ONCE) {
+        let last = page.streams.last_key_value().filter(|_| page.has_more);
+        let mut listing_groups = Vec::new();
+        for (view, now_ms) in views {
+            let query = StreamPage {
+                bucket: bucket.to_owned(),
+                prefix: listing.prefix.clone(),
+                after: listing.after.clone(),
+                before: last.map(|(name, _)| name.clone()),
+                limit: listing.limit.saturating_add(1),
+                now_ms: *now_ms,
+            };
+            listing_groups.push(list_group(view, query));
+        }
+        for streams in join_all(listing_groups).await {
+            for (name, row) in streams? {
+                if page.takes(&name, listing.limit) {
+                    page.put(name, Arc::unwrap_or_clone(row.0), listing.limit);
+                }
+            }
+        }
+    }
+    Ok(page)
+}
+
+/// Repeats a query whose limit exceeds [`STREAMS_MAX`].
+async fn list_group(view: &View, mut query: StreamPage) -> Result<Vec<(String, WireRow)>, Broken> {
+    let mut all = Vec::new();
+    loop {
+        let streams = view.query(query.clone()).await?;
+        let is_last = streams.len() < STREAMS_MAX || streams.len() >= query.limit;
+        query.limit = query.limit.saturating_sub(streams.len());
+        query.after = streams.last().map(|(name, _)| name.clone());
+        all.extend(streams);
+        if is_last {
+            return Ok(all);
+        }
+    }
+}
+
+/// The first streams of a group whose names have a prefix and lie between two others, by name.
+#[derive(Clone, Serialize, Deserialize)]
+struct StreamPage {
+    bucket: String,
+    prefix: String,
+    after: Option<String>,
+    before: Option<String>,
+    limit: usize,
+    now_ms: u64,
+}
+
+impl Query for StreamPage {
+    const NAME: &'static str = "stream-page";
+    const SCANS: bool = true;
+    type Output = Vec<(String, WireRow)>;
+
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+        let now_ms = self.now_ms.max(replica.now_ms());
+        let limit = self.limit.min(STREAMS_MAX);
+        let mut after = self.after.clone();
+        let mut found = Vec::new();
+        loop {
+            let rows = replica.list(&self.bucket, &self.prefix, after.as_deref(), ROWS)?;
             debug_assert!(
                 after
                     .iter()
@@ -139,22 +199,48 @@ pub(super) fn gather(views: &[(GroupView, u64)], bucket: &str, listing: &Listing
                 "a group lists its streams out of order"
             );
             let is_last = rows.len() < ROWS;
+            after = rows.last().map(|(name, _)| name.clone());
             for (name, row) in rows {
-                if !page.takes(&name, listing.limit) {
-                    break 'group;
+                if found.len() >= limit || self.before.as_ref().is_some_and(|before| name >= *before) {
+                    return Ok(found);
                 }
-                after = Some(name.clone());
                 // Expired streams are not shown, nor those that are kept for their forks only.
-                if !row.is_tombstone && !row.is_expired(*now_ms) {
-                    page.put(name, row, listing.limit);
+                if !row.is_tombstone && !row.is_expired(now_ms) {
+                    found.push((name, WireRow(Arc::new(row))));
                 }
             }
             if is_last {
-                break;
+                return Ok(found);
             }
         }
     }
-    Ok(page)
+}
+
+/// The first buckets whose names have a prefix and come after another, by name. There are at most
+/// [`BUCKETS_MAX`](crate::stream::BUCKETS_MAX).
+#[derive(Clone, Serialize, Deserialize)]
+struct BucketPage {
+    prefix: String,
+    after: Option<String>,
+    limit: usize,
+    only: Option<BTreeSet<String>>,
+}
+
+impl Query for BucketPage {
+    const NAME: &'static str = "bucket-page";
+    const SCANS: bool = true;
+    type Output = Vec<String>;
+
+    fn run(&self, registry: &GroupView) -> Result<Vec<String>, Broken> {
+        let (prefix, after) = (&self.prefix, self.after.as_deref());
+        let Some(only) = &self.only else {
+            return Ok(registry.buckets(prefix, after, self.limit)?);
+        };
+        let listed = |name: &&String| name.starts_with(prefix) && after.is_none_or(|after| name.as_str() > after);
+        let exists = |name: &String| Ok(registry.bucket(name)?.0.is_some().then(|| name.clone()));
+        let existing = only.iter().filter(listed).filter_map(|name| exists(name).transpose());
+        existing.take(self.limit).collect()
+    }
 }
 
 impl Page {

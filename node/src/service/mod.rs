@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `leaders`, `reachability` | read indexes and barriers; groups that this node can't reach |
 //! | `catch_up`, `free_space` | whether this node is behind its groups; which groups can store appends |
+//! | `view`, `coalesce` | reads of a group, on this node's replica or on a remote one; identical calls that share a response |
 //! | `write` | carries a command to the leader, with retries |
 //! | `log_format` | waits until all members can read a command |
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
@@ -20,6 +21,7 @@
 //! | `scrub` | scrubs that an operator requests |
 //! | `subscriptions` | subscriptions, and the tasks that wake their workers |
 //! | `waiters` | readers that wait for a stream to change |
+//! | `mirror` | live reads of streams whose group has no replica here |
 //!
 //! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
 //!
@@ -28,6 +30,7 @@
 
 pub(crate) mod buckets;
 mod catch_up;
+mod coalesce;
 pub(crate) mod early_appends;
 pub(crate) mod error;
 pub(crate) mod follow;
@@ -39,6 +42,7 @@ pub(crate) mod leaders;
 mod leftovers;
 pub(crate) mod listing;
 pub(crate) mod log_format;
+pub(crate) mod mirror;
 pub(crate) mod quotas;
 pub(crate) mod reachability;
 pub mod read;
@@ -49,6 +53,7 @@ pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub(crate) mod subscriptions;
 mod upload_ahead;
+pub(crate) mod view;
 pub(crate) mod waiters;
 mod window;
 pub(crate) mod write;
@@ -74,11 +79,13 @@ use buckets::{Buckets, Missing};
 use forks::Forks;
 use leaders::Leaders;
 use log_format::UpgradeUnfinished;
+use mirror::Mirrors;
 use quotas::Quotas;
 use reader::Reader;
 use scrub::Scrubs;
 use subscriptions::{Subscriptions, keys::Keys};
 use upload_ahead::Uploads;
+use view::Views;
 use waiters::Waiters;
 use write::Writer;
 
@@ -98,6 +105,8 @@ pub(crate) struct Service {
     /// Begins when the node shuts down.
     pub(crate) shutdown: Shutdown,
     pub(crate) leaders: Arc<Leaders>,
+    pub(crate) views: Arc<Views>,
+    pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) buckets: Arc<Buckets>,
     pub(crate) reader: Arc<Reader>,
@@ -140,10 +149,25 @@ impl Service {
     pub(crate) fn new(base: Resources) -> Self {
         let config = Arc::new(base.config);
         let leaders = Arc::new(Leaders::new(config.clone(), base.groups.clone(), base.peers.clone()));
+        let queries = [
+            forks::QUERIES,
+            listing::QUERIES,
+            quotas::QUERIES,
+            retention::QUERIES,
+            subscriptions::QUERIES,
+            window::QUERIES,
+        ];
+        let views = Arc::new(Views::new(&leaders, &base.membership, &queries, base.clock.now_ms()));
+        let mirrors = Arc::new(Mirrors::new(leaders.clone(), views.clone(), base.tails.clone()));
         let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
         let writer = Arc::new(Writer::new(leaders.clone(), base.membership.clone(), uploads));
-        let buckets = Arc::new(Buckets::new(leaders.clone(), writer.clone()));
-        let reader = Arc::new(Reader::new(leaders.clone(), writer.clone(), base.cold.is_some()));
+        let buckets = Arc::new(Buckets::new(leaders.clone(), views.clone(), writer.clone()));
+        let reader = Arc::new(Reader::new(
+            leaders.clone(),
+            views.clone(),
+            writer.clone(),
+            base.cold.is_some(),
+        ));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
         let quotas = Arc::new(Quotas::new(leaders.clone(), reader.clone()));
         let scrubs = Arc::new(Scrubs::new(
@@ -153,6 +177,7 @@ impl Service {
         ));
         let subscriptions = Arc::new(Subscriptions::new(
             leaders.clone(),
+            views.clone(),
             writer.clone(),
             base.membership.clone(),
             Keys::new(reader.clone(), writer.clone(), base.clock, base.entropy.clone()),
@@ -171,6 +196,8 @@ impl Service {
             names: base.names,
             shutdown: base.shutdown,
             leaders,
+            views,
+            mirrors,
             writer,
             buckets,
             reader,

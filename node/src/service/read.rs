@@ -6,12 +6,14 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 
-pub(crate) use super::fork_chain::TimedRun;
-use super::{error::Broken, fork_chain::ForkChain, keep_alive::KeepAlive};
-use crate::{
-    replication::{GroupView, RetentionGuard},
-    stream::{IncarnationToken, Lifetime, Offset, ReadPlan, StreamName, StreamRow},
+pub(crate) use super::view::TimedRun;
+use super::{
+    error::Broken,
+    fork_chain::ForkChain,
+    keep_alive::KeepAlive,
+    view::{Hold, View},
 };
+use crate::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, StreamName, StreamRow};
 
 /// Ends every stored message of a JSON stream.
 pub(crate) const MESSAGE_END: u8 = b'\n';
@@ -26,7 +28,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// The identity of a row of this group.
-    pub(crate) fn of(view: &GroupView, stream: &StreamName, row: &StreamRow) -> Self {
+    pub(crate) fn of(view: &View, stream: &StreamName, row: &StreamRow) -> Self {
         Self {
             token: IncarnationToken::of(stream, row, view.restores()),
             has_history: view.history().is_some(),
@@ -51,7 +53,7 @@ pub struct Reading {
     /// About how many bytes are fetched at once, and at most held.
     piece: u64,
     /// Keeps the bytes where they are.
-    hold: Option<RetentionGuard>,
+    hold: Option<Hold>,
     /// Keeps the stream alive.
     _keep_alive: Option<Arc<KeepAlive>>,
 }
@@ -101,9 +103,9 @@ impl Reading {
     }
 
     /// The same, with what keeps the bytes where they are until they are read.
-    pub(crate) fn holding(self, hold: Option<RetentionGuard>) -> Self {
+    pub(crate) fn holding(self, hold: Option<Hold>) -> Self {
         debug_assert_eq!(
-            hold.as_ref().map(RetentionGuard::incarnation),
+            hold.as_ref().map(Hold::incarnation),
             Some(self.plan.incarnation),
             "a read does not retain the bytes that it returns"
         );
@@ -123,15 +125,25 @@ impl Reading {
     /// # Errors
     /// When this is no longer known.
     pub(crate) async fn ends(&self, from: Offset) -> Result<(Vec<Offset>, Offset), Broken> {
-        self.chain.ends(from, self.plan.end)
+        self.chain.ends(from, self.plan.end).await
     }
 
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
     ///
     /// # Errors
     /// When they are no longer known.
-    pub(crate) fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
-        self.chain.times(from, to)
+    pub(crate) async fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+        self.chain.times(from, to).await
+    }
+
+    /// The same without waiting; none if another node would have to be asked, or they are no longer known.
+    pub(crate) fn times_at_hand(&self, from: Offset, to: Offset) -> Vec<TimedRun> {
+        self.chain.times_at_hand(from, to)
+    }
+
+    /// Whether all bytes are read from replicas on this node.
+    pub(super) fn is_local(&self) -> bool {
+        self.chain.is_local()
     }
 
     /// The stream, as of the plan.
@@ -309,9 +321,9 @@ impl Reading {
     /// Where the append ends that the byte at `at` is of, as far as the stream has it; nothing at the tail.
     ///
     /// # Errors
-    /// When this node's copy cannot be read.
-    pub(crate) fn append_end(&self, at: Offset) -> Result<Option<Offset>, Broken> {
-        self.chain.append_end(at)
+    /// When the replica cannot be read.
+    pub(crate) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, Broken> {
+        self.chain.append_end(at).await
     }
 
     /// About one piece of the bytes from `at` on, at most up to `to`: at least one byte.

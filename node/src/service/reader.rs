@@ -14,12 +14,10 @@ use super::{
     keep_alive::KeepAlives,
     leaders::Leaders,
     read::{Identity, Reading},
+    view::{View, Views},
     write::Writer,
 };
-use crate::{
-    replication::GroupView,
-    stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamName, StreamRow, group_of, plan},
-};
+use crate::stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamName, StreamRow, group_of, plan};
 
 /// How often a read is planned if its data is trimmed or deleted meanwhile.
 const ATTEMPTS_MAX: u32 = 3;
@@ -90,7 +88,7 @@ impl Query {
 }
 
 /// A stream that was looked up, and its group.
-pub(super) type Found = (GroupView, Arc<StreamRow>, Identity);
+pub(super) type Found = (View, Arc<StreamRow>, Identity);
 
 /// The state of a stream, without its bytes.
 pub(crate) struct Head {
@@ -136,6 +134,7 @@ impl Framing for Unframed {
 /// Looks up and reads streams.
 pub(crate) struct Reader {
     pub(super) leaders: Arc<Leaders>,
+    pub(super) views: Arc<Views>,
     pub(super) writer: Arc<Writer>,
     pub(super) keep_alives: KeepAlives,
     has_object_store: bool,
@@ -147,9 +146,10 @@ impl Reader {
         self.keep_alives.reservations()
     }
 
-    pub(super) fn new(leaders: Arc<Leaders>, writer: Arc<Writer>, has_object_store: bool) -> Self {
+    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>, has_object_store: bool) -> Self {
         Self {
             leaders,
+            views,
             writer,
             keep_alives: KeepAlives::default(),
             has_object_store,
@@ -165,8 +165,8 @@ impl Reader {
         Box::pin(async move { self.begin(&query, &Unframed).await })
     }
 
-    /// Plans a read, limits it by `framing`, and prefetches its first data if that may be in the object store: once a response has
-    /// begun, an error can only abort it.
+    /// Plans a read, limits it by `framing`, and prefetches its first data if that may be in the object store or on another node:
+    /// once a response has begun, an error can only abort it.
     ///
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
@@ -181,7 +181,7 @@ impl Reader {
             let (bound, token) = (Bound::Offset, identity.token);
             return Err(ReadError::InsideMessage { bound, token });
         }
-        if self.has_object_store && framing.sends_data(reading.plan()) {
+        if (self.has_object_store || !reading.is_local()) && framing.sends_data(reading.plan()) {
             reading.begin().await?;
         }
         Ok(reading)
@@ -246,7 +246,7 @@ impl Reader {
     ///
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
-    pub(super) async fn plan(&self, query: &Query, view: GroupView, row: Arc<StreamRow>) -> Result<Reading, ReadError> {
+    pub(super) async fn plan(&self, query: &Query, view: View, row: Arc<StreamRow>) -> Result<Reading, ReadError> {
         let identity = Identity::of(&view, &query.stream, &row);
         self.plan_as(query, view, row, identity).await
     }
@@ -254,7 +254,7 @@ impl Reader {
     async fn plan_as(
         &self,
         query: &Query,
-        view: GroupView,
+        view: View,
         row: Arc<StreamRow>,
         identity: Identity,
     ) -> Result<Reading, ReadError> {
@@ -282,7 +282,7 @@ impl Reader {
         stream: &StreamName,
         local: bool,
         deadline: Instant,
-    ) -> Result<(GroupView, Arc<StreamRow>), ReadError> {
+    ) -> Result<(View, Arc<StreamRow>), ReadError> {
         let (view, row, now_ms) = self.row(stream, local, deadline).await?;
         if !local {
             self.renew(stream, &row, now_ms, deadline).await?;
@@ -306,7 +306,7 @@ impl Reader {
         Ok(row)
     }
 
-    /// The row of a stream, and the leader's time as of which it holds; for a local read, this node's.
+    /// The row of a stream, and the leader's time as of which it holds; for a local read, the replica's.
     ///
     /// # Errors
     /// When there is none; see [`ReadError`].
@@ -315,19 +315,19 @@ impl Reader {
         stream: &StreamName,
         local: bool,
         deadline: Instant,
-    ) -> Result<(GroupView, Arc<StreamRow>, u64), ReadError> {
+    ) -> Result<(View, Arc<StreamRow>, u64), ReadError> {
         let group = group_of(stream, self.leaders.groups.count());
-        let view = self.leaders.groups.view(group);
+        let view = self.views.of(group);
         let local = local && self.leaders.groups.serves_local_reads(group);
         loop {
             let leaders_ms = match local {
                 true => 0,
                 false => self.leaders.barrier(group, deadline).await?,
             };
-            // The time first: a use that comes between makes the row newer, never the time. And never before this node's own, by which
-            // a local read may have found the stream gone already.
-            let now_ms = leaders_ms.max(view.now_ms());
-            let Some(row) = view.row(stream).map_err(Broken::of)? else {
+            let (row, replica_ms) = view.until(deadline).timed_row(stream).await?;
+            // Never before the replica's time, by which a local read may have found the stream gone already.
+            let now_ms = leaders_ms.max(replica_ms);
+            let Some(row) = row else {
                 return Err(ReadError::NotFound);
             };
             if row.is_tombstone {

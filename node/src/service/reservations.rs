@@ -12,6 +12,7 @@ impl Service {
             ("out-of-order producer appends", self.writer.early_appends()),
             ("quota reservations", self.quotas.reserved()),
             ("read index requests", self.leaders.read_index_requests()),
+            ("queries of remote replicas", self.views.calls_in_flight()),
             ("live readers of accounts", self.access.accounts.readers()),
             ("open object names", self.names.open_count()),
         ];

@@ -4,18 +4,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Instant;
+use serde::{Deserialize, Serialize};
 
 use super::{
     error::{Broken, ReadError, WriteError},
     reader::Reader,
+    view::{Handler, Query, WireRow},
 };
 use crate::{
     replication::{self, GroupView},
     stream::{
         Command, Condition, IncarnationToken, Mark, Offset, Op, Outcome, Refusal, Retention, RetentionChange,
-        SetRetention, StreamName, StreamRow, sample_marks,
+        SetRetention, StreamName, sample_marks,
     },
 };
+
+pub(super) const QUERIES: &[Handler] = &[Handler::of::<SampleMarks>()];
 
 /// A `PATCH` of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +52,12 @@ pub(crate) async fn set_retention(
     loop {
         let (view, row, now_ms) = reader.row(stream, false, deadline).await?;
         let retention = row.retention.changed(request.change);
-        let marks = marks(&view, &row, retention, now_ms).map_err(|error| ReadError::from(Broken::from(error)))?;
+        let sample = SampleMarks {
+            row: WireRow(row.clone()),
+            retention,
+            now_ms,
+        };
+        let marks = view.until(deadline).query(sample).await.map_err(ReadError::from)?;
         let set = SetRetention {
             incarnation: row.incarnation,
             previous: row.retention,
@@ -66,22 +75,36 @@ pub(crate) async fn set_retention(
 }
 
 /// Reads only the index, with a number of seeks that is logarithmic in the size of the stream.
-fn marks(
-    view: &GroupView,
-    row: &StreamRow,
+#[derive(Clone, Serialize, Deserialize)]
+struct SampleMarks {
+    row: WireRow,
     retention: Retention,
     now_ms: u64,
-) -> Result<Vec<Mark>, replication::ReadError> {
-    let append_at = |offset: Offset| {
-        let Some(end) = view.append_end(row.incarnation, offset)? else {
-            return Ok(None);
+}
+
+impl Query for SampleMarks {
+    const NAME: &'static str = "sample-marks";
+    type Output = Vec<Mark>;
+
+    fn run(&self, replica: &GroupView) -> Result<Vec<Mark>, Broken> {
+        let row = &self.row.0;
+        let append_at = |offset: Offset| {
+            let Some(end) = replica.append_end(row.incarnation, offset)? else {
+                return Ok(None);
+            };
+            match replica.time_at(row.incarnation, offset) {
+                Ok(time_ms) => Ok(Some((end, time_ms))),
+                Err(replication::ReadError::Gone) => Ok(None),
+                Err(error) => Err(error),
+            }
         };
-        match view.time_at(row.incarnation, offset) {
-            Ok(time_ms) => Ok(Some((end, time_ms))),
-            Err(replication::ReadError::Gone) => Ok(None),
-            Err(error) => Err(error),
-        }
-    };
-    let times_since_ms = view.history().map(|history| history.times_since_ms);
-    sample_marks(row, retention, now_ms, times_since_ms, append_at)
+        let times_since_ms = replica.history().map(|history| history.times_since_ms);
+        Ok(sample_marks(
+            row,
+            self.retention,
+            self.now_ms,
+            times_since_ms,
+            append_at,
+        )?)
+    }
 }

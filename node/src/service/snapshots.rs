@@ -6,14 +6,15 @@ use bytes::Bytes;
 use net::rt::{self, Instant};
 
 use super::{
-    error::{Broken, ReadError},
+    error::ReadError,
     fork_chain::ForkChain,
     leftovers::Leftovers,
     read::{Identity, Reading},
     reader::{Query, Reader},
+    view::Held,
 };
 use crate::{
-    replication::Leader,
+    replication::{GroupView, Leader},
     stream::{BlobRow, Command, Op, ReadPlan, ReadPosition, SnapshotOp, StreamRow, plan as plan_read},
 };
 
@@ -33,8 +34,8 @@ impl Reader {
         let (stream, deadline) = (&query.stream, query.deadline);
         let (view, ..) = self.lookup(query).await?;
         // All holds are of one moment, after the barrier.
-        let held = view.hold(stream).map_err(Broken::of)?;
-        let (row, holds) = held.ok_or(ReadError::NotFound)?;
+        let held = view.hold(stream, deadline).await?;
+        let Held { view, row, holds } = held.ok_or(ReadError::NotFound)?;
         if row.is_tombstone {
             return Err(ReadError::Gone);
         }
@@ -81,7 +82,8 @@ impl Reader {
             rt::sleep(timeout / CHECKS).await;
             leftovers.next_round();
             for group in groups.ids().filter(|group| groups.leader(*group) == Leader::ThisNode) {
-                for (blob, upload) in groups.view(group).uploads() {
+                let uploads = self.views.of(group).locally(GroupView::uploads);
+                for (blob, upload) in uploads.unwrap_or_default() {
                     if leftovers.age((group, blob, upload.len)) >= timeout {
                         self.drop_upload(blob, upload).await;
                     }

@@ -10,12 +10,15 @@ use super::{
     fork_chain::ForkChain,
     read::{Identity, MESSAGE_END, Reading},
     reader::{Query, Reader, Window},
+    view::{Handler, Held, View},
 };
 use crate::{
-    replication::{self, GroupView, RetentionGuard},
+    replication,
     stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamRow, plan},
 };
 use backward::{Page, Selection};
+
+pub(super) const QUERIES: &[Handler] = &[Handler::of::<since::FirstSince>()];
 
 impl Reader {
     /// Plans a read of a row that was looked up.
@@ -25,7 +28,7 @@ impl Reader {
     pub(super) async fn plan_window(
         &self,
         query: &Query,
-        view: GroupView,
+        view: View,
         row: Arc<StreamRow>,
         mut identity: Identity,
     ) -> Result<Reading, ReadError> {
@@ -42,15 +45,19 @@ impl Reader {
             since::wait_for_history(&view, deadline).await?;
             identity.has_history = true;
         }
-        let (row, guards) = match selecting {
-            Some(_) => retained(&view, query, &row)?,
-            None => (row, Vec::new()),
+        let Held { view, row, holds } = match selecting {
+            Some(_) => retained(&view, query, &row).await?,
+            None => Held {
+                view,
+                row,
+                holds: Vec::new(),
+            },
         };
         let (mut start, end) = bounds(&row, query.read_from, before, token)?;
         let mut chain = ForkChain::own(view, &row);
         if let Some(since_ms) = since_ms {
             self.extend_chain(&mut chain, stream, start, deadline).await?;
-            start = since::first_record(&chain, start, end, since_ms)?;
+            start = since::first_record(&chain, start, end, since_ms).await?;
         }
         let max_read = config.http.max_read;
         let mut page = None;
@@ -80,8 +87,8 @@ impl Reader {
         let mut reading = Reading::of(chain, row, plan, config.cache.read_piece, identity).ending_before(before);
         // A trim would abort the response. A long one is left to that risk, or a slow client could keep space from being freed.
         let is_short = (1..=config.cache.read_piece).contains(&plan.len());
-        if let Some(guard) = guards.into_iter().next().filter(|_| is_short) {
-            reading = reading.holding(Some(guard));
+        if let Some(hold) = holds.into_iter().next().filter(|_| is_short) {
+            reading = reading.holding(Some(hold));
         }
         Ok(match page {
             Some(Page { first_bytes, .. }) => reading.into_page(first_bytes),
@@ -90,10 +97,10 @@ impl Reader {
     }
 }
 
-/// The current row of the same incarnation, with guards that keep a trim from deleting its chunks during a search.
-fn retained(view: &GroupView, query: &Query, row: &StreamRow) -> Result<(Arc<StreamRow>, Vec<RetentionGuard>), Broken> {
-    let held = view.hold(&query.stream).map_err(Broken::of)?;
-    let held = held.filter(|(now, _)| now.incarnation == row.incarnation && !now.is_tombstone);
+/// The current row of the same incarnation, held so that no trim deletes its chunks during a search.
+async fn retained(view: &View, query: &Query, row: &StreamRow) -> Result<Held, Broken> {
+    let held = view.hold(&query.stream, query.deadline).await?;
+    let held = held.filter(|held| held.row.incarnation == row.incarnation && !held.row.is_tombstone);
     held.ok_or_else(|| replication::ReadError::Gone.into())
 }
 

@@ -13,14 +13,14 @@ fn steps(
     qualifier: Option<IncarnationToken>,
     (piece_bytes, step_bytes): (usize, usize),
 ) -> Vec<Vec<u8>> {
-    let times = |at: Offset| Ok(runs.iter().copied().filter(|run| run.end > at).take(2).collect());
+    let times = |at: Offset| runs.iter().copied().filter(|run| run.end > at).take(2).collect();
     let (mut encoder, mut steps) = (Encoder::new(qualifier), Vec::new());
     encoder.at = Offset(from);
     for piece in stored.chunks(piece_bytes) {
         encoder.piece = Bytes::copy_from_slice(piece);
         while !encoder.piece.is_empty() {
             let mut out = Vec::new();
-            encoder.write(&times, &mut out, step_bytes).expect("times");
+            encoder.write(&times, &mut out, step_bytes);
             steps.push(out);
         }
     }
@@ -52,11 +52,17 @@ fn an_envelope_has_offsets_and_time_around_the_stored_text() {
 }
 
 #[test]
-fn a_failed_lookup_of_times_is_an_error() {
+fn encoding_stops_before_a_message_whose_time_is_missing() {
     let mut encoder = Encoder::new(None);
-    encoder.piece = Bytes::from_static(b"1\n");
-    let failed = encoder.write(&|_| Err(Broken::of("trimmed")), &mut Vec::new(), STEP_BYTES);
-    assert_eq!(failed, Err(Broken::of("trimmed")));
+    encoder.piece = Bytes::from_static(b"1\n2\n");
+    encoder.runs.push_back(TimedRun {
+        end: Offset(2),
+        time_ms: None,
+    });
+    let mut out = Vec::new();
+    encoder.write(&|_| Vec::new(), &mut out, STEP_BYTES);
+    assert_eq!(encoder.piece, "2\n");
+    assert!(out.ends_with(br#""value":1,"next":"00000000000000000002"}"#));
 }
 
 fn message() -> impl Strategy<Value = Value> {

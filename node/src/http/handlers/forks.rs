@@ -20,7 +20,7 @@ use crate::{
         response::HttpResult,
         routes::bucket_of,
     },
-    service::{Broken, ReadError, buckets::Missing, forks::NoOrigin},
+    service::{ReadError, buckets::Missing, forks::NoOrigin},
     stream::{ForkRefusal, ForkRequest, Outcome, Refusal, StreamName, StreamRow, find_duplicate},
 };
 
@@ -52,10 +52,10 @@ pub(super) async fn fork(
             Ok((view, row, _)) => {
                 let position = conditions::identified(&stream, &row, view.restores(), expected)?;
                 let known = match &sequence.producer {
-                    Some(tuple) => view.producer(&stream, &tuple.id),
+                    Some(tuple) => view.until(deadline).producer(&stream, &tuple.id).await,
                     None => Ok(None),
                 };
-                let known = known.map_err(|error| refusal::read_failed(Broken::of(error).into()))?;
+                let known = known.map_err(|broken| refusal::read_failed(broken.into()))?;
                 let producer_state = known
                     .and_then(|(now, producer_state)| producer_state.filter(|_| now.incarnation == row.incarnation));
                 // As in `Service::create_sequence`: a request without bytes appends nothing.

@@ -159,7 +159,7 @@ pub(super) async fn check_boundary(
         return Ok(());
     }
     let query = Query::new(stream.clone(), ReadPosition::At(offset), true, cx.deadline());
-    let failed = |broken| refusal::read_failed(ReadError::Broken(broken));
+    let failed = |broken: Broken| refusal::read_failed(ReadError::from(broken));
     // This node has applied at least `row`, so its own state suffices.
     let mut reading: Reading = match cx.node.reader.read(query).await {
         Ok(reading) => reading,
@@ -251,7 +251,7 @@ pub(super) async fn limit(reading: &mut Reading, want_bytes: u64) -> Result<(), 
     match limited(reading, want_bytes).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(refusal::not_a_boundary().with_token(Some(reading.token()))),
-        Err(broken) => Err(refusal::read_failed(ReadError::Broken(broken))),
+        Err(broken) => Err(refusal::read_failed(ReadError::from(broken))),
     }
 }
 

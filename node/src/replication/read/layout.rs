@@ -1,10 +1,12 @@
 //! Layout of a range of a stream, from the index alone: where its appends end, and which parts cost a read of an object.
 
+use serde::{Deserialize, Serialize};
+
 use super::{error::ReadError, view::GroupView};
 use crate::{keys::Location, stream::Offset};
 
-/// The layout of consecutive bytes.
-#[derive(Debug, Default)]
+/// The layout of consecutive bytes. Responses to queries contain it: the order of its fields is a format.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Layout {
     /// Where appends end among them, ascending.
     pub append_ends: Vec<Offset>,

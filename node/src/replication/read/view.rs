@@ -1,10 +1,12 @@
 //! Group view: rows from memory or the index, and verified bytes from memory or their tier.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
+use crate::ids::MemberId;
 use crate::keys::{Chunk, Key, KeyRange};
 use crate::objects::ReadAhead;
 
@@ -68,9 +70,23 @@ impl GroupView {
         self.machine.row(&mut state, name)
     }
 
+    /// Whether the replica was released, so that it has no rows.
+    #[must_use]
+    pub fn is_vacant(&self) -> bool {
+        self.machine.is_vacant()
+    }
+
     /// The group's time as of the last entry applied here, in Unix milliseconds.
     pub fn now_ms(&self) -> u64 {
         self.machine.state().position.last_now_ms
+    }
+
+    /// The members of the group as of the last entry applied here: the sets of voters, and all members.
+    pub fn members(&self) -> (Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>) {
+        let state = self.machine.state();
+        let membership = state.position.membership.membership();
+        let all = membership.nodes().map(|(member, _)| *member).collect();
+        (membership.get_joint_config().clone(), all)
     }
 
     /// The row of a stream, if it exists, and the state of one of its producers.
@@ -386,7 +402,8 @@ impl GroupView {
         Ok(last)
     }
 
-    fn cached(&self, incarnation: u64, from: u64, to: u64) -> Vec<Bytes> {
+    /// The bytes from `from` on that are in the tail cache, up to `to` and about a MiB.
+    pub(crate) fn cached(&self, incarnation: u64, from: u64, to: u64) -> Vec<Bytes> {
         let (mut pieces, mut at) = (Vec::new(), from);
         while at < to && at - from < READ_BYTES {
             let Some(mut piece) = self.machine.tail.get(self.machine.group, incarnation, at) else {

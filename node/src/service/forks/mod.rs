@@ -13,6 +13,7 @@ use bytes::Bytes;
 use net::rt::{self, Instant};
 
 pub(crate) use origin::{NoOrigin, Origin};
+pub(super) use reconcile::QUERIES;
 pub(crate) use reconcile::reconcile;
 
 use super::{

@@ -92,7 +92,7 @@ impl Forks {
             0 => fork_offset,
             sub if json => after_messages(&reading, fork_offset, sub, end).await?,
             sub => {
-                let append_end = reading.append_end(fork_offset)?.ok_or(NoOrigin::PastAppend)?;
+                let append_end = reading.append_end(fork_offset).await?.ok_or(NoOrigin::PastAppend)?;
                 let offset = fork_offset.0.checked_add(sub).map(Offset);
                 offset
                     .filter(|offset| *offset <= append_end)
@@ -109,7 +109,7 @@ impl Forks {
 
 /// Where the `sub`th message after `fork_offset` ends, which must be of the same append as the first.
 async fn after_messages(reading: &Reading, fork_offset: Offset, sub: u64, end: u8) -> Result<Offset, NoOrigin> {
-    let append_end = reading.append_end(fork_offset)?.ok_or(NoOrigin::PastAppend)?;
+    let append_end = reading.append_end(fork_offset).await?.ok_or(NoOrigin::PastAppend)?;
     let (mut at, mut left) = (fork_offset, sub);
     while at < append_end {
         for piece in reading.fetch(at, append_end).await? {

@@ -7,14 +7,21 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
 
 use super::{Forks, error::CleanupError};
 use crate::ids::GroupId;
-use crate::service::leftovers::Leftovers;
+use crate::service::{
+    error::{Broken, ReadError},
+    leftovers::Leftovers,
+    view::{Handler, Query},
+};
 use crate::{
-    replication::{Leader, UnconfirmedReference},
+    replication::{GroupView, Leader, UnconfirmedReference},
     stream::{ForkOp, ForkOutcome, PendingRelease, StreamName, Token},
 };
+
+pub(in crate::service) const QUERIES: &[Handler] = &[Handler::of::<StateOf>()];
 
 /// The pause between two rounds.
 const EVERY: Duration = Duration::from_secs(1);
@@ -43,6 +50,7 @@ enum Item {
 }
 
 /// The state of the fork that a token belongs to.
+#[derive(Serialize, Deserialize)]
 enum TokenState {
     /// A request may still be making the fork.
     Open,
@@ -71,10 +79,14 @@ pub(crate) async fn reconcile(forks: Arc<Forks>) {
 
 impl Forks {
     async fn reconcile_group(&self, group: GroupId, leftovers: &mut Leftovers<Item>) -> Result<(), CleanupError> {
-        let view = self.reader.leaders.groups.view(group);
+        let view = self.reader.views.of(group);
         let (mut after, mut failed) = ((0, None), Vec::new());
         for _ in 0..PAGES {
-            let (intents, unconfirmed_references) = view.unfinished_forks(after)?;
+            // A former leader may have released its replica.
+            let Some(page) = view.locally(|replica| replica.unfinished_forks(after)) else {
+                break;
+            };
+            let (intents, unconfirmed_references) = page?;
             if (intents.is_empty() && unconfirmed_references.is_empty()) || failed.len() >= FAILURES {
                 break;
             }
@@ -159,17 +171,35 @@ impl Forks {
                 group: token.group,
             });
         }
-        let leaders = &self.reader.leaders;
-        leaders.barrier(token.group, deadline).await?;
-        let view = leaders.groups.view(token.group);
+        self.reader.leaders.barrier(token.group, deadline).await?;
+        let query = StateOf {
+            token: token.index,
+            fork: fork.clone(),
+        };
+        let view = self.reader.views.of(token.group).until(deadline);
+        Ok(view.query(query).await.map_err(ReadError::from)?)
+    }
+}
+
+/// The state of a token, in the group of its fork.
+#[derive(Clone, Serialize, Deserialize)]
+struct StateOf {
+    token: u64,
+    fork: StreamName,
+}
+
+impl Query for StateOf {
+    const NAME: &'static str = "fork-state";
+    type Output = TokenState;
+
+    fn run(&self, replica: &GroupView) -> Result<TokenState, Broken> {
         // The intent first: once it isn't open any more, the fork exists, or never will.
-        let intent = view.intent(token.index)?;
+        let intent = replica.intent(self.token)?;
         if intent.is_some_and(|intent| !intent.release_pending) {
             return Ok(TokenState::Open);
         }
-        let row = view.row(fork)?;
-        Ok(match row {
-            Some(row) if row.is_based_on(token.index) => TokenState::Exists,
+        Ok(match replica.row(&self.fork)? {
+            Some(row) if row.is_based_on(self.token) => TokenState::Exists,
             _ => TokenState::Gone,
         })
     }

@@ -1,20 +1,64 @@
 //! Count of the streams of a quota, and of their bytes.
 
-use std::io;
+use std::{io, time::Duration};
+
+use net::rt::Instant;
+use serde::{Deserialize, Serialize};
 
 use super::{at_limit::charged_bytes, tally::Amount};
-use crate::{access::Quota, replication::GroupView};
+use crate::{
+    access::Quota,
+    replication::GroupView,
+    service::{error::Broken, view::Query},
+};
 
 /// Streams that are read at once.
 const ROWS: usize = 1000;
 
-/// How many streams a quota has in these groups, and, if that is limited, how many bytes.
-pub(super) fn count(views: &[GroupView], quota: &Quota) -> io::Result<Amount> {
+/// How many streams a quota has in one group, and, if that is limited, how many bytes.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Count {
+    scopes: Vec<CountedScope>,
+    needs_bytes: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct CountedScope {
+    bucket: String,
+    prefix: String,
+    /// Whether `prefix` is the whole name.
+    exact: bool,
+}
+
+impl Count {
+    pub(super) fn of(quota: &Quota) -> Self {
+        let scopes = quota.scopes.iter().map(|scope| CountedScope {
+            bucket: scope.bucket.clone(),
+            prefix: scope.prefix.clone(),
+            exact: scope.exact,
+        });
+        Self {
+            scopes: scopes.collect(),
+            needs_bytes: quota.stored.is_some(),
+        }
+    }
+}
+
+impl Query for Count {
+    const NAME: &'static str = "quota-count";
+    const SCANS: bool = true;
+    /// The amount, and how long the replica was busy.
+    type Output = (Amount, Duration);
+
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+        let began = Instant::now();
+        Ok((count(replica, self)?, began.elapsed()))
+    }
+}
+
+fn count(view: &GroupView, query: &Count) -> io::Result<Amount> {
     let mut all = Amount::default();
-    for (view, scope) in views
-        .iter()
-        .flat_map(|view| quota.scopes.iter().map(move |scope| (view, scope)))
-    {
+    for scope in &query.scopes {
         if scope.exact {
             let rows = view.list(&scope.bucket, &scope.prefix, None, 1)?;
             if let Some((_, row)) = rows.first().filter(|(name, _)| *name == scope.prefix) {
@@ -24,7 +68,7 @@ pub(super) fn count(views: &[GroupView], quota: &Quota) -> io::Result<Amount> {
             continue;
         }
         // A bucket has a counter of its streams.
-        if scope.prefix.is_empty() && quota.stored.is_none() {
+        if scope.prefix.is_empty() && !query.needs_bytes {
             all.streams += view.streams_in(&scope.bucket)?;
             continue;
         }

@@ -1,7 +1,7 @@
 //! Quotas: room for new streams and bytes, over all nodes.
 //!
-//! Each node counts the streams in its own copies. Between two counts it adds no more than its share of a tenth of the limit, so all
-//! nodes together exceed the limit by no more than that tenth, without messages or log entries of their own.
+//! Each node counts the streams in one replica of every group. Between two counts it adds no more than its share of a tenth of the
+//! limit, so all nodes together exceed the limit by no more than that tenth, without log entries of their own.
 
 mod at_limit;
 mod count;
@@ -9,7 +9,6 @@ mod tally;
 
 use std::{
     collections::BTreeMap,
-    io,
     pin::pin,
     sync::{Arc, PoisonError},
     time::Duration,
@@ -25,13 +24,18 @@ use super::{
     error::{Broken, ReadError},
     leaders::Leaders,
     reader::Reader,
+    view::Handler,
 };
 use crate::{
     access::Quota,
+    ids::GroupId,
     stream::{Command, Op, Refusal, StateRead},
 };
 use at_limit::Verdict;
+use count::Count;
 use tally::{Step, Tally};
+
+pub(super) const QUERIES: &[Handler] = &[Handler::of::<Count>()];
 
 /// The pause between counts that only look for deletions, and for writes with other tokens.
 const COUNT_EVERY: Duration = Duration::from_secs(2);
@@ -57,8 +61,8 @@ struct UsedQuota {
     tally: Mutex<Tally>,
     /// Writes are admitted in the order of their arrival.
     turn: tokio::sync::Mutex<()>,
-    /// Held during a count, so that none replaces a later one.
-    counting: tokio::sync::Mutex<()>,
+    /// The last count of each group. Held during a count, so that none replaces a later one.
+    counting: tokio::sync::Mutex<BTreeMap<GroupId, Amount>>,
     write_ended: Notify,
 }
 
@@ -99,8 +103,8 @@ pub(crate) enum NoRoom {
     /// Other writes were ahead of it until its deadline.
     Busy,
     /// The streams can't be counted, because the index can't be read.
-    Uncounted(io::Error),
-    /// A quota is full, and it is unknown whether the write would increase its usage.
+    Uncounted(Broken),
+    /// A group is unavailable that has never been counted, or that decides whether a write at a full quota would increase its usage.
     Lookup(ReadError),
 }
 
@@ -159,7 +163,7 @@ impl Quotas {
             Err(error) => return Err(error),
         };
         let with_producer = match command.producer() {
-            Some(tuple) => view.producer(&command.stream, &tuple.id).map_err(Broken::of)?,
+            Some(tuple) => view.until(deadline).producer(&command.stream, &tuple.id).await?,
             None => None,
         };
         let (row, producer_state) = with_producer.unwrap_or((row, None));
@@ -204,8 +208,8 @@ impl Quotas {
             Some(_) => used.counting.try_lock().ok(),
             None => Some(used.counting.lock().await),
         };
-        if counting.is_some() && used.tally().due == due {
-            self.count(quota, used, Including::Applied).await?;
+        if let Some(mut by_group) = counting.filter(|_| used.tally().due == due) {
+            self.count(quota, used, &mut by_group, Including::Applied).await?;
         }
         Ok(())
     }
@@ -223,39 +227,63 @@ impl Quotas {
                 Step::Refuse(reached) => return Err(NoRoom::Full(reached)),
                 Step::Wait => write_ended.await,
                 Step::Count => {
-                    let _counting = used.counting.lock().await;
-                    self.count(quota, used, Including::Committed).await?;
+                    let mut by_group = used.counting.lock().await;
+                    self.count(quota, used, &mut by_group, Including::Committed).await?;
                 }
             }
         }
     }
 
     /// A count that fails or is dropped leaves the tally as it is.
-    async fn count(&self, quota: &Quota, used: &UsedQuota, including: Including) -> Result<(), NoRoom> {
+    async fn count(
+        &self,
+        quota: &Quota,
+        used: &UsedQuota,
+        by_group: &mut BTreeMap<GroupId, Amount>,
+        including: Including,
+    ) -> Result<(), NoRoom> {
         let (leaders, groups) = (&self.leaders, &self.leaders.groups);
         let mut includes = Amount::default();
         if including == Including::Committed {
             includes = used.tally().finished;
             let deadline = Instant::now() + CATCH_UP;
-            // Of a group that fails or is out of reach, the copy counts as it is.
+            // Of a group that fails or is out of reach, a replica counts as it is.
             let within_reach = groups.ids().filter(|group| !leaders.is_out_of_reach(*group));
             join_all(within_reach.map(|group| leaders.barrier(group, deadline))).await;
         }
-        let views: Vec<_> = groups.ids().map(|group| groups.view(group)).collect();
-        let quota = quota.clone();
-        let counting = rt::blocking(move || {
-            let began = Instant::now();
-            count::count(&views, &quota).map(|counted| (counted, began.elapsed()))
-        });
-        let counted = counting.await.map_err(io::Error::other).flatten();
-        let (counted, took) = counted.map_err(NoRoom::Uncounted)?;
+        let query = Count::of(quota);
+        let mut counting = Vec::new();
+        for group in groups.ids() {
+            counting.push(self.count_group(group, query.clone(), by_group.get(&group).copied()));
+        }
+        let mut took = Duration::ZERO;
+        for (group, counted) in groups.ids().zip(join_all(counting).await) {
+            let (amount, busy) = counted?;
+            by_group.insert(group, amount);
+            took += busy;
+        }
+        let counted = by_group.values().fold(Amount::default(), |all, amount| all + *amount);
         let due = Instant::now() + COUNT_EVERY.max(took * PAUSE_FACTOR);
-        debug_assert!(
-            used.counting.try_lock().is_err(),
-            "a count without the lock may replace a later one"
-        );
         used.tally().note_count(counted, includes, due);
         Ok(())
+    }
+
+    /// The count of one group, and how long its replica was busy. If none responds, the `last` count stands.
+    async fn count_group(
+        &self,
+        group: GroupId,
+        query: Count,
+        last: Option<Amount>,
+    ) -> Result<(Amount, Duration), NoRoom> {
+        let mut view = self.reader.views.of(group);
+        if last.is_some() && self.leaders.is_out_of_reach(group) {
+            view = view.until(Instant::now() + CATCH_UP);
+        }
+        match view.query(query).await.map_err(ReadError::from) {
+            Ok(counted) => Ok(counted),
+            Err(ReadError::Broken(broken)) => Err(NoRoom::Uncounted(broken)),
+            Err(error) => last.map(|last| (last, Duration::ZERO)).ok_or(NoRoom::Lookup(error)),
+        }
     }
 
     /// Forgets quotas without writes, again and again.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use net::rt::Instant;
+use serde::{Deserialize, Serialize};
 
 use crate::access::Quota;
 
@@ -13,7 +14,7 @@ use crate::access::Quota;
 const UNCOUNTED_PARTS: u64 = 10;
 
 /// Streams, and bytes in them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Amount {
     pub(crate) streams: u64,
     pub(crate) stored: u64,

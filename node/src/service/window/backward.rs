@@ -219,7 +219,10 @@ async fn layout(link: &Link, from: Offset, to: Offset) -> Result<Layout, Broken>
 
     let (mut layout, mut known, mut lookups) = (Layout::default(), from, 0);
     while known < to {
-        known = link.view.extend_layout(&mut layout, link.incarnation, known, to)?;
+        let (part, end) = link.view.layout(link.incarnation, known, to).await?;
+        layout.append_ends.extend(part.append_ends);
+        layout.cold_chunks.extend(part.cold_chunks);
+        known = end;
         lookups += 1;
         if lookups % LOOKUPS == 0 {
             rt::yield_now().await;

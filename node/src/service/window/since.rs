@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     replication::GroupView,
     service::{
         error::{Broken, ReadError},
         fork_chain::ForkChain,
+        view::{Query, View},
     },
     stream::Offset,
 };
@@ -22,9 +24,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 ///
 /// # Errors
 /// If it does not within [`HISTORY_TIMEOUT`].
-pub(super) async fn wait_for_history(view: &GroupView, deadline: Instant) -> Result<(), ReadError> {
+pub(super) async fn wait_for_history(view: &View, deadline: Instant) -> Result<(), ReadError> {
+    let view = view.until(deadline);
     let deadline = deadline.min(Instant::now() + HISTORY_TIMEOUT);
-    while view.history().is_none() {
+    while view.fetch_history().await?.is_none() {
         if Instant::now() >= deadline {
             return Err(ReadError::UpgradeUnfinished);
         }
@@ -36,17 +39,44 @@ pub(super) async fn wait_for_history(view: &GroupView, deadline: Instant) -> Res
 /// The first record of the bytes `from..to` that was committed at `since_ms` or later, or else `to`. The chain must reach `from`.
 ///
 /// Times never decrease within a link, but may where a fork begins, because its source may be in a group with another clock.
-pub(super) fn first_record(chain: &ForkChain, from: Offset, to: Offset, since_ms: u64) -> Result<Offset, Broken> {
+pub(super) async fn first_record(chain: &ForkChain, from: Offset, to: Offset, since_ms: u64) -> Result<Offset, Broken> {
     for link in chain.oldest_first() {
-        // The latest time at which a record without one can have been committed.
-        let history = link.view.history();
-        let untimed_ms = history.map_or(link.written_ms, |history| history.times_since_ms.min(link.written_ms));
-        let qualifies = |at| Ok(link.view.time_at(link.incarnation, at)?.unwrap_or(untimed_ms) >= since_ms);
-        if let Some(first) = first_byte(from.max(link.start()), to.min(link.until), qualifies)? {
+        let search = FirstSince {
+            incarnation: link.incarnation,
+            from: from.max(link.start()),
+            to: to.min(link.until),
+            since_ms,
+            written_ms: link.written_ms,
+        };
+        if let Some(first) = link.view.query(search).await? {
             return Ok(first);
         }
     }
     Ok(to)
+}
+
+/// The first of the bytes `from..to` of one link that was committed at `since_ms` or later.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct FirstSince {
+    incarnation: u64,
+    from: Offset,
+    to: Offset,
+    since_ms: u64,
+    /// When the stream was last written.
+    written_ms: u64,
+}
+
+impl Query for FirstSince {
+    const NAME: &'static str = "first-since";
+    type Output = Option<Offset>;
+
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+        // The latest time at which a record without one can have been committed.
+        let history = replica.history();
+        let untimed_ms = history.map_or(self.written_ms, |history| history.times_since_ms.min(self.written_ms));
+        let qualifies = |at| Ok(replica.time_at(self.incarnation, at)?.unwrap_or(untimed_ms) >= self.since_ms);
+        first_byte(self.from, self.to, qualifies)
+    }
 }
 
 /// The first byte of `from..to` that qualifies. If one does, all later ones must.
