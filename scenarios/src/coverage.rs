@@ -15,7 +15,9 @@ const PROPERTY: &str = "required-coverage";
 type Requirement = (&'static str, fn(Coverage) -> u64, &'static str);
 
 /// Required of every run.
-const OF_EACH_RUN: [Requirement; 7] = [
+const OF_EACH_RUN: [Requirement; 9] = [
+    ("one-to-thirty", |met| met.released, NO_RELEASE),
+    ("self-repair", |met| met.released, NO_RELEASE),
     (
         "extended-reads",
         |met| (met.rejected_resumptions.min(met.pages)).min(met.timed_records.min(met.followed_records)),
@@ -46,7 +48,8 @@ const OF_EACH_RUN: [Requirement; 7] = [
 ];
 
 /// Required of several runs together.
-const OF_SEVERAL_RUNS: [Requirement; 16] = [
+const OF_SEVERAL_RUNS: [Requirement; 17] = [
+    ("replicas-move", |met| met.released, NO_RELEASE),
     ("subscriptions", |met| met.leader_changes, NO_NEW_LEADER),
     ("tailing-across-raft-snapshot", |met| met.snapshots, NO_SNAPSHOT),
     (
@@ -74,6 +77,7 @@ const OF_SEVERAL_RUNS: [Requirement; 16] = [
 ];
 
 const NO_SNAPSHOT: &str = "no node installed a Raft snapshot";
+const NO_RELEASE: &str = "no node released a replica";
 const NO_NEW_LEADER: &str = "no group changed its leader";
 
 /// What several runs of a scenario should have met, and none of them has.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use node::config::{ColdBackend, Config, Overrides};
 use serde::{Deserialize, Serialize};
-use sim::cluster::Shape;
+use sim::cluster::{Placement, Shape};
 use sim::engine;
 use sim::net::{Link, NetOptions};
 use toml::{Table, Value};
@@ -57,6 +57,9 @@ pub struct Parameters {
     /// Whether the subscribers run, too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subscribers: bool,
+    /// Zones, roles and the number of voters, where they are not the defaults.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placement: Placement,
     /// Settings of the network and the executor, where they are not the defaults.
     #[serde(default, skip_serializing_if = "is_default", alias = "habits")]
     pub simulation: Option<SimulationSettings>,
@@ -150,6 +153,7 @@ impl Parameters {
             tiering,
             earlier_version: shape.begins_old,
             begins_alone: shape.begins_alone,
+            placement: shape.placement,
             fault_phase_ms: us(scenario.fault_phase) / 1000,
             recovery_phase_ms: us(scenario.recovery_phase) / 1000,
             calls: scenario.calls,
@@ -165,7 +169,10 @@ impl Parameters {
     /// Whether nodes accept the settings.
     #[must_use]
     pub fn is_possible(&self) -> bool {
-        self.config().is_ok()
+        let Placement {
+            spare, learners, edges, ..
+        } = self.placement;
+        self.nodes > spare + learners + edges && self.config().is_ok()
     }
 
     /// These parameters with the properties, the loss and the nemeses of a scenario.
@@ -185,6 +192,7 @@ impl Parameters {
                 index: scenario.shape.index,
                 begins_old: self.earlier_version,
                 begins_alone: self.begins_alone,
+                placement: self.placement,
                 ..self.default_shape()
             },
             streams: self.streams,
@@ -284,6 +292,8 @@ impl fmt::Display for Parameters {
         if self.begins_alone {
             f.write_str(", starts as a single node")?;
         }
+        let placement = Some(self.placement).filter(|placement| !is_default(placement));
+        f.write_str(&titled("placement", placement.iter().map(ToString::to_string)))?;
         let readers = self.extended_readers.then(|| "extended readers".to_owned());
         let subscribers = self.subscribers.then(|| "subscribers".to_owned());
         let clients = self.clients.iter().map(ToString::to_string);

@@ -23,10 +23,13 @@ pub(crate) struct Evidence<'a> {
     pub object_reads: u64,
 }
 
+/// The event that a node has deleted its replica of a group.
+pub(crate) const REPLICA_RELEASED: &str = "replica released";
+
 /// A name, and how often it happened.
 type RareEvent = (&'static str, fn(&Evidence<'_>) -> u64);
 
-const ALL: [RareEvent; 24] = [
+const ALL: [RareEvent; 25] = [
     ("torn tail cut off a journal", |e| e.logged("journal_tail_cut")),
     ("log entries replaced after a conflict", |e| e.rare.replaced),
     ("journal segment freed", |e| e.rare.freed),
@@ -70,6 +73,7 @@ const ALL: [RareEvent; 24] = [
     }),
     ("append with an unknown outcome was stored", |e| e.unknown_and_read()),
     (INDEX_MIGRATED, |e| e.logged("index_migrated")),
+    (REPLICA_RELEASED, |e| e.logged("replica_released")),
     ("object store read", |e| e.object_reads),
     ("disk damage found", |e| e.logged("disk_damage_found")),
     ("node ended after a failed write or sync", |e| {

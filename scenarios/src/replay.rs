@@ -7,6 +7,7 @@ use std::fmt::Write;
 
 use jepsen::checker::minimum_activity;
 use jepsen::verdict::Verdict;
+use sim::cluster::Placement;
 use toml::Value;
 
 use crate::corpus::{Failure, TimedFault};
@@ -41,6 +42,7 @@ impl Replay {
             streams,
             tiering: false,
             earlier_version: false,
+            placement: Placement::default(),
             fault_phase_ms: 0,
             calls: 0,
             turns: Vec::new(),
@@ -65,6 +67,13 @@ impl Replay {
     #[must_use]
     pub fn from_earlier_version(mut self) -> Self {
         self.parameters.earlier_version = true;
+        self
+    }
+
+    /// Zones, roles and the number of voters.
+    #[must_use]
+    pub fn placed(mut self, placement: Placement) -> Self {
+        self.parameters.placement = placement;
         self
     }
 
@@ -240,6 +249,9 @@ pub fn source(failure: &Failure) -> Option<String> {
     }
     if parameters.earlier_version {
         call(format_args!("from_earlier_version()"));
+    }
+    if parameters.placement != Placement::default() {
+        call(format_args!("placed(sim::cluster::{:?})", parameters.placement));
     }
     if parameters.extended_readers {
         call(format_args!("with_extended_readers()"));

@@ -241,6 +241,9 @@ pub struct Coverage {
     /// Webhooks that arrived.
     #[serde(default)]
     pub webhooks: u64,
+    /// Replicas that nodes released.
+    #[serde(default)]
+    pub released: u64,
 }
 
 impl std::fmt::Display for Coverage {
@@ -263,6 +266,7 @@ impl std::fmt::Display for Coverage {
             (self.followed_records, "records followed"),
             (self.completed_wakes, "wakes completed"),
             (self.webhooks, "webhooks received"),
+            (self.released, "replicas released"),
         ];
         let counts = counts.iter().filter(|(count, _)| *count > 0);
         let words: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();

@@ -259,6 +259,7 @@ fn coverage_of(
         followed_records: record.extended_reads.followed_records,
         completed_wakes: record.subscribers.completed_wakes,
         webhooks: record.subscribers.webhooks,
+        released: rare_events[rare_events::REPLICA_RELEASED],
         stayed_down: record.stayed_down,
         procedures: cluster.completed_procedures().values().sum(),
         ..guarantees

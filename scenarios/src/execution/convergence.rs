@@ -76,6 +76,21 @@ impl Execution {
         )
     }
 
+    /// Waits until the replicas are where they belong; whether they were in time.
+    pub(super) async fn reaches_placement(&self) -> bool {
+        let began_ns = self.control.now_ns();
+        while let Some(problem) = self.cluster.placement_problem().await {
+            if Duration::from_nanos(self.control.now_ns() - began_ns) > OPERATIONS_WITHIN {
+                return self.fail(
+                    "placement-is-reached",
+                    format!("after {OPERATIONS_WITHIN:?}: {problem}"),
+                );
+            }
+            self.cluster.sleep(LOOK * 5).await;
+        }
+        true
+    }
+
     /// Checks that no replica was sent snapshots again and again since `before`.
     pub(super) fn check_transfers(&self, before: &Transfers) -> bool {
         let begun = self.cluster.transfers().into_iter();

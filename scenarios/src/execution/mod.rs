@@ -152,7 +152,7 @@ impl Execution {
 
     /// Waits for the cluster and creates the streams; whether that succeeded.
     async fn start(&self, manager: &mut Client) -> bool {
-        if !self.converges("cluster-startup").await {
+        if !self.converges("cluster-startup").await || !self.reaches_placement().await {
             return false;
         }
         if !workload::create_streams(manager, &self.state).await {
@@ -280,6 +280,7 @@ impl Execution {
         };
         self.reconnect();
         let is_healthy = converged
+            && self.reaches_placement().await
             && self.converges("final-convergence").await
             && self.check_transfers(&transfers)
             && self.leaves_nothing_behind().await
@@ -350,7 +351,7 @@ impl Execution {
                 injection.fault = nemesis.aim(injection.fault, &cluster, &state).await;
                 // What was written and not synced shows now; afterwards no node may know what is committed. A crash alone loses nothing
                 // on a disk.
-                if matches!(injection.fault, Fault::PowerLoss(_)) {
+                if matches!(injection.fault, Fault::PowerLoss(_) | Fault::LoseZone(_)) {
                     cluster.check_durability().await;
                 }
                 // From here on a node may lose what it has acknowledged.

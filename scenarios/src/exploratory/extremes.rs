@@ -17,7 +17,10 @@ type Extreme = (&'static str, u32, fn(&mut Scenario, &mut RngStream));
 const EXTREMES: [Extreme; 16] = [
     // Seven busy nodes take many times the CPU time of three.
     ("seven nodes", 30, |scenario, _| {
-        scenario.shape.nodes = 7;
+        // A spread cluster has its size already.
+        if !scenario.shape.is_spread() {
+            scenario.shape.nodes = 7;
+        }
         scenario.fault_phase /= 2;
     }),
     ("many groups", 50, |scenario, rng| {

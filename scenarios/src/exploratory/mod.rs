@@ -30,6 +30,7 @@ mod no_faults;
 #[cfg(feature = "sdk")]
 mod over_sdk;
 mod overload;
+mod placement;
 mod power_loss;
 mod retention;
 mod rolling_restart;
@@ -101,7 +102,7 @@ scenarios! {
         "a majority of the disks is corrupted: the loss must be reported, and no stream appear truncated";
     "rolling-restart" = |_| rolling_restart::rolling_restart(), "nodes are restarted one at a time under load";
     "rolling-upgrade" = rolling_upgrade::rolling_upgrade,
-        "a cluster with log format 1, 4, 5 or 6 is upgraded one node at a time, running mixed versions";
+        "a cluster with log format 1 or 4 to 7 is upgraded one node at a time, running mixed versions";
     "snapshot-catch-up" = snapshot_catch_up::snapshot_catch_up, "a follower falls behind the purged log, and needs a Raft snapshot";
     "clock-chaos" = |_| clock_chaos::clock_chaos(), "clock skew, drift and jumps";
     "expiry-with-bounded-skew" = |_| expiry::expiry_with_bounded_skew(),
@@ -163,6 +164,14 @@ scenarios! {
     "steady-state" = |_| steady_state::steady_state(),
         "one minute of moderate load with occasional faults; the default of `bench`";
     "swarm" = swarm::swarm, "nodes, groups, clients, faults and settings, all sampled from the seed";
+    "swarm-spread" = swarm::swarm_spread, "the swarm, with more nodes than replicas in every seed";
+    "edge-nodes" = placement::edge_nodes, "all kinds of clients use nodes without replicas, while leaders change and nodes fail";
+    "replicas-move" = placement::replicas_move,
+        "replicas are moved, nodes added and the number of voters changed under load, while nodes fail and rosters are stale";
+    "zone-loss" = |_| placement::zone_loss(), "one of three zones loses power; the others must serve after an election";
+    "self-repair" = placement::self_repair, "a node stays down until its replicas are rebuilt elsewhere, and then returns";
+    "learner" = |_| placement::learner(), "a learner never votes, and the cluster is recovered from it after the loss of all voters";
+    "one-to-thirty" = |_| placement::one_to_thirty(), "a cluster grows from 3 to 30 nodes under load, and shrinks again";
     "forks-under-partitions" = |_| forks_under_partitions::forks_under_partitions(),
         "streams and forks are forked while leaders are partitioned and nodes crash";
     "membership-churn" = |_| members::membership_churn(),

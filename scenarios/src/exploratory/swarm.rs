@@ -8,6 +8,7 @@ mod clients;
 mod guards;
 mod holds;
 mod nemeses;
+mod placement;
 mod settings;
 mod single_fault;
 
@@ -24,6 +25,7 @@ use self::clients::{clients, extended_readers, pipelined_producers, special_clie
 use self::guards::guards;
 use self::holds::holds;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
+use self::placement::{allows_procedures, placement_faults, spread_shape};
 use self::settings::{scale_snapshots, settings, suspensions, ticks};
 use self::single_fault::single_fault;
 use super::extremes::extremes;
@@ -36,11 +38,25 @@ use crate::scenario::Scenario;
 const FAULT_PHASE_MIN: Duration = Duration::from_secs(5);
 
 pub(super) fn swarm(source: &RngSource) -> Scenario {
-    let mut scenario = Scenario::new("swarm");
+    sample("swarm", source, source.stream("swarm: spread").random_bool(0.2))
+}
+
+pub(super) fn swarm_spread(source: &RngSource) -> Scenario {
+    sample("swarm-spread", source, true)
+}
+
+/// `is_spread`: whether the cluster has more nodes than replicas.
+fn sample(name: &'static str, source: &RngSource, is_spread: bool) -> Scenario {
+    let mut scenario = Scenario::new(name);
     let rng = &mut source.stream("swarm");
     let nodes = [1, 3, 3, 3, 5][rng.random_range(0..5)];
     let groups = rng.random_range(1..=4);
-    scenario.shape = Shape::of(nodes, groups);
+    scenario.shape = if is_spread {
+        spread_shape(groups, source)
+    } else {
+        Shape::of(nodes, groups)
+    };
+    let nodes = scenario.shape.nodes;
     scenario.streams = rng.random_range(1..=4);
     scenario.fault_phase = Duration::from_secs(rng.random_range(8..=20));
     // No longer than it takes to see that clients are answered again.
@@ -75,13 +91,15 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
     if source.stream("swarm: access").random_bool(0.2) {
         scenario.shape.config.access.rules = Some(access::rules());
     }
-    upgrade(&mut scenario, source);
+    // An earlier version has every group on every node.
+    if !is_spread {
+        upgrade(&mut scenario, source);
+    }
     let has_operators = members(&mut scenario, source);
     extremes(&mut scenario, source);
     holds(&mut scenario, source);
-    if !has_operators && !scenario.shape.begins_old {
-        procedures(&mut scenario, source);
-    }
+    let may_have_procedures = !has_operators && !scenario.shape.begins_old && allows_procedures(&scenario.shape);
+    let mut has_procedures = may_have_procedures && procedures(&mut scenario, source);
     corrupt_records(&mut scenario, source);
     if source.stream("swarm: free space").random_bool(0.1) {
         scenario
@@ -91,7 +109,10 @@ pub(super) fn swarm(source: &RngSource) -> Scenario {
     boundaries(&mut scenario, source);
     pipelined_producers(&mut scenario, source);
     scenario.fault_phase = scenario.fault_phase.max(FAULT_PHASE_MIN);
-    guards(&mut scenario, source, has_operators);
+    has_procedures |= guards(&mut scenario, source, has_operators, may_have_procedures);
+    if is_spread {
+        placement_faults(&mut scenario, source, has_procedures);
+    }
     single_fault(&mut scenario, source);
     extended_readers(&mut scenario, source);
     subscribers(&mut scenario, source);

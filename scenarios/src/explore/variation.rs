@@ -12,7 +12,10 @@ use crate::corpus::{Failure, TimedFault};
 use crate::nemesis::{any_fault, log_uniform};
 
 /// Faults that need a certain cluster: one of an earlier version, or one of today's.
-const OF_OPERATORS: [&str; 7] = [
+const OF_OPERATORS: [&str; 10] = [
+    "add-node",
+    "move-replica",
+    "set-voters",
     "corrupt-record",
     "old-index",
     "leave-and-rejoin",

@@ -67,7 +67,10 @@ fn scope(fault: &Fault) -> Scope<'_> {
     match fault {
         Fault::Stop(whom) => Scope::Nodes(whom, Kind::Stopped),
         Fault::Crash(whom) => Scope::Nodes(whom, Kind::Crashed),
-        Fault::PowerLoss(whom) | Fault::Freeze(whom) | Fault::CutOff(whom) => Scope::Nodes(whom, Kind::Unreachable),
+        Fault::PowerLoss(whom) | Fault::LoseZone(whom) | Fault::Freeze(whom) | Fault::CutOff(whom) => {
+            Scope::Nodes(whom, Kind::Unreachable)
+        }
+        Fault::StaleRoster(whom) => Scope::Nodes(whom, Kind::PeerLinks),
         Fault::Isolate(whom) | Fault::Split(whom) => Scope::Nodes(whom, Kind::Partitioned),
         Fault::OneWay { from, to }
         | Fault::Clog { from, to }
@@ -110,7 +113,7 @@ fn scope(fault: &Fault) -> Scope<'_> {
         Fault::ColdOut | Fault::SlowCold { .. } | Fault::ColdFails { .. } | Fault::ColdLies { .. } => {
             Scope::ObjectStore
         }
-        Fault::CopyDisk(_) | Fault::CancelOperation => Scope::Nothing,
+        Fault::CopyDisk(_) | Fault::CancelOperation | Fault::MoveReplica(_) | Fault::SetVoters { .. } => Scope::Nothing,
         Fault::LyingSync(_) | Fault::OlderDisk(_) => Scope::RestOfRun,
         _ if fault.is_repair() => Scope::Nothing,
         // Procedures and rolling restarts may stop any node at any time.
@@ -175,7 +178,7 @@ pub(super) struct Impairments {
 }
 
 impl Impairments {
-    /// Of a cluster with this many voters. The faults have resolved targets.
+    /// Of a cluster with this many nodes, which all vote unless `health` lists the voters. The faults have resolved targets.
     pub(super) fn of(faults: &[(u64, Fault)], health: &Health, voters: u32, timing: &Timing) -> Self {
         let mut all = Self::default();
         let impairment = |node, kind, from_ns, healed_ns: u64| {
@@ -228,17 +231,21 @@ impl Impairments {
                 }
             }
         }
-        all.add_quorum_losses(voters);
+        all.add_quorum_losses(voters, health);
         all
     }
 
-    fn add_quorum_losses(&mut self, voters: u32) {
+    fn add_quorum_losses(&mut self, voters: u32, health: &Health) {
         let bounds = self.nodes.iter().flat_map(|it| [it.period.start, it.period.end]);
         let bounds = bounds.collect::<BTreeSet<u64>>().into_iter().collect::<Vec<u64>>();
         for pair in bounds.windows(2) {
             let impaired = self.nodes.iter().filter(|it| it.period.contains(&pair[0]));
             let impaired: BTreeSet<u32> = impaired.map(|it| it.node).collect();
-            if 2 * impaired.len() >= voters as usize {
+            let lacks_quorum = |(set, periods): (&Vec<u32>, &Vec<Range<u64>>)| {
+                let is_in_force = periods.iter().any(|period| overlap(period, &(pair[0]..pair[1])));
+                is_in_force && 2 * set.iter().filter(|node| impaired.contains(node)).count() >= set.len()
+            };
+            if 2 * impaired.len() >= voters as usize || health.voters.iter().any(lacks_quorum) {
                 self.quorum_losses.push(pair[0]..pair[1]);
             }
         }

@@ -113,8 +113,13 @@ impl Liveness {
         };
         let period = event.invoked.ns..returned.ns;
         let node = self.only_node.unwrap_or(event.node as u32 + 1);
-        // A local read from an offset that the replica lacks waits for the leader.
+        if self.shape.begins_spare(node) {
+            // Another node has served it.
+            return Guarantee::None;
+        }
+        // A local read from an offset that the replica lacks waits for the leader. In a spread cluster the replica may be on another node.
         let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
+        let is_local = is_local && (!self.shape.is_spread() || self.only_node.is_some());
         let affects = |kind| !is_local || !matches!(kind, Kind::Partitioned | Kind::PeerLinks);
         let mut impairments = self.impairments.during(period.clone());
         if impairments.any(|it| it.node == node && affects(it.kind)) || self.may_be_stale_connection(event, node) {

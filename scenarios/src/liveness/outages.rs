@@ -104,7 +104,7 @@ impl Outages {
                     }
                 } else if end < u64::MAX
                     && overlap(&impairment.period, &causes)
-                    && may_be_preferred(impairment.node, group, voters, impairments, end)
+                    && (!health.voters.is_empty() || may_be_preferred(impairment.node, group, voters, impairments, end))
                 {
                     // Balancing transfers leadership to a node that has responded recently, even if that has failed since.
                     add(&(impairment.period.start.max(causes.start)..end));
@@ -119,7 +119,7 @@ impl Outages {
     }
 }
 
-/// Whether balancing may choose this node to lead the group. Until the members change, the nodes take turns.
+/// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the members change.
 fn may_be_preferred(node: u32, group: u32, voters: u32, impairments: &Impairments, at_ns: u64) -> bool {
     node == group % voters + 1 || impairments.during(0..at_ns).any(|it| it.kind == Kind::Replaced)
 }

@@ -33,7 +33,7 @@ impl Procedures {
         Self {
             machines: shape.nodes,
             nodes,
-            has_many_voters: nodes > 3,
+            has_many_voters: nodes.min(shape.voters()) > 3,
             can_add_bucket: !has_backup && shape.config.s3.bucket.is_some(),
             has_backup,
             has_former_member: false,

@@ -6,6 +6,8 @@
 //!
 //! The result doesn't depend on the number of jobs: of all candidates that fail, the first one counts.
 
+use sim::cluster::Placement;
+
 use crate::client_group::ClientGroup;
 use crate::corpus::{Failure, TimedFault};
 use crate::parameters::Parameters;
@@ -277,8 +279,14 @@ impl Search<'_> {
             _ => u32::MAX,
         });
         let needed = named.max().unwrap_or_default();
-        let mut any = self.try_parameters("nodes", |parameters| {
-            let fewer = [1, 3, 5].into_iter();
+        let mut any = self.try_change("the placement", |parameters| {
+            parameters.placement = Placement::default()
+        });
+        any |= self.try_parameters("nodes", |parameters| {
+            // Roles and zones depend on the number of machines.
+            let fewer = [1, 3, 5]
+                .into_iter()
+                .filter(|_| parameters.placement == Placement::default());
             let fewer = fewer.filter(|nodes| (needed..parameters.nodes).contains(nodes));
             let with = |nodes| changed(parameters, |parameters| parameters.nodes = nodes);
             fewer.map(with).collect()

@@ -73,10 +73,13 @@ impl Cluster {
         let is_source = |id: &u32| *id != machine.id && !self.state().renewed.contains_key(id);
         let sources: Vec<u32> = deployed.into_iter().filter(is_source).collect();
         let mut candidates = chunks_in(&machine.index.durable_rows());
+        let voters: Vec<Vec<u32>> = (0..self.0.shape.groups).map(|group| self.voters_of(group)).collect();
+        let is_expected = |source: &u32, group: u32| !self.is_spread() || voters[group as usize].contains(source);
         for source in &sources {
             let theirs = chunks_in(&self.machine(*source).index.durable_rows());
-            candidates.retain(|id, _| theirs.contains_key(id));
+            candidates.retain(|id, _| theirs.contains_key(id) || !is_expected(source, id.0));
         }
+        candidates.retain(|id, _| sources.iter().any(|source| is_expected(source, id.0)));
         let candidates: Vec<_> = candidates
             .into_iter()
             // One chunk of each append, so that no log entry is corrupted twice either.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::clock::Clock;
-use node::config::ColdBackend;
+use node::config::{ColdBackend, NodeRole};
 use node::ids::GroupId;
 use node::objects::named;
 use node::stream::ObjectId;
@@ -13,6 +13,7 @@ use storage::cold::ColdStore;
 
 use super::Cluster;
 use super::machine::Machine;
+use super::replicas::NO_HOLDER;
 use crate::cold::ColdFaults;
 use crate::invariant::{OfGroup, Referring, Violation, incomplete_backup, object_reference_integrity, unowned_object};
 
@@ -128,9 +129,12 @@ impl Cluster {
     #[must_use]
     pub fn cold_store_problem(&self) -> Option<String> {
         self.0.machines.iter().find_map(|machine| {
-            let node = machine.node()?;
+            let node = machine.node().filter(|_| self.role_of(machine.id) != NodeRole::Edge)?;
             let stored = self.objects_within_reach(machine);
             let cluster = node.status().membership.cluster?.0;
+            let Some(holders) = self.holders_for(&node) else {
+                return Some(NO_HOLDER.into());
+            };
             let groups = node.groups();
             for group in 0..groups.count() {
                 match groups.view(GroupId(group)).check_tier_accounting() {
@@ -139,8 +143,12 @@ impl Cluster {
                     Err(error) => return Some(format!("n{}, group {group} cannot be read: {error}", machine.id)),
                 }
             }
-            let referred = groups.ids().map(|group| groups.view(group).objects());
-            let applied = groups.ids().map(|group| groups.applied(group).map(|id| id.index));
+            let referred = holders
+                .iter()
+                .map(|(group, holder)| holder.groups().view(*group).objects());
+            let applied = holders
+                .iter()
+                .map(|(group, holder)| holder.groups().applied(*group).map(|id| id.index));
             let records = self.has_backup();
             let not_backed_up = || incomplete_backup(cluster, &applied.collect::<Vec<_>>(), &stored);
             let wrong = object_reference_integrity(cluster, &referred.collect::<Vec<_>>(), &stored)
@@ -165,7 +173,10 @@ impl Cluster {
             let groups = node.groups();
             for group in 0..groups.count() {
                 // The applied entry first: references may be newer, never older.
-                let Some(applied) = groups.applied(GroupId(group)) else {
+                let Some(applied) = groups
+                    .applied(GroupId(group))
+                    .filter(|_| !groups.view(GroupId(group)).is_vacant())
+                else {
                     continue;
                 };
                 replicas.push(Referring {

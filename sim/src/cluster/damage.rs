@@ -18,7 +18,13 @@ use crate::engine::{Down, HostId};
 impl Cluster {
     /// Whether this node may be damaged: it is already, or enough others are intact. If so, it counts as damaged.
     pub(super) fn may_damage(&self, id: u32) -> bool {
-        let most = (self.0.shape.nodes as usize - 1) / 2;
+        // The number of voters may be lowered to three at any time.
+        let voters = if self.is_spread() {
+            3
+        } else {
+            self.0.shape.nodes as usize
+        };
+        let most = (voters - 1) / 2;
         let mut state = self.state();
         if state.rejoining.contains(&id) {
             // Its operator does not expect a second loss.

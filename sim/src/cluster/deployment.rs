@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::Environment;
-use node::config::{Cluster as ClusterSection, ColdBackend, Config};
+use node::config::{Cluster as ClusterSection, ColdBackend, Config, NodeRole};
 use node::ids::NodeId;
 use node::stream::LOG_FORMAT;
 use storage::cold::ColdStore;
@@ -27,6 +27,8 @@ pub(super) struct Deployment {
     pub(super) backend: ColdBackend,
     /// Whether sizes and intervals differ from those of the [`Shape`].
     pub(super) is_retuned: bool,
+    /// The learner that was made a storage node, for a forced recovery.
+    pub(super) promoted: Option<u32>,
 }
 
 impl Deployment {
@@ -37,6 +39,7 @@ impl Deployment {
             without_routes: None,
             backend: shape.config.cold.backend,
             is_retuned: false,
+            promoted: None,
         }
     }
 }
@@ -55,6 +58,21 @@ impl Cluster {
     pub fn deployed(&self) -> Vec<u32> {
         let deployed = self.0.machines.iter().filter(|machine| !machine.state().is_spare);
         deployed.map(|machine| machine.id).collect()
+    }
+
+    /// The deployed machines whose nodes may vote.
+    pub(super) fn storage_nodes(&self) -> Vec<u32> {
+        let mut nodes = self.deployed();
+        nodes.retain(|id| self.role_of(*id) == NodeRole::Storage);
+        nodes
+    }
+
+    /// The `server.role` of the node on a machine.
+    pub(super) fn role_of(&self, id: u32) -> NodeRole {
+        match self.deployment().promoted {
+            Some(promoted) if promoted == id => NodeRole::Storage,
+            _ => self.0.shape.role_of(id),
+        }
     }
 
     /// The machine itself if it is deployed, or else one that is.
@@ -85,7 +103,11 @@ impl Cluster {
         config.server.listen = machine.authority();
         config.server.advertise = Some(machine.authority());
         config.subscriptions.webhook_networks = vec![webhooks::NETWORK.into()];
-        config.cold.backend = deployment.backend;
+        config.server.role = self.role_of(id);
+        config.cold.backend = match config.server.role {
+            NodeRole::Edge => ColdBackend::None,
+            NodeRole::Storage | NodeRole::Learner => deployment.backend,
+        };
         let has_routes = deployment.without_routes != Some(id);
         let others = self.deployed().into_iter().filter(|other| has_routes && *other != id);
         let routes: Vec<String> = others.map(|other| self.machine(other).authority()).collect();
@@ -101,6 +123,7 @@ impl Cluster {
             groups: Some(self.0.shape.groups),
             ..ClusterSection::default()
         });
+        self.0.shape.place(id, &mut config);
         if deployment.is_retuned {
             config.journal.segment *= 2;
             config.index.flush_interval = Duration::from_millis(300);

@@ -29,6 +29,10 @@ pub(super) fn is_settled(applied: &[BTreeSet<MemberId>], status: &GroupStatus) -
 
 impl Committed {
     fn of(node: &Node, status: &GroupStatus) -> Option<Self> {
+        if !status.is_local {
+            // What it knows of the members may be newer than its log.
+            return None;
+        }
         let (mut voters, _) = node.groups().applied_members(status.group);
         // During a change of members, entries behind the applied one may be committed by other sets of voters.
         let entry = if is_settled(&voters, status) {
@@ -166,7 +170,8 @@ fn collect(found: &mut BTreeMap<u32, Durable>, record: &RecoveredRecord) {
             durable.entries.insert(record.index, record.term);
         }
         RecordKind::Truncate => drop(durable.entries.split_off(&record.index)),
-        RecordKind::Purge => durable.covered_to = durable.covered_to.max(record.index),
+        // A forced recovery may start a log again.
+        RecordKind::Purge => durable.covered_to = record.index,
         _ => {}
     }
 }

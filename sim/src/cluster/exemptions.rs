@@ -51,6 +51,8 @@ exemptions! {
         "While the voters change, an expired promise does not show that the leader lacks a quorum.",
     VotersAfterProcedure "voters-after-procedure"
         "Once a procedure has run, not every node has to be a voter. The procedure checks the voters itself.",
+    PlacementWithDeadMember "placement-with-dead-member"
+        "While a node that no operator replaces is down, replicas may stay on it, and a move to it may not end.",
     ExitAfterDiskFault "exit-after-disk-fault"
         "A node may exit at any time after a fault of its own disk, or after any disk has lost acknowledged data undetected.",
     ExitWhileRejoining "exit-while-rejoining"

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 89] = [
+    const ALL: [&str; 95] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -172,6 +172,12 @@ mod tests {
         "kill-when-healthy n1",
         "strand-leader",
         "stall-leader",
+        "lose-zone n1,n4",
+        "stale-roster n1",
+        "add-node",
+        "move-replica leader-of-1",
+        "set-voters to 5",
+        "await-repair n2",
         "stop-majority",
         "deny-quarantine n1",
         "inspect-journal n1",

@@ -1,6 +1,9 @@
 //! Leaks of forks, on any node.
 
+use node::replication::GroupView;
+
 use super::Cluster;
+use super::replicas::NO_HOLDER;
 use crate::invariant::no_fork_leaks;
 
 impl Cluster {
@@ -8,8 +11,14 @@ impl Cluster {
     #[must_use]
     pub fn leaked_fork_state(&self) -> Option<String> {
         self.0.machines.iter().find_map(|machine| {
-            let node = machine.node()?;
-            let left = match node.groups().cross_group_state() {
+            let Some(holders) = self.holders_for(&machine.node()?) else {
+                return Some(NO_HOLDER.into());
+            };
+            let views: Vec<GroupView> = holders
+                .iter()
+                .map(|(group, holder)| holder.groups().view(*group))
+                .collect();
+            let left = match GroupView::cross_group_state_of(&views) {
                 Ok(cross_group_state) => no_fork_leaks(&cross_group_state)?,
                 Err(error) => format!("cannot read the fork state: {error}"),
             };

@@ -1,11 +1,14 @@
 //! What liveness checks need to know of a run: when each term began and had a leader, and when each node ran and had caught up.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use node::Node;
 use node::replication::GroupStatus;
 
 use super::Cluster;
 use super::machine::Machine;
+use super::replicas::{known_leader, machine_of};
 use super::watch::leads;
 
 /// A term of a group. Times are simulated nanoseconds.
@@ -26,7 +29,7 @@ pub enum NodeState {
     Down,
     /// It runs, but has not caught up.
     Lagging,
-    /// It knows a leader of every group, and has applied what any replica had applied at the previous observation.
+    /// It knows a leader of every group, and its replicas have applied what any had applied at the previous observation.
     CaughtUp,
 }
 
@@ -37,8 +40,32 @@ pub struct Health {
     pub terms: BTreeMap<(u32, u64), Term>,
     /// By node id: the time of each observation in simulated nanoseconds, and the state.
     pub nodes: BTreeMap<u32, Vec<(u64, NodeState)>>,
+    /// In a spread cluster: the sets of voters that groups had, by node id, each with the periods in which some replica had applied it.
+    pub voters: BTreeMap<Vec<u32>, Vec<Range<u64>>>,
+    /// The time of the previous observation.
+    observed_ns: u64,
     /// The highest applied entry of each group at the previous observation.
     applied: BTreeMap<u32, u64>,
+}
+
+impl Health {
+    /// Each set counts from the previous observation on.
+    fn record_voters(&mut self, node: &Node, now_ns: u64) {
+        let sets = node
+            .groups()
+            .ids()
+            .flat_map(|group| node.groups().applied_members(group).0);
+        for set in sets.filter(|set| !set.is_empty()) {
+            let periods = self
+                .voters
+                .entry(set.into_iter().map(machine_of).collect())
+                .or_default();
+            match periods.last_mut() {
+                Some(last) if last.end >= self.observed_ns => last.end = now_ns,
+                _ => periods.push(self.observed_ns..now_ns),
+            }
+        }
+    }
 }
 
 impl Cluster {
@@ -66,26 +93,33 @@ impl Cluster {
         }
     }
 
-    /// Records the state of a node at a periodic observation; `groups` is `None` if it does not run.
-    pub(super) fn record_node_state(&self, machine: &Machine, groups: Option<&[GroupStatus]>) {
+    /// Records the state of a node at a periodic observation; `None` if it does not run.
+    pub(super) fn record_node_state(&self, machine: &Machine, node: Option<&Node>) {
         let now_ns = self.engine().now_ns();
         let is_stopping = machine.state().is_stopping;
         let health = &mut self.state().health;
-        let has_caught_up = |status: &GroupStatus| {
-            let applied = status.applied.map(|entry| entry.index);
-            status.leader.is_some() && applied >= health.applied.get(&status.group.0).copied()
+        let is_current = |status: &GroupStatus| {
+            status.applied.map(|entry| entry.index) >= health.applied.get(&status.group.0).copied()
         };
-        let state = match groups.filter(|_| !is_stopping) {
+        let has_caught_up = |node: &Node| {
+            let has_leaders = node.groups().ids().all(|group| known_leader(node, group).is_some());
+            has_leaders && self.replicas_on(node).iter().all(is_current)
+        };
+        let state = match node.filter(|_| !is_stopping) {
             None => NodeState::Down,
-            Some(groups) if groups.iter().all(has_caught_up) => NodeState::CaughtUp,
+            Some(node) if has_caught_up(node) => NodeState::CaughtUp,
             Some(_) => NodeState::Lagging,
         };
         health.nodes.entry(machine.id).or_default().push((now_ns, state));
+        if let Some(node) = node.filter(|_| self.is_spread()) {
+            health.record_voters(node, now_ns);
+        }
     }
 
     /// Ends a periodic observation of all nodes.
     pub(super) fn end_node_states(&self) {
         let mut state = self.state();
         state.health.applied = state.applied_marks.clone();
+        state.health.observed_ns = self.engine().now_ns();
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use net::rng::RngStream;
+use node::stream::{StreamName, group_of};
 use rand::RngExt;
 
 use super::machine::Machine;
@@ -39,12 +40,16 @@ impl Cluster {
             return fault;
         }
         let damages = fault.damages();
+        let hits_zones = matches!(fault, Fault::LoseZone(_));
         for target in fault.targets_mut() {
             let is_role = !matches!(target, Target::Nodes(_));
             let mut ids = self.resolve(target);
             if is_role {
                 let deployed: BTreeSet<u32> = ids.into_iter().map(|id| self.or_deployed(id)).collect();
                 ids = deployed.into_iter().collect();
+            }
+            if hits_zones {
+                ids = self.in_zones_of(&ids);
             }
             if damages {
                 ids.retain(|id| self.may_damage(*id));
@@ -62,6 +67,10 @@ impl Cluster {
     fn resolve(&self, target: &Target) -> Vec<u32> {
         let nodes = self.0.shape.nodes;
         let leaders = self.leaders();
+        let followers: Vec<u32> = match target {
+            Target::FollowerOf(group) if self.is_spread() => self.voters_of(group % self.0.shape.groups),
+            _ => (1..=nodes).collect(),
+        };
         let mut state = self.state();
         for (last, now) in state.last_leaders.iter_mut().zip(leaders) {
             *last = now.or(*last);
@@ -79,7 +88,7 @@ impl Cluster {
             }
             Target::FollowerOf(group) => {
                 let leader = leader_of(*group);
-                let others: Vec<u32> = (1..=nodes).filter(|id| Some(*id) != leader).collect();
+                let others: Vec<u32> = followers.into_iter().filter(|id| Some(*id) != leader).collect();
                 if others.is_empty() {
                     return vec![1];
                 }
@@ -98,6 +107,22 @@ impl Cluster {
             }
             Target::Everyone => (1..=nodes).collect(),
         }
+    }
+
+    /// These nodes, and the deployed nodes that share a zone with one of them.
+    fn in_zones_of(&self, ids: &[u32]) -> Vec<u32> {
+        let shape = &self.0.shape;
+        let zones: Vec<u32> = ids.iter().filter_map(|id| shape.zone_of(*id)).collect();
+        let mut nodes = self.deployed();
+        nodes.retain(|id| ids.contains(id) || shape.zone_of(*id).is_some_and(|zone| zones.contains(&zone)));
+        nodes
+    }
+
+    /// Partitions these nodes from the voters of the roster's group.
+    pub(crate) fn cut_from_roster(&self, target: &Target) {
+        let voters = self.voters_of(group_of(&StreamName::roster(), self.0.shape.groups).0);
+        let hosts: Vec<HostId> = voters.into_iter().map(|id| self.machine(id).host).collect();
+        self.cut(target, &hosts);
     }
 
     pub(crate) fn engine(&self) -> &EngineHandle {

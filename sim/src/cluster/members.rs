@@ -1,6 +1,7 @@
 //! Checks of the members of groups, while machines get new disks and their nodes new ids.
 
 use node::Node;
+use node::ids::MemberId;
 use node::replication::GroupStatus;
 
 use super::Cluster;
@@ -72,8 +73,11 @@ impl Cluster {
         }
     }
 
-    /// The first group that has other voters than one on each machine.
+    /// The first group that has other voters than one on each machine, or, if groups are spread, on whose members nodes differ.
     pub(super) fn first_misplaced(&self) -> Option<String> {
+        if self.is_spread() {
+            return self.first_disputed();
+        }
         // A procedure waits for the voters that it leads to.
         if self.state().lifecycle.has_begun {
             self.exempt(Exemption::VotersAfterProcedure);
@@ -108,23 +112,34 @@ impl Cluster {
         Ok(())
     }
 
+    /// The last entry that was seen applied while a node was no member of a group, unless this leader has yet to apply it.
+    fn last_absence(&self, leader: &Node, seen: &GroupStatus, member: MemberId) -> Option<u64> {
+        let applied = seen.applied.filter(|_| self.is_spread())?.index;
+        let (_, members) = leader.groups().applied_members(seen.group);
+        let mut state = self.state();
+        let last = state.absences.entry((seen.group.0, member.0)).or_default();
+        if !members.contains(&member) {
+            *last = applied.max(*last);
+        }
+        Some(*last).filter(|last| *last <= applied)
+    }
+
     fn check_member_of(&self, leader: &Node, seen: &GroupStatus, id: u32, other: &Node) -> Result<(), Violation> {
         let (group, member) = (seen.group, other.member_id());
+        let absent_at = self.last_absence(leader, seen, member);
         let log = other.groups().status_of(group);
         if log.term != seen.term {
             // Another leader may have replaced entries since.
             return Ok(());
         }
-        if let Some(before) = self.state().renewed.get(&id)
-            && seen.voters.contains(&member)
-        {
+        if seen.voters.contains(&member) {
+            let renewed_at = self
+                .state()
+                .renewed
+                .get(&id)
+                .and_then(|marks| marks.get(&group.0).copied());
             let log_end = log.last_log.map_or(0, |last| last.index);
-            catch_up_before_promotion(
-                group.0,
-                member.0,
-                log_end,
-                before.get(&group.0).copied().unwrap_or_default(),
-            )?;
+            catch_up_before_promotion(group.0, member.0, log_end, renewed_at.max(absent_at).unwrap_or(0))?;
         }
         let acknowledged = leader.groups().acknowledged(group, member).map(place);
         match acknowledged {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `mod.rs` | size, settings and state of a cluster |
 //! | `deployment.rs` | which machines are in use, and their configuration |
+//! | `placement.rs`, `replicas.rs` | zones, roles and number of voters; which nodes have replicas, and whether they should |
 //! | `lifecycle/` | procedures and mistakes of an operator |
 //! | `chunks.rs` | corruption of single records; whether every chunk can be read |
 //! | `machine.rs` | start, stop and restart of nodes |
@@ -37,7 +38,9 @@ mod machine;
 mod members;
 mod operator;
 mod overload;
+mod placement;
 mod rare;
+mod replicas;
 mod restore;
 mod spans;
 mod subscriptions;
@@ -72,6 +75,7 @@ pub use health::{Health, NodeState, Term};
 pub use levels::Level;
 pub use lifecycle::Rollback;
 use machine::Machine;
+pub use placement::Placement;
 pub use rare::Rare;
 use spans::Spans;
 pub use spans::{Span, SpanKind};
@@ -97,6 +101,8 @@ pub struct Shape {
     /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The other machines
     /// are spare until [`Fault::Grow`].
     pub begins_alone: bool,
+    /// Where the replicas of the groups are.
+    pub placement: Placement,
 }
 
 /// What the simulated index of each node is compared with.
@@ -179,6 +185,7 @@ impl Shape {
             index: IndexLevel::default(),
             begins_old: false,
             begins_alone: false,
+            placement: Placement::default(),
         }
     }
 }
@@ -266,6 +273,8 @@ struct State {
     applied_marks: BTreeMap<u32, u64>,
     /// The voters of each group, as of that entry.
     voters: BTreeMap<u32, Vec<u64>>,
+    /// By group and member: the last entry that a leader had applied while that was no member.
+    absences: BTreeMap<(u32, u64), u64>,
     /// The term of each entry that was seen as the last applied one, by group and index.
     applied_terms: BTreeMap<(u32, u64), u64>,
     corruption: chunks::Corruption,
@@ -360,7 +369,7 @@ impl Inner {
         for machine in &machines {
             let mut state = machine.state();
             state.runs_old_version = shape.begins_old;
-            state.is_spare = shape.begins_alone && machine.id > 1;
+            state.is_spare = shape.begins_spare(machine.id);
         }
         #[cfg(feature = "rocks")]
         if shape.index == IndexLevel::ComparedWithRocksDb {

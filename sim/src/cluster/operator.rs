@@ -5,9 +5,11 @@
 //! | `model.rs` | the rules by which a node accepts or rejects an operation |
 //! | `submission.rs` | submission of operations, and the check of each response |
 //! | `admin_http.rs` | the admin API over HTTP; pausing and resuming |
+//! | `moves.rs` | new nodes, moves of replicas, and the number of voters |
 
 pub(super) mod admin_http;
 pub(super) mod model;
+mod moves;
 pub(super) mod submission;
 
 use std::io;
@@ -15,6 +17,7 @@ use std::time::Duration;
 
 use node::admin_api::Order;
 use node::cluster::refill::{self, Denied, QuarantineError};
+use node::config::NodeRole;
 use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::OpenOperation;
 use node::server::request_quarantine;
@@ -23,6 +26,7 @@ use rand::RngExt;
 
 use super::Cluster;
 use super::machine::Machine;
+use super::replicas::known_voters;
 use crate::engine::{Down, HostId};
 
 /// How long it may take until a cancelled operation is taken back.
@@ -163,7 +167,7 @@ impl Cluster {
                 node: NodeId(id.into()),
                 lost: false,
             };
-            cluster.carry_out(id, leaves, Self::has_left).await;
+            cluster.carry_out(id, leaves).await;
             cluster.kill(id, Down::Crash);
             cluster.renew(cluster.machine(id));
             // If its removal was cancelled at the end, its place is not free.
@@ -180,14 +184,14 @@ impl Cluster {
     /// A node is drained, and activated again.
     pub(crate) fn drain_and_activate(&self, machine: &Machine) {
         let id = machine.id;
-        if !self.may_leave(id) {
+        if self.role_of(id) != NodeRole::Storage || !self.may_leave(id) {
             return;
         }
         let cluster = self.clone();
         self.spawn_operator(async move {
             let node = NodeId(id.into());
-            cluster.carry_out(id, Order::Drain { node }, Self::has_left).await;
-            cluster.carry_out(id, Order::Activate { node }, Self::votes).await;
+            cluster.carry_out(id, Order::Drain { node }).await;
+            cluster.carry_out(id, Order::Activate { node }).await;
             cluster.note_rejoined(id);
         });
     }
@@ -260,7 +264,7 @@ impl Cluster {
     /// The same, if they are enough to know what the cluster has agreed on.
     fn most_others(&self, id: u32) -> Option<Vec<(HostId, Node)>> {
         let others = self.others(id);
-        (others.len() * 2 >= self.0.machines.len()).then_some(others)
+        (others.len() * 2 >= self.deployed().len()).then_some(others)
     }
 
     /// Starts a node without data, and waits until it is a member with copies of everything. From then on it counts as intact. Unless it is
@@ -294,24 +298,40 @@ impl Cluster {
                 // Its damage was not found, or it cannot be filled again.
                 return;
             }
-            if self.has_joined(id) && self.votes(id) && self.is_settled(id).await {
+            if self.has_joined(id) && self.is_in_service(id).await && self.is_settled(id).await {
                 return self.note_rejoined(id);
             }
         }
     }
 
     /// Has an order carried out, again if it was cancelled.
-    async fn carry_out(&self, id: u32, order: Order, has_effect: fn(&Self, u32) -> bool) {
+    async fn carry_out(&self, id: u32, order: Order) {
         loop {
-            while !has_effect(self, id) {
+            while !self.has_effect(id, &order).await {
                 self.place_order(id, &order).await;
                 self.0.control.sleep(PAUSE).await;
             }
             // One that was cancelled may have changed the groups already, and is taken back only now.
             self.0.control.sleep(TAKEN_BACK_WITHIN).await;
-            if has_effect(self, id) {
+            if self.has_effect(id, &order).await {
                 return;
             }
+        }
+    }
+
+    /// Whether the node is in service after an activation, or out of it after another order.
+    async fn has_effect(&self, id: u32, order: &Order) -> bool {
+        match order {
+            Order::Activate { .. } => self.is_in_service(id).await,
+            // A node of a spread cluster may have no replica to begin with.
+            _ => self.has_left(id) && (!self.is_spread() || self.is_inactive_in_roster(id).await),
+        }
+    }
+
+    async fn is_in_service(&self, id: u32) -> bool {
+        match self.is_spread() {
+            true => self.is_active_in_roster(id).await,
+            false => self.votes(id),
         }
     }
 
@@ -324,8 +344,7 @@ impl Cluster {
     /// Whether no other node counts this one as a member, or as one that leaves.
     fn has_left(&self, id: u32) -> bool {
         let counts = |(_, other): &(HostId, Node)| {
-            let groups = other.groups().status();
-            let mut voters = groups.iter().flat_map(|group| &group.voters);
+            let mut voters = other.groups().ids().flat_map(|group| known_voters(other, group));
             other.open_operation().is_some() || voters.any(|voter| voter.node() == NodeId(id.into()))
         };
         self.most_others(id).is_some_and(|others| !others.iter().any(counts))
@@ -373,9 +392,14 @@ impl Cluster {
         state.lost_disks.remove(&id);
     }
 
-    /// The operation that a running node knows to be unfinished, or a node that is yet to become a member again.
+    /// The operation that a running node knows to be unfinished, a node that is yet to become a member again, or a move of a replica.
     #[must_use]
     pub fn unfinished_operation(&self) -> Option<String> {
+        self.unfinished_order().or_else(|| self.unfinished_move())
+    }
+
+    /// The same without the moves that the cluster has begun by itself.
+    pub(super) fn unfinished_order(&self) -> Option<String> {
         if let Some(procedure) = self.unfinished_procedure() {
             return Some(procedure);
         }
@@ -383,7 +407,7 @@ impl Cluster {
             return Some(format!("n{id} has not rejoined the cluster"));
         }
         if self.state().restarts > 0 {
-            return Some("a rolling restart or a leadership transfer is in progress".into());
+            return Some("a rolling restart, a leadership transfer or a move is in progress".into());
         }
         self.open_operation()
     }

@@ -38,6 +38,7 @@ impl Cluster {
         state.directories.all_lost();
         state.leases.all_lost();
         state.renewed.clear();
+        state.absences.clear();
         state.last_leaders.fill(None);
         state.refilling.clear();
         state.applied_terms.clear();

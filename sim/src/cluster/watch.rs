@@ -141,7 +141,7 @@ impl Cluster {
             }
             self.check_node(machine, &node)?;
             let statuses = node.groups().status();
-            self.record_node_state(machine, Some(&statuses));
+            self.record_node_state(machine, Some(&node));
             if !self.is_damaged(machine.id) {
                 statuses
                     .iter()
@@ -198,6 +198,7 @@ impl Cluster {
         let at_ns = self.0.control.now_ns();
         let mut all = Vec::new();
         for status in groups {
+            self.check_replica(id, node, &status)?;
             let seen = observe(node, &status, at_ns, incarnation);
             let mut state = self.state();
             state
@@ -296,7 +297,7 @@ impl Cluster {
     pub fn pending_up_to(&self, marks: &BTreeMap<u32, u64>) -> Option<String> {
         self.first_unavailable().or_else(|| {
             for machine in self.members() {
-                for status in machine.node()?.groups().status() {
+                for status in self.replicas_on(&machine.node()?) {
                     let (mark, at) = (marks.get(&status.group.0), status.applied.map_or(0, |at| at.index));
                     if mark.is_none_or(|mark| at < *mark) {
                         let (id, group) = (machine.id, status.group);
@@ -322,7 +323,7 @@ impl Cluster {
             return Some(pending);
         }
         for machine in self.members() {
-            for status in machine.node()?.groups().status() {
+            for status in self.replicas_on(&machine.node()?) {
                 let (group, at, digest) = (status.group, status.applied.map(place), status.digest);
                 let (first, there, theirs) = *applied.entry(group.0).or_insert((machine.id, at, digest));
                 if (there, theirs) != (at, digest) {
@@ -369,7 +370,7 @@ impl Cluster {
         let leaderless = leaders.iter().position(Option::is_none);
         leaderless
             .map(|group| format!("group {group} has no leader"))
-            .or_else(|| self.unfinished_operation())
+            .or_else(|| self.unfinished_order())
             .or_else(|| self.first_misplaced())
     }
 }

@@ -13,7 +13,10 @@
 //! | [`lease_safety`] | a leader serves reads only while a majority has promised to vote for no other node |
 //! | [`one_log_per_replica_id`] | a member always has the same data directory |
 //! | [`mod@match_index_accuracy`] | an entry that a leader considers replicated to a member is in that member's log |
-//! | [`mod@catch_up_before_promotion`] | a replacement has caught up before it votes |
+//! | [`mod@catch_up_before_promotion`] | a new replica has caught up before it votes |
+//! | [`mod@release_safety`] | no voter has released its replica |
+//! | [`mod@role_safety`] | an edge node has no replica, and a learner no vote |
+//! | [`mod@placement_is_reached`] | replicas are where the roster, the zones and the balance require, at the end of a run |
 //! | [`mod@chunk_readability`] | every replica can read every byte that its index references |
 //! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
@@ -41,8 +44,11 @@ pub mod object_grace_period;
 pub mod object_reference_integrity;
 pub mod one_leader_per_term;
 pub mod one_log_per_replica_id;
+pub mod placement_is_reached;
 pub mod quarantine_safety;
 pub mod raft_state_monotonicity;
+pub mod release_safety;
+pub mod role_safety;
 pub mod state_machine_safety;
 
 use std::collections::BTreeMap;
@@ -62,7 +68,10 @@ pub use no_subscription_leaks::no_subscription_leaks;
 pub use object_grace_period::{ObjectGracePeriod, OfGroup, Referring};
 pub use object_reference_integrity::{incomplete_backup, object_reference_integrity, unowned_object};
 pub use one_log_per_replica_id::OneLogPerReplicaId;
+pub use placement_is_reached::placement_is_reached;
 pub use quarantine_safety::quarantine_safety;
+pub use release_safety::release_safety;
+pub use role_safety::role_safety;
 
 /// A vote on a synced disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

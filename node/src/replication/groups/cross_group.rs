@@ -67,18 +67,29 @@ impl Groups {
     /// # Errors
     /// If the index fails.
     pub fn cross_group_state(&self) -> io::Result<Vec<CrossGroupState>> {
-        let groups = self.ids().map(|group| self.view(group).cross_group_state());
+        let views: Vec<GroupView> = self.ids().map(|group| self.view(group)).collect();
+        GroupView::cross_group_state_of(&views)
+    }
+}
+
+impl GroupView {
+    /// The same from one replica of each group, in order, on whichever nodes they are.
+    ///
+    /// # Errors
+    /// If an index fails.
+    pub fn cross_group_state_of(views: &[Self]) -> io::Result<Vec<CrossGroupState>> {
+        let groups = views.iter().map(Self::cross_group_state);
         let mut groups = groups.collect::<io::Result<Vec<CrossGroupState>>>()?;
         let streams = groups.iter().flat_map(|state| state.streams.values());
         let sources = streams.filter_map(|row| Some(row.base.as_ref()?.source.clone()));
         for source in sources.collect::<Vec<StreamName>>() {
-            let group = group_of(&source, self.count());
-            if let Some(row) = self.view(group).row(&source)? {
+            let group = group_of(&source, views.len() as u32);
+            if let Some(row) = views[group.index()].row(&source)? {
                 let streams = &mut groups[group.index()].streams;
                 streams.entry(source).or_insert_with(|| StreamRow::clone(&row));
             }
         }
-        let registry = self.view(REGISTRY_GROUP);
+        let registry = &views[REGISTRY_GROUP.index()];
         for state in &mut groups {
             for bucket in std::mem::take(&mut state.orphaned_buckets) {
                 if registry.bucket(&bucket)?.0.is_none() {

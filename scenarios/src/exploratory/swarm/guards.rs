@@ -11,10 +11,15 @@ use crate::nemesis::{Schedule, millis};
 use crate::scenario::Scenario;
 use crate::tenants;
 
-/// `has_operators`: other nemeses change the members, which rules out procedures.
-pub(super) fn guards(scenario: &mut Scenario, source: &RngSource, has_operators: bool) {
+/// `has_operators`: other nemeses change the members. Returns whether a procedure was added.
+pub(super) fn guards(
+    scenario: &mut Scenario,
+    source: &RngSource,
+    has_operators: bool,
+    may_have_procedures: bool,
+) -> bool {
     if scenario.shape.begins_old {
-        return;
+        return false;
     }
     let rng = &mut source.stream("swarm: guards");
     if rng.random_bool(0.5) && scenario.shape.config.access.has_rules() {
@@ -23,17 +28,20 @@ pub(super) fn guards(scenario: &mut Scenario, source: &RngSource, has_operators:
     }
     if has_operators {
         scenario.nemeses.extend(rng.random_bool(0.5).then(pauses_and_transfers));
-        return;
+    }
+    if !may_have_procedures {
+        return false;
     }
     let procedure = match rng.random_range(0..100) {
         0..8 => Fault::AdminDrill(Target::Anyone),
         8..18 if scenario.shape.nodes > 1 => Fault::StartOlderCopy(Target::Anyone),
         nth @ 18..24 => degraded_operation::procedures()[nth % 3].clone(),
-        _ => return,
+        _ => return false,
     };
     // Late, since it pauses the other faults.
     let at = scenario.fault_phase.mul_f64(rng.random_range(0.5..0.9)).as_millis() as u64;
     scenario
         .nemeses
         .push(Box::new(Schedule::new([(millis(at), procedure)])));
+    true
 }

@@ -246,10 +246,10 @@ pub(super) fn members(scenario: &mut Scenario, source: &RngSource) -> bool {
     has_operators
 }
 
-/// In some runs an operator carries out the procedures of `lifecycle`. A single node gets machines to grow to.
-pub(super) fn procedures(scenario: &mut Scenario, source: &RngSource) {
+/// In some runs an operator carries out the procedures of `lifecycle`. A single node gets machines to grow to. Returns whether one does.
+pub(super) fn procedures(scenario: &mut Scenario, source: &RngSource) -> bool {
     if !source.stream("swarm: procedures").random_bool(0.2) {
-        return;
+        return false;
     }
     let shape = &mut scenario.shape;
     if shape.nodes == 1 {
@@ -259,4 +259,5 @@ pub(super) fn procedures(scenario: &mut Scenario, source: &RngSource) {
     }
     // Without rollbacks: the checkers of these clients cannot tell what one may lose.
     scenario.nemeses.push(Box::new(Procedures::of(shape)));
+    true
 }

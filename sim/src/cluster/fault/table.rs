@@ -27,8 +27,8 @@ const NOTHING: &[Fault] = &[];
 const JOURNAL: &str = "journal";
 
 /// The words of all faults that break something.
-pub const KINDS: [&str; 73] = {
-    let (mut kinds, mut next, mut row) = ([""; 73], 0, 0);
+pub const KINDS: [&str; 79] = {
+    let (mut kinds, mut next, mut row) = ([""; 79], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -55,6 +55,10 @@ faults! { |cluster|
     PowerLoss(whom: Target) = "power-loss", healed by RESTART
         => cluster.each(whom, |it| cluster.kill(it.id, Down::PowerLoss));
 
+    /// All machines in the zone of the node lose power.
+    LoseZone(whom: Target) = "lose-zone", healed by RESTART
+        => cluster.each(whom, |it| cluster.kill(it.id, Down::PowerLoss));
+
     /// The node receives SIGTERM, transfers leadership, drains and exits.
     Stop(whom: Target) = "stop", healed by RESTART => cluster.each(whom, |it| cluster.stop(it.id));
 
@@ -74,6 +78,9 @@ faults! { |cluster|
 
     /// The nodes are partitioned from the rest; clients reach both sides.
     Split(whom: Target) = "split", healed by NETWORK => cluster.split(whom);
+
+    /// The node is partitioned from the voters of the roster's group, and acts on the last roster that it has read.
+    StaleRoster(whom: Target) = "stale-roster", healed by NETWORK => cluster.cut_from_roster(whom);
 
     /// Packets are dropped in one direction.
     OneWay {
@@ -315,6 +322,18 @@ faults! { |cluster|
     TransferLeadership(whom: Target) = "transfer-leadership", healed by NOTHING
         => cluster.each(whom, |it| cluster.transfer_leadership(it));
 
+    /// A spare machine, if there is one, starts as a new node.
+    AddNode = "add-node", healed by NOTHING => cluster.add_node();
+
+    /// An operator moves a replica away from the node, or else to it.
+    MoveReplica(whom: Target) = "move-replica", healed by NOTHING => cluster.each(whom, |it| cluster.move_replica(it));
+
+    /// An operator changes the number of voters of every group.
+    SetVoters {
+        /// The new number.
+        voters: u32 = "to {}",
+    } = "set-voters", healed by NOTHING => cluster.set_voters(*voters);
+
     /// The node restarts at another address.
     ChangeAddress(whom: Target) = "change-address", healed by NOTHING => cluster.each(whom, |it| cluster.change_address(it));
 
@@ -395,6 +414,10 @@ faults! { |cluster|
     /// A voter is removed, and a leader fails at the end of the joint configuration. The others must accept writes.
     InterruptRemoval(whom: Target) = "interrupt-removal", healed by NOTHING, Procedure
         => cluster.queue("interrupt a removal", cluster.clone().interrupt_removal(whom.clone()));
+
+    /// A node stays down until its replicas are rebuilt elsewhere. Then another node fails, and every group must accept writes.
+    AwaitRepair(whom: Target) = "await-repair", healed by NOTHING, Procedure
+        => cluster.queue("await a self-repair", cluster.clone().await_repair(whom.clone()));
 
     /// The disk of a leader stalls. The other nodes must accept writes.
     StallLeader = "stall-leader", healed by NOTHING, Procedure => cluster.queue("stall a leader", cluster.clone().stall_leader());

@@ -15,7 +15,7 @@ pub enum Target {
     Nodes(Vec<u32>),
     /// The leader of this group; without one, its last leader, or else a random node.
     LeaderOf(u32),
-    /// One node that doesn't lead this group.
+    /// One node that doesn't lead this group; if groups are spread, one of its voters.
     FollowerOf(u32),
     /// A random node.
     Anyone,

@@ -14,6 +14,7 @@ use super::{Cluster, Outcome, POLL, Target, VOTERS};
 use crate::cluster::operator::admin_http::Reply;
 use crate::cluster::operator::model::{Connectivity, Model, Roster};
 use crate::cluster::operator::submission::{ADMIN_GUARDS, NO_NEEDLESS_REJECTION, connectivity, read_roster};
+use crate::cluster::replicas::known_voters;
 use crate::engine::Down;
 use crate::invariant::Violation;
 
@@ -208,6 +209,10 @@ impl Cluster {
                 Order::Activate { node },
                 Order::Transfer { group, node },
             ]);
+            if self.is_spread() {
+                let from = NodeId(self.any_node(0).into());
+                orders.push(Order::Move { group, from, to: node });
+            }
         }
         orders.shuffle(&mut *self.rng());
         orders
@@ -329,7 +334,7 @@ impl Cluster {
         let marks = self.highest_applied();
         self.repair_network();
         let has_caught_up = || {
-            let groups = self.machine(id).node().map(|node| node.groups().status());
+            let groups = self.machine(id).node().map(|node| self.replicas_on(&node));
             let mut groups = groups.into_iter().flatten();
             groups.all(|status| status.applied.map(|entry| entry.index) >= marks.get(&status.group.0).copied())
         };
@@ -368,9 +373,7 @@ impl Cluster {
     fn groups_without_voter(&self, node: NodeId) -> Vec<u32> {
         let nodes = self.others(node.0 as u32);
         let lacks_it = |group: &u32| {
-            let mut voters = nodes
-                .iter()
-                .flat_map(|(_, it)| it.groups().status_of(GroupId(*group)).voters);
+            let mut voters = nodes.iter().flat_map(|(_, it)| known_voters(it, GroupId(*group)));
             voters.all(|voter| voter.node() != node)
         };
         (0..self.0.shape.groups).filter(lacks_it).collect()

@@ -11,6 +11,7 @@ use rand::seq::SliceRandom;
 
 use super::probe::{Probe, WRITE_TIMEOUT};
 use super::{Cluster, Outcome, POLL, Skipped, Target, VOTERS, require};
+use crate::cluster::replicas::known_leader;
 use crate::cluster::watch::leads;
 use crate::engine::Down;
 
@@ -31,7 +32,7 @@ const JOINT_WITHIN: Duration = Duration::from_secs(5);
 const JOINT_POLL: Duration = Duration::from_millis(10);
 
 const HEALTH_STATUS_ACCURACY: &str = "health-status-accuracy";
-const QUORUM_LIVENESS: &str = "quorum-liveness";
+pub(super) const QUORUM_LIVENESS: &str = "quorum-liveness";
 
 impl Cluster {
     /// The operator kills a node as soon as the status is healthy, also in the middle of another procedure.
@@ -204,7 +205,7 @@ impl Cluster {
     }
 
     /// Records a violation unless every group accepts a write through one of these nodes.
-    async fn expect_writes(&self, invariant: &'static str, failure: &str, nodes: &[u32]) {
+    pub(super) async fn expect_writes(&self, invariant: &'static str, failure: &str, nodes: &[u32]) {
         self.state().lifecycle.waiting_for = format!("{failure}, and writes have not resumed");
         let within = self.0.shape.config.raft.election_max * OUTAGE_ELECTIONS;
         let groups = (0..self.0.shape.groups).map(|group| self.accepts_write(group, nodes, within));
@@ -217,7 +218,7 @@ impl Cluster {
     /// The node that handles a client's write to node `id`. A client reaches the leader even where the other nodes do not.
     fn after_redirect(&self, id: u32, group: u32) -> u32 {
         let node = self.machine(id).node();
-        let leader = node.and_then(|node| node.groups().status_of(GroupId(group)).leader);
+        let leader = node.and_then(|node| known_leader(&node, GroupId(group)));
         match (self.0.shape.config.http.write_routing, leader) {
             (WriteRouting::Redirect, Some(leader)) => leader.node().0 as u32,
             _ => id,

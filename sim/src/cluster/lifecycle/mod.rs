@@ -11,6 +11,7 @@
 //! | `older_copy.rs` | a copy of a directory that predates a restart of its node |
 //! | `admin_drill.rs` | admin requests that must be accepted or rejected; pause, resume, cancel, leadership transfer |
 //! | `availability.rs` | failures that must not cause an outage |
+//! | `self_repair.rs` | a node that stays down until its replicas are rebuilt |
 //! | `outage.rs` | a temporary loss of the quorum |
 //! | `quarantine.rs` | a quarantine that must be denied |
 //! | `inspection.rs` | inspection of a stopped node's journal |
@@ -27,6 +28,7 @@ mod outage;
 mod probe;
 mod quarantine;
 mod recovery;
+mod self_repair;
 mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,10 +37,12 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::fault::{Fault, Target};
+use super::replicas::{known_leader, machine_of};
 use super::{Cluster, Exemption};
 use crate::engine::{Down, HostId};
 use mistakes::DirectoryCopy;
-use node::ids::{GroupId, MemberId};
+use node::Node;
+use node::ids::MemberId;
 pub use recovery::Rollback;
 
 /// The pause between two polls of the operator.
@@ -85,6 +89,12 @@ fn require(condition: bool, otherwise: &'static str) -> Outcome {
     condition.then_some(()).ok_or(Skipped(otherwise))
 }
 
+/// Whether these are the members of the cluster for a node.
+fn knows_exactly(node: &Node, members: &BTreeSet<MemberId>) -> bool {
+    let peers = node.status().peers.into_iter().map(|peer| peer.member_id);
+    peers.chain([node.member_id()]).collect::<BTreeSet<_>>() == *members
+}
+
 impl Cluster {
     /// Queues a procedure.
     pub(crate) fn queue(&self, name: &'static str, procedure: impl Future<Output = Outcome> + Send + 'static) {
@@ -102,6 +112,9 @@ impl Cluster {
             match procedure.await {
                 Ok(()) => {
                     cluster.settle().await;
+                    while let Some(problem) = cluster.placement_problem().await {
+                        cluster.wait_for(problem).await;
+                    }
                     cluster.note(format_args!("completes a procedure: {name}"));
                     *cluster.state().lifecycle.completed.entry(name).or_default() += 1;
                 }
@@ -166,9 +179,10 @@ impl Cluster {
     /// Waits until each of these nodes is connected to all of them and to no other, and follows one of them in every group.
     async fn wait_for_connections(&self, nodes: &[u32]) {
         let has_leaders = |id: u32| {
-            let groups = self.machine(id).node().map(|node| node.groups().status());
-            let mut leaders = groups.into_iter().flatten().map(|status| status.leader);
-            leaders.all(|leader| leader.is_some_and(|leader| nodes.contains(&(leader.node().0 as u32))))
+            self.machine(id).node().is_none_or(|node| {
+                let mut leaders = node.groups().ids().map(|group| known_leader(&node, group));
+                leaders.all(|leader| leader.is_some_and(|leader| nodes.contains(&machine_of(leader))))
+            })
         };
         let is_pending = |id: &u32| !self.is_connected_to(*id, nodes) || !has_leaders(*id);
         while let Some(id) = nodes.iter().copied().find(is_pending) {
@@ -179,7 +193,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until every deployed node is a member of every group, and has applied what is committed now.
+    /// Waits until every deployed node is a member of the cluster, no replica moves, and each has applied what is committed now.
     async fn settle(&self) {
         let marks = self.state().applied_marks.clone();
         loop {
@@ -200,15 +214,27 @@ impl Cluster {
             nodes.push((id, node));
         }
         let wanted: BTreeSet<MemberId> = nodes.iter().map(|(_, node)| node.member_id()).collect();
-        let voters_min = if wanted.len() >= VOTERS { VOTERS } else { 1 };
+        let voters_min = if self.storage_nodes().len() >= VOTERS {
+            VOTERS
+        } else {
+            1
+        };
         for (id, node) in &nodes {
             if !node.status().membership.bootstrapped {
                 return Some(format!("n{id} waits for {:?}", node.status().membership.waiting_for));
             }
-            for status in node.groups().status() {
+            if self.is_spread() && !knows_exactly(node, &wanted) {
+                return Some(format!("n{id} knows the nodes {:?}", node.status().membership.members));
+            }
+            for status in self.replicas_on(node) {
                 let group = status.group;
                 let (voters, all) = node.groups().applied_members(group);
-                if all != wanted || !matches!(&voters[..], [voters] if voters.len() >= voters_min) {
+                let has_members = if self.is_spread() {
+                    all.is_subset(&wanted)
+                } else {
+                    all == wanted
+                };
+                if !has_members || !matches!(&voters[..], [voters] if voters.len() >= voters_min) {
                     return Some(format!(
                         "group {group} has voters {voters:?} and members {all:?} on n{id}"
                     ));
@@ -221,7 +247,10 @@ impl Cluster {
                 }
             }
         }
-        self.open_operation()
+        let disputed = self.is_spread().then(|| self.first_disputed()).flatten();
+        disputed
+            .or_else(|| self.unfinished_move())
+            .or_else(|| self.open_operation())
     }
 
     /// Scrubs every journal that was corrupted until nothing is left to repair. No more records are corrupted during this procedure.
@@ -245,12 +274,9 @@ impl Cluster {
         matches!(scrubbed, Ok(Ok(report)) if report.corrupt == 0)
     }
 
-    /// The machines that vote in group 0, as a running node has it.
+    /// The machines that vote in group 0.
     fn voters(&self) -> Vec<u32> {
-        let node = self.0.machines.iter().find_map(|machine| machine.node());
-        let voters = node.map(|node| node.groups().status_of(GroupId(0)).voters);
-        let number = |member: MemberId| member.node().0 as u32;
-        voters.into_iter().flatten().map(number).collect()
+        self.voters_of(0)
     }
 
     /// The deployed machine that a resolved target stands for now.

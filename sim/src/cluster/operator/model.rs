@@ -1,12 +1,17 @@
 //! A model of the rules by which a node accepts or rejects an admin request (`docs/operations.md`, `docs/cli.md`). Pure.
 
+mod placement;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use node::admin_api::{OperationList, Order, Role};
-use node::identity::UniqueId;
+use node::identity::{Profile, UniqueId};
 use node::ids::{MemberId, NodeId};
 use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
+use node::stream::LOG_FORMAT_PLACEMENT;
 use serde::Deserialize;
+
+use placement::Placement;
 
 /// The log format from which a node supports membership changes.
 const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
@@ -18,13 +23,17 @@ pub(in crate::cluster) struct Roster {
     pub(in crate::cluster) nodes: BTreeMap<NodeId, RosterNode>,
     pub(super) former: BTreeMap<UniqueId, NodeId>,
     pub(in crate::cluster) operations: OperationList,
+    pub(in crate::cluster) voters: Option<usize>,
+    pub(super) placement: Option<Placement>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(in crate::cluster) struct RosterNode {
     pub(super) member: MemberId,
     pub(super) data: UniqueId,
     pub(in crate::cluster) role: Role,
+    #[serde(default)]
+    pub(super) profile: Profile,
 }
 
 /// What a node knows about its peers and groups.
@@ -37,6 +46,8 @@ pub(in crate::cluster) struct Connectivity {
     /// The term and the leader of each group.
     pub(super) leaders: Vec<(u64, Option<MemberId>)>,
     pub(super) log_format: u8,
+    /// Whether some group has a voter that is no peer any more.
+    pub(super) has_former_voters: bool,
 }
 
 /// The state in which a node decides on a request.
@@ -86,6 +97,7 @@ impl Model<'_> {
                 .voters
                 .iter()
                 .flatten()
+                .filter(|_| roster.placement.is_none())
                 .cloned()
                 .map(Infeasible::NoSuccessor),
         );
@@ -96,6 +108,7 @@ impl Model<'_> {
         }
         let all = invalid.into_iter().map(OrderRefused::from);
         let all = all.chain(infeasible.into_iter().map(OrderRefused::from));
+        let all = all.chain(self.placement_reasons(order));
         all.filter(|reason| self.justifies(order, reason)).collect()
     }
 
@@ -118,7 +131,7 @@ impl Model<'_> {
             (OrderError::OnlyActiveNode(_), Order::Drain { .. }) => self.remaining(order).is_empty(),
             (OrderError::AlreadyDrained(_), Order::Drain { node }) => self.role(*node) == Some(Role::Drained),
             (OrderError::AlreadyActive(_), Order::Activate { node }) => self.role(*node) == Some(Role::Active),
-            _ => false,
+            _ => self.contradicts_placement(order, reason),
         }
     }
 
@@ -129,7 +142,11 @@ impl Model<'_> {
         let lacks_quorum = |nodes: &[NodeId]| !nodes.is_empty() && self.count_reachable(nodes) * 2 <= nodes.len();
         let changes_voters = matches!(
             order,
-            Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. }
+            Order::Drain { .. }
+                | Order::Remove { .. }
+                | Order::Activate { .. }
+                | Order::Move { .. }
+                | Order::Set { .. }
         );
         match (reason, order) {
             (Infeasible::ManualAdd, Order::Add { .. }) => true,
@@ -138,7 +155,7 @@ impl Model<'_> {
             (Infeasible::RemoveUnreachable(_), Order::Remove { node, lost: false })
             | (Infeasible::Unreachable(_, Duty::Lead), Order::Transfer { node, .. })
             | (Infeasible::RestartUnreachable(node), Order::Restart { .. }) => is_unreachable(node),
-            (Infeasible::NoSuchGroup { .. }, Order::Transfer { group, .. }) => {
+            (Infeasible::NoSuchGroup { .. }, Order::Transfer { group, .. } | Order::Move { group, .. }) => {
                 group.index() >= connectivity.voters.len()
             }
             (Infeasible::Inactive(_), Order::Transfer { node, .. }) => {
@@ -157,7 +174,14 @@ impl Model<'_> {
                         .any(|node| remaining.contains(node) && self.reaches(*node))
             }
             (Infeasible::NoQuorumOfVoters(voters), _) => changes_voters && lacks_quorum(voters),
-            (Infeasible::NoQuorumOfNodes { .. }, _) => lacks_quorum(&remaining),
+            (Infeasible::NoQuorumOfNodes { .. }, _) => self.0.placement.is_none() && lacks_quorum(&remaining),
+            (Infeasible::GroupUnavailable(group), _) => {
+                connectivity.voters[group.index()].as_ref().is_none_or(|voters| {
+                    // A voter may be an earlier directory of a node that is reachable.
+                    lacks_quorum(voters) || voters.is_empty() || connectivity.has_former_voters
+                })
+            }
+            (Infeasible::PlacementUnsupported, _) => connectivity.log_format < LOG_FORMAT_PLACEMENT,
             (Infeasible::Unsupported(_), _) => connectivity.log_format < LOG_FORMAT_MEMBERSHIP_CHANGES,
             _ => false,
         }
@@ -176,14 +200,14 @@ impl Model<'_> {
         nodes.iter().filter(|node| self.reaches(**node)).count()
     }
 
-    /// The active nodes, without the one that the request takes out of service.
+    /// The active storage nodes, without the one that the request takes out of service.
     fn remaining(self, order: &Order) -> Vec<NodeId> {
         let leaves = matches!(
             order,
             Order::Drain { .. } | Order::Remove { .. } | Order::Replace { .. }
         );
         let leaving = order.node().filter(|_| leaves);
-        let nodes = self.0.nodes.keys().copied();
+        let nodes = self.0.nodes.keys().copied().filter(|node| self.0.is_storage(*node));
         nodes
             .filter(|node| self.role(*node) == Some(Role::Active) && Some(*node) != leaving)
             .collect()
@@ -195,6 +219,7 @@ fn named(order: &Order) -> Vec<NodeId> {
     match order {
         Order::Add { .. } => Vec::new(),
         Order::Restart { nodes, .. } => nodes.clone(),
+        Order::Move { from, to, .. } => vec![*from, *to],
         order => order.node().into_iter().collect(),
     }
 }
@@ -207,7 +232,16 @@ mod tests {
     fn degraded() -> (Roster, Connectivity) {
         let node = |id| {
             let (member, data, role) = (MemberId(id), UniqueId(id.into()), Role::Active);
-            (NodeId(id), RosterNode { member, data, role })
+            let profile = Profile::default();
+            (
+                NodeId(id),
+                RosterNode {
+                    member,
+                    data,
+                    role,
+                    profile,
+                },
+            )
         };
         let roster = Roster {
             nodes: [1, 2, 3].map(node).into(),
@@ -218,6 +252,7 @@ mod tests {
             voters: vec![Some([1, 2, 3].map(NodeId).into())],
             leaders: Vec::new(),
             log_format: LOG_FORMAT_MEMBERSHIP_CHANGES,
+            has_former_voters: false,
         };
         (roster, connectivity)
     }

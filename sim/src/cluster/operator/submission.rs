@@ -8,6 +8,7 @@ use std::time::Duration;
 use net::rt::Instant;
 use node::Node;
 use node::admin_api::{Order, Role};
+use node::identity::Profile;
 use node::ids::{MemberId, NodeId};
 use node::operations::{Infeasible, OrderError, OrderRefused};
 use node::peer::PeerState;
@@ -17,6 +18,7 @@ use node::stream::{ReadPosition, StreamName};
 use super::model::{Connectivity, Model, Roster, RosterNode};
 use crate::cluster::fault::Fault;
 use crate::cluster::machine::Machine;
+use crate::cluster::replicas::{known_leader, known_voters};
 use crate::cluster::{Cluster, Exemption};
 use crate::engine::HostId;
 use crate::invariant::Violation;
@@ -43,14 +45,25 @@ pub(in crate::cluster) fn connectivity(node: &Node) -> Connectivity {
     let status = node.status();
     let connected = status.peers.iter().filter(|peer| peer.state == PeerState::Connected);
     let voters = status.groups.iter().map(|group| {
-        let voters: BTreeSet<MemberId> = group.voters.iter().copied().collect();
+        let voters = known_voters(node, group.group);
         let is_applied = node.groups().applied_members(group.group).0 == std::slice::from_ref(&voters);
         is_applied.then(|| voters.into_iter().map(MemberId::node).collect())
     });
+    let is_known =
+        |voter: MemberId| voter == node.member_id() || status.peers.iter().any(|peer| peer.member_id == voter);
     Connectivity {
+        has_former_voters: !node
+            .groups()
+            .ids()
+            .flat_map(|group| known_voters(node, group))
+            .all(is_known),
         reachable: connected.map(|peer| peer.member_id).chain([node.member_id()]).collect(),
         voters: voters.collect(),
-        leaders: status.groups.iter().map(|group| (group.term, group.leader)).collect(),
+        leaders: status
+            .groups
+            .iter()
+            .map(|group| (group.term, known_leader(node, group.group)))
+            .collect(),
         log_format: status.membership.log_format,
     }
 }
@@ -85,7 +98,17 @@ pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<
     Some(Roster {
         version: stored.version,
         nodes: members
-            .map(|member| (member.node(), RosterNode { member, data, role }))
+            .map(|member| {
+                (
+                    member.node(),
+                    RosterNode {
+                        member,
+                        data,
+                        role,
+                        profile: Profile::default(),
+                    },
+                )
+            })
             .collect(),
         ..Roster::default()
     })
@@ -172,7 +195,7 @@ impl Cluster {
                 let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
                 self.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
             }
-            OrderRefused::Harmful(Infeasible::DiskFull(..)) => self.has_filled_disks(),
+            OrderRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => self.has_filled_disks(),
             // It may have begun and ended during the request.
             OrderRefused::Order(OrderError::Busy { number, .. }) if !old.operations.contains_key(number) => {
                 new.operations.contains_key(number)

@@ -1,0 +1,156 @@
+//! The placement in a roster, and the rules that depend on it (`docs/scaling.md`).
+
+use std::collections::BTreeSet;
+
+use node::admin_api::{Action, OperationState, Order, Role};
+use node::config::{NodeRole, VOTER_COUNTS};
+use node::ids::{GroupId, NodeId};
+use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::{Model, Roster};
+
+#[derive(Clone, Debug, Deserialize)]
+pub(in crate::cluster) struct Placement {
+    groups: Vec<GroupPlacement>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct GroupPlacement {
+    voters: BTreeSet<NodeId>,
+    moving: Option<IgnoredAny>,
+}
+
+impl Roster {
+    fn group(&self, group: GroupId) -> Option<&GroupPlacement> {
+        self.placement.as_ref()?.groups.get(group.index())
+    }
+
+    fn groups(&self) -> impl Iterator<Item = &GroupPlacement> {
+        self.placement.iter().flat_map(|placement| &placement.groups)
+    }
+
+    /// The machines that are to have the voting replicas of a group; `None` if every node has every group.
+    pub(in crate::cluster) fn voters_of(&self, group: GroupId) -> Option<BTreeSet<u32>> {
+        Some(self.group(group)?.voters.iter().map(|node| node.0 as u32).collect())
+    }
+
+    pub(in crate::cluster) fn is_active(&self, id: u32) -> bool {
+        let node = self.nodes.get(&NodeId(id.into()));
+        node.is_some_and(|node| node.role == Role::Active)
+    }
+
+    pub(in crate::cluster) fn has_open_operation(&self) -> bool {
+        self.operations.values().any(|operation| operation.is_open())
+    }
+
+    pub(in crate::cluster) fn has_moves(&self) -> bool {
+        self.groups().any(|group| group.moving.is_some())
+    }
+
+    /// Whether the last order that concerns replicas has stopped the balancing: a move, or a cancelled `set`.
+    pub(in crate::cluster) fn ends_with_move(&self) -> bool {
+        let mut latest = self.operations.values().rev();
+        let last = latest.find(|it| it.action != Action::Transfer && it.action != Action::Restart);
+        last.is_some_and(|it| {
+            it.action == Action::Move || it.action == Action::Set && it.state == OperationState::Cancelled
+        })
+    }
+
+    pub(super) fn is_storage(&self, node: NodeId) -> bool {
+        let node = self.nodes.get(&node);
+        node.is_none_or(|node| node.profile.role == NodeRole::Storage)
+    }
+}
+
+impl Model<'_> {
+    /// The reasons that a placement may add to those for rejecting a request.
+    pub(super) fn placement_reasons(self, order: &Order) -> Vec<OrderRefused> {
+        let roster = self.0;
+        let mut reasons: Vec<OrderRefused> = Vec::new();
+        let (replicas, zone, role) = (Vec::new(), String::new(), NodeRole::Edge);
+        match *order {
+            Order::Set { voters } => reasons.push(OrderError::InvalidVoters(voters).into()),
+            Order::Transfer { group, node } => reasons.extend(
+                [
+                    OrderError::NoReplica { node, group, replicas },
+                    OrderError::NotStorage { node, role },
+                ]
+                .map(Into::into),
+            ),
+            Order::Move { group, from, to } => {
+                let invalid = [
+                    OrderError::NoReplica {
+                        node: from,
+                        group,
+                        replicas,
+                    },
+                    OrderError::HasReplica { node: to, group },
+                    OrderError::NotStorage { node: to, role },
+                    OrderError::InactiveTarget(to),
+                    OrderError::TooFewReplicas(group),
+                    OrderError::SameZone { group, zone },
+                ];
+                reasons.extend(invalid.map(Into::into));
+                reasons.push(Infeasible::Unreachable(to, Duty::Vote).into());
+            }
+            Order::Activate { node } if roster.placement.is_some() => {
+                reasons.push(Infeasible::Unreachable(node, Duty::Vote).into());
+            }
+            Order::Drain { node } | Order::Remove { node, lost: false } => {
+                let groups = roster.groups().filter(|group| group.voters.contains(&node));
+                reasons.extend(groups.filter_map(|group| self.obstacle(order, group)).map(Into::into));
+            }
+            _ => {}
+        }
+        reasons
+    }
+
+    /// Why a group may be unable to do without the node that an order takes out of service.
+    fn obstacle(self, order: &Order, group: &GroupPlacement) -> Option<Infeasible> {
+        let remaining = self.remaining(order).into_iter();
+        let (staying, free): (Vec<NodeId>, Vec<NodeId>) = remaining.partition(|node| group.voters.contains(node));
+        match free.first() {
+            None => Some(Infeasible::NoQuorumOfVoters(staying)),
+            Some(node) => (self.count_reachable(&free) == 0).then_some(Infeasible::Unreachable(*node, Duty::Vote)),
+        }
+    }
+
+    /// Whether this is a true reason that concerns the placement.
+    pub(super) fn contradicts_placement(self, order: &Order, reason: &OrderError) -> bool {
+        let roster = self.0;
+        let lacks = |group, node| roster.group(group).is_some_and(|group| !group.voters.contains(&node));
+        let zone_of = |node: NodeId| roster.nodes.get(&node).and_then(|node| node.profile.zone.as_ref());
+        match (reason, order) {
+            (OrderError::InvalidVoters(_), Order::Set { voters }) => !VOTER_COUNTS.contains(voters),
+            (OrderError::NotStorage { node, .. }, _) => !roster.is_storage(*node),
+            (
+                OrderError::NoReplica { .. },
+                &Order::Transfer { group, node } | &Order::Move { group, from: node, .. },
+            ) => lacks(group, node),
+            (OrderError::HasReplica { .. }, &Order::Move { group, to, .. }) => !lacks(group, to),
+            (OrderError::InactiveTarget(_), Order::Move { to, .. }) => {
+                self.role(*to).is_some_and(|role| role != Role::Active)
+            }
+            (OrderError::Moving(_), Order::Move { group, .. }) => {
+                roster.group(*group).is_some_and(|it| it.moving.is_some())
+            }
+            (OrderError::TooFewReplicas(_), Order::Move { group, .. }) => roster
+                .group(*group)
+                .is_some_and(|group| group.voters.len() < VOTER_COUNTS[0]),
+            (OrderError::SameZone { .. }, &Order::Move { group, from, to }) => {
+                roster.group(group).is_some_and(|group| {
+                    let neighbours = |node| {
+                        let staying = group.voters.iter().filter(|other| **other != from);
+                        staying
+                            .filter(|other| zone_of(node).is_some() && zone_of(**other) == zone_of(node))
+                            .count()
+                    };
+                    neighbours(to) > neighbours(from)
+                })
+            }
+            _ => false,
+        }
+    }
+}

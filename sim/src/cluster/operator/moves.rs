@@ -1,0 +1,73 @@
+//! Orders that change the placement of replicas. They apply only to a cluster whose groups are spread.
+
+use node::admin_api::Order;
+use node::ids::{GroupId, MemberId, NodeId};
+use rand::seq::IndexedRandom;
+
+use super::LOOKS_AT_RESTART;
+use crate::cluster::machine::Machine;
+use crate::cluster::replicas::machine_of;
+use crate::cluster::{Cluster, Exemption};
+
+impl Cluster {
+    /// Starts a spare machine, which joins by itself.
+    pub(crate) fn add_node(&self) {
+        let spare = self.0.machines.iter().find(|machine| machine.state().is_spare);
+        // Procedures manage the spare machines themselves.
+        let is_free = self.is_spread() && !self.0.shape.begins_alone && !self.state().lifecycle.has_begun;
+        let Some(machine) = spare.filter(|_| is_free) else {
+            return self.exempt(Exemption::ProcedureSkipped);
+        };
+        let (cluster, id) = (self.clone(), machine.id);
+        self.renew(machine);
+        machine.state().is_spare = false;
+        self.state().rejoining.insert(id);
+        self.spawn_operator(async move { cluster.rejoin(id, false).await });
+    }
+
+    /// Moves a random replica away from a node, or to it if it has none.
+    pub(crate) fn move_replica(&self, machine: &Machine) {
+        let nodes = self.storage_nodes();
+        let mut moves = Vec::new();
+        for group in (0..self.0.shape.groups).filter(|_| self.is_spread()) {
+            let voters = self.voters_of(group);
+            for to in nodes.iter().filter(|id| !voters.contains(id)) {
+                moves.extend(voters.iter().map(|from| (GroupId(group), *from, *to)));
+            }
+        }
+        let has_replica = moves.iter().any(|(_, from, _)| *from == machine.id);
+        moves.retain(|(_, from, to)| machine.id == if has_replica { *from } else { *to });
+        let chosen = moves.choose(&mut *self.rng()).copied();
+        let Some((group, from, to)) = chosen else {
+            return self.exempt(Exemption::ProcedureSkipped);
+        };
+        let [from, to] = [from, to].map(|id| NodeId(id.into()));
+        self.supervise_operation(Order::Move { group, from, to }, LOOKS_AT_RESTART);
+    }
+
+    /// Orders another number of voters.
+    pub(crate) fn set_voters(&self, voters: u32) {
+        if !self.exempt_if(!self.is_spread(), Exemption::ProcedureSkipped) {
+            let voters = voters as usize;
+            self.supervise_operation(Order::Set { voters }, LOOKS_AT_RESTART);
+        }
+    }
+
+    /// Whether the roster has this node as an active one, with no operation open, and no group counts on an earlier directory of it.
+    pub(super) async fn is_active_in_roster(&self, id: u32) -> bool {
+        let (Some(roster), Some(node)) = (self.roster().await, self.machine(id).node()) else {
+            return false;
+        };
+        let member = node.member_id();
+        let listed = roster.nodes.get(&member.node()).map(|listed| listed.member);
+        let is_former = |voter: &u64| *voter != member.0 && machine_of(MemberId(*voter)) == id;
+        let has_former = self.state().voters.values().flatten().any(is_former);
+        listed == Some(member) && roster.is_active(id) && !roster.has_open_operation() && !has_former
+    }
+
+    /// Whether the roster has this node as a drained one, or not at all, with no operation open.
+    pub(super) async fn is_inactive_in_roster(&self, id: u32) -> bool {
+        let roster = self.roster().await;
+        roster.is_some_and(|roster| !roster.is_active(id) && !roster.has_open_operation())
+    }
+}
