@@ -264,6 +264,10 @@ impl Quotas {
         }
         let counted = by_group.values().fold(Amount::default(), |all, amount| all + *amount);
         let due = Instant::now() + COUNT_EVERY.max(took * PAUSE_FACTOR);
+        debug_assert!(
+            used.counting.try_lock().is_err(),
+            "a count without the lock may replace a later one"
+        );
         used.tally().note_count(counted, includes, due);
         Ok(())
     }
