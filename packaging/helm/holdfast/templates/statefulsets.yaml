@@ -1,0 +1,189 @@
+{{- $name := include "holdfast.name" . }}
+{{- $seeds := include "holdfast.seeds" . | fromJsonArray }}
+{{- $routes := list }}
+{{- range $seeds }}
+{{- $routes = append $routes (printf "%s.%s-nodes:4437" .pod $name) }}
+{{- end }}
+{{- range $set := include "holdfast.sets" . | fromJsonArray }}
+{{- $pod := get $.Values $set.role }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $set.name }}
+  labels:
+    {{- include "holdfast.labels" $ | nindent 4 }}
+spec:
+  serviceName: {{ $name }}-nodes
+  replicas: {{ int $set.replicas }}
+  ordinals:
+    start: {{ int $set.first }}
+  # The bootstrap needs three nodes at once.
+  podManagementPolicy: Parallel
+  {{- if $set.zone }}
+  # Kubernetes would update the StatefulSets of all zones at the same time, which stops a quorum.
+  updateStrategy:
+    type: OnDelete
+  {{- else }}
+  # During an update, a node has this long to catch up before the next one stops.
+  minReadySeconds: 20
+  {{- end }}
+  selector:
+    matchLabels: &labels
+      {{- include "holdfast.labels" $ | nindent 6 }}
+      app.kubernetes.io/component: {{ $set.role }}
+      {{- with $set.zone }}
+      holdfast/zone: {{ quote . }}
+      {{- end }}
+  template:
+    metadata:
+      labels: *labels
+      {{- with $.Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      # preStop, then server.drain (10 s), then up to 10 s for closing files.
+      terminationGracePeriodSeconds: 60
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      {{- with $.Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with $.Values.image.pullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      {{- with merge (ternary (dict $.Values.zoneLabel $set.zone) (dict) (hasKey $set "zone")) $pod.nodeSelector }}
+      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with $pod.tolerations }}
+      tolerations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- if $pod.onePerMachine }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "holdfast.labels" $ | nindent 18 }}
+                  app.kubernetes.io/component: storage
+      {{- end }}
+      {{- if not $set.zone }}
+      topologySpreadConstraints:
+        - topologyKey: {{ quote $.Values.zoneLabel }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: *labels
+      {{- end }}
+      {{- with $.Values.volumes }}
+      volumes: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - name: holdfast
+          image: {{ printf "%s:%s" $.Values.image.repository (default $.Chart.AppVersion $.Values.image.tag) | quote }}
+          args: [serve]
+          ports:
+            - name: http
+              containerPort: 4437
+          {{- with $.Values.envFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: HOLDFAST_SERVER_NODE_ID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            - name: HOLDFAST_SERVER_ADVERTISE
+              value: $(POD_NAME).{{ $name }}-nodes.$(POD_NAMESPACE).svc:4437
+            - name: HOLDFAST_SERVER_ROLE
+              value: {{ $set.role }}
+            {{- with $set.zone }}
+            - name: HOLDFAST_SERVER_ZONE
+              value: {{ quote . }}
+            {{- end }}
+            - name: HOLDFAST_CLUSTER_NAME
+              value: {{ quote $.Values.cluster.name }}
+            - name: HOLDFAST_CLUSTER_GROUPS
+              value: {{ int $.Values.cluster.groups | quote }}
+            - name: HOLDFAST_CLUSTER_VOTERS
+              value: {{ int $.Values.cluster.voters | quote }}
+            - name: HOLDFAST_CLUSTER_BOOTSTRAP_NODE_ID
+              value: {{ int (first $seeds).number | quote }}
+            - name: HOLDFAST_CLUSTER_ROUTES
+              value: {{ join "," $routes }}
+            - name: HOLDFAST_CLUSTER_SECRET
+              valueFrom:
+                secretKeyRef:
+                  name: {{ quote $.Values.cluster.secretName }}
+                  key: cluster-secret
+            {{- range $variable, $value := mergeOverwrite (dict "HOLDFAST_LOG_FORMAT" "json") $.Values.env }}
+            - name: {{ quote $variable }}
+              {{- /* Numbers in a values file are floats, which would be printed with an exponent. */}}
+              value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
+            {{- end }}
+          # A start reads the journal first, which may take minutes.
+          startupProbe:
+            httpGet: &alive
+              path: /healthz
+              port: http
+              scheme: {{ $.Values.probeScheme }}
+            periodSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: *alive
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet:
+              path: /readyz/serving
+              port: http
+              scheme: {{ $.Values.probeScheme }}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          lifecycle:
+            # The listener closes on SIGTERM, so the services must drop this pod first.
+            preStop:
+              exec:
+                command: [sleep, "5"]
+          resources: {{- toYaml $pod.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/holdfast
+            {{- with $.Values.volumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $pod.volume.storageClassName }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote $pod.volume.size }}
+{{- end }}
