@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
-PORTS = (4437, 4438, 4439)
+PORTS = range(4437, 4442)
 TIMEOUT_SECONDS = 120
 START_NODE = "holdfast serve 2>node.log &\nuntil holdfast health; do kill -0 $!; sleep 0.1; done\n"
 EXAMPLE = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.MULTILINE | re.DOTALL)
@@ -46,6 +46,7 @@ GUIDES = (
     Guide("subscriptions.md"),
     Guide("backup.md", "Back up a single node"),
     Guide("clusters.md", "Three nodes on one machine"),
+    Guide("scaling.md", "Example"),
 )
 
 
