@@ -3,22 +3,31 @@
 //! A stream that matches a pattern has no link until it is appended to. So a page of streams merges the links with a
 //! listing of the streams under the pattern's literal prefix.
 
-use std::{collections::BTreeMap, io};
+use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use net::rt::Instant;
 
-use super::{Subscriptions, error::SubscriptionError, router::scan};
+use super::{
+    Subscriptions,
+    error::SubscriptionError,
+    queries::{BucketNames, Changes, EXAMINED_MAX, Links, SubscriptionPage},
+    router::by_group,
+};
 use crate::{
-    replication::GroupView,
-    service::listing::{Listing, gather},
+    service::{
+        Broken, ReadError,
+        listing::{Listing, gather},
+        view::View,
+    },
     stream::{
         REGISTRY_GROUP, StreamName, StreamRow, group_of,
         subscription::{BATCH_MAX, Link, SnapshotEntry, Subscription, SubscriptionId, SubscriptionRefusal},
     },
 };
 
-/// The most names of streams and buckets that are examined for one page.
-const EXAMINED_MAX: usize = 10_000;
+/// Groups that are asked for their subscriptions at once.
+const GROUPS_AT_ONCE: usize = 4;
 
 /// A subscription, and a page of its streams.
 pub(crate) struct Description {
@@ -56,14 +65,11 @@ impl Subscriptions {
         let mut matching = Range::default();
         if first.config.pattern.is_some() {
             let views = self.router.views(deadline).await?;
-            let after = after.clone();
-            matching = scan(move || matching_streams(&views, &first, after.as_ref())).await?;
+            let matched = matching_streams(&views, &first, after.as_ref()).await;
+            matching = matched.map_err(ReadError::from)?;
         }
         // The links last: an entry of an outbox that was cleared before the listing has become a link by now.
-        let reading = self.router.read_subscription(id, deadline, |rows, row, _| {
-            Ok((row, rows.links(id, after.as_ref(), BATCH_MAX + 1)?))
-        });
-        let (row, links) = reading.await?;
+        let (row, links) = self.router.read_subscription(id, Links { after }, deadline).await?;
         if row.incarnation != incarnation {
             // It was deleted during the call.
             return Err(SubscriptionRefusal::NotFound.into());
@@ -95,60 +101,53 @@ impl Subscriptions {
     ) -> Result<(Vec<Subscription>, bool), SubscriptionError> {
         self.require_upgrade().await?;
         let views = self.router.views(deadline).await?;
-        let mut page = scan(move || {
-            let mut page = Vec::new();
-            for (view, _) in &views {
-                page.extend(subscriptions_in(view, &prefix, after.clone(), limit + 1)?);
-                page.sort_by(|a, b| a.id.cmp(&b.id));
-                page.truncate(limit + 1);
+        let query = SubscriptionPage {
+            prefix,
+            after,
+            limit: limit + 1,
+        };
+        let mut page = Vec::new();
+        for views in views.chunks(GROUPS_AT_ONCE) {
+            let mut reads = Vec::new();
+            for (view, _) in views {
+                reads.push(subscriptions_in(view, query.clone()));
             }
-            Ok(page)
-        })
-        .await?;
+            for found in join_all(reads).await {
+                page.extend(found.map_err(ReadError::from)?);
+            }
+            page.sort_by(|a, b| a.id.cmp(&b.id));
+            page.truncate(limit + 1);
+        }
         let has_more = page.len() > limit;
         page.truncate(limit);
         Ok((page, has_more))
     }
 }
 
-/// At least the first `limit` subscriptions of a group whose ids begin with `prefix` and follow `after`. Blocks.
-fn subscriptions_in(
-    view: &GroupView,
-    prefix: &str,
-    mut after: Option<SubscriptionId>,
-    limit: usize,
-) -> io::Result<Vec<Subscription>> {
-    let mut found = Vec::new();
-    if let Ok(first) = SubscriptionId::parse(prefix)
-        && after.as_ref() < Some(&first)
-    {
-        found.extend(view.subscriptions(|rows, _| rows.subscription(&first))?);
-        after = Some(first);
-    }
-    let step = limit.min(BATCH_MAX);
+/// Repeats a query whose limit exceeds [`BATCH_MAX`].
+async fn subscriptions_in(view: &View, mut query: SubscriptionPage) -> Result<Vec<Subscription>, Broken> {
+    let mut all = Vec::new();
     loop {
-        let page = view.subscriptions(|rows, _| rows.subscriptions(after.as_ref(), step))?;
-        let may_precede = |id: &str| id < prefix || id.starts_with(prefix);
-        let last = page
-            .last()
-            .filter(|row| page.len() == step && may_precede(row.id.as_str()));
-        after = last.map(|row| row.id.clone());
-        found.extend(page.into_iter().filter(|row| row.id.as_str().starts_with(prefix)));
-        if after.is_none() || found.len() >= limit {
-            return Ok(found);
+        let page = view.query(query.clone()).await?;
+        let is_last = page.len() < BATCH_MAX || page.len() >= query.limit;
+        query.limit = query.limit.saturating_sub(page.len());
+        query.after = page.last().map(|row| row.id.clone());
+        all.extend(page);
+        if is_last {
+            return Ok(all);
         }
     }
 }
 
-/// The first streams after `after` that match a subscription's pattern, each as its link would be. Blocks.
-fn matching_streams(
-    views: &[(GroupView, u64)],
+/// The first streams after `after` that match a subscription's pattern, each as its link would be.
+async fn matching_streams(
+    views: &[(View, u64)],
     subscription: &Subscription,
     after: Option<&StreamName>,
-) -> io::Result<Range> {
+) -> Result<Range, Broken> {
     let mut range = Range::default();
     let mut examined = 0;
-    for (bucket, prefix) in places(&views[REGISTRY_GROUP.index()].0, subscription, after)? {
+    for (bucket, prefix) in places(&views[REGISTRY_GROUP.index()].0, subscription, after).await? {
         let mut listing = Listing {
             prefix,
             after: after
@@ -159,15 +158,18 @@ fn matching_streams(
             only: None,
         };
         loop {
-            let page = gather(views, &bucket, &listing)?;
+            let page = gather(views, &bucket, &listing).await?;
             examined += page.streams.len().max(views.len());
+            let mut matching = Vec::new();
             for (name, row) in page.streams {
                 let stream = StreamName::from_parts(&bucket, &name);
                 if subscription.config.matches(&stream) {
-                    let entry = unlinked(views, subscription, stream.clone(), &row)?;
-                    range.streams.insert(stream, entry);
+                    matching.push((stream, row));
                 }
                 listing.after = Some(name);
+            }
+            for entry in unlinked(views, subscription, matching).await? {
+                range.streams.insert(entry.stream.clone(), entry);
             }
             let is_full = range.streams.len() + usize::from(page.has_more) > BATCH_MAX;
             if is_full || examined >= EXAMINED_MAX {
@@ -186,17 +188,18 @@ fn matching_streams(
 }
 
 /// The buckets from that of `after` on in which a pattern may match, in order, each with a prefix of the names.
-fn places(
-    registry: &GroupView,
+async fn places(
+    registry: &View,
     subscription: &Subscription,
     after: Option<&StreamName>,
-) -> io::Result<BTreeMap<String, String>> {
+) -> Result<BTreeMap<String, String>, Broken> {
     let pattern = subscription.config.pattern.as_ref();
     let literal = pattern.map_or("", |pattern| pattern.literal_prefix());
     let first = after.map(StreamName::bucket);
     let mut places = BTreeMap::new();
     if literal.is_empty() {
-        let buckets = registry.buckets("", first, EXAMINED_MAX)?;
+        let after = first.map(str::to_owned);
+        let buckets = registry.query(BucketNames { after }).await?;
         let buckets = buckets.into_iter().chain(first.map(str::to_owned));
         places.extend(buckets.map(|bucket| (bucket, String::new())));
     } else {
@@ -212,26 +215,35 @@ fn places(
     Ok(places)
 }
 
-/// A matching stream, if it has no link: its cursor is before the appends in the outbox, or else at its tail.
-fn unlinked(
-    views: &[(GroupView, u64)],
+/// Matching streams, if they have no links: the cursor of each is before its appends in the outbox, or else at its tail.
+async fn unlinked(
+    views: &[(View, u64)],
     subscription: &Subscription,
-    stream: StreamName,
-    row: &StreamRow,
-) -> io::Result<SnapshotEntry> {
-    let (view, _) = &views[group_of(&stream, views.len() as u32).index()];
-    let change = view.subscriptions(|rows, catalog| match catalog.outbox_rows() {
-        0 => Ok(None),
-        _ => rows.change(&subscription.reference(), &stream),
-    })?;
-    let change = change.filter(|change| change.incarnation == row.incarnation);
-    Ok(SnapshotEntry {
-        stream,
-        incarnation: row.incarnation,
-        is_explicit: false,
-        acked: change.map_or(row.tail, |change| change.from.min(row.tail)),
-        tail: row.tail,
-    })
+    matching: Vec<(StreamName, StreamRow)>,
+) -> Result<Vec<SnapshotEntry>, Broken> {
+    let names = matching.iter().map(|(stream, _)| stream.clone());
+    let mut reads = Vec::new();
+    for (group, streams) in by_group(names, |stream| group_of(stream, views.len() as u32)) {
+        let subscription = subscription.reference();
+        reads.push(views[group.index()].0.query(Changes { subscription, streams }));
+    }
+    let mut changes = BTreeMap::new();
+    for found in join_all(reads).await {
+        changes.extend(found?);
+    }
+    let entry = |(stream, row): (StreamName, StreamRow)| {
+        let change = changes
+            .get(&stream)
+            .filter(|change| change.incarnation == row.incarnation);
+        SnapshotEntry {
+            acked: change.map_or(row.tail, |change| change.from.min(row.tail)),
+            stream,
+            incarnation: row.incarnation,
+            is_explicit: false,
+            tail: row.tail,
+        }
+    };
+    Ok(matching.into_iter().map(entry).collect())
 }
 
 /// One page from the matching streams and up to [`BATCH_MAX`] + 1 links of the same range.

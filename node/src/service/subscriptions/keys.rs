@@ -224,7 +224,11 @@ impl Keys {
             retention_default: Retention::default(),
             registry_index: 0,
         });
-        let buckets = Buckets::new(self.reader.leaders.clone(), self.writer.clone());
+        let buckets = Buckets::new(
+            self.reader.leaders.clone(),
+            self.reader.views.clone(),
+            self.writer.clone(),
+        );
         let creating = buckets.create(
             command(create, Bytes::new()),
             Missing::Made,

@@ -5,7 +5,7 @@
 
 use net::rt::Instant;
 
-use super::{Subscriptions, error::SubscriptionError};
+use super::{Subscriptions, error::SubscriptionError, queries::Claimable};
 use crate::stream::{
     Offset, StreamName,
     subscription::{
@@ -59,30 +59,12 @@ impl Subscriptions {
         wake.ok_or(SubscriptionError::NoPendingWork)
     }
 
-    /// A pull-wake subscription whose lease is free, and the links that a claim would list: none if none is pending.
     async fn claimable(
         &self,
         id: &SubscriptionId,
         deadline: Instant,
     ) -> Result<(Subscription, Vec<Link>), SubscriptionError> {
-        let reading = self.router.read_subscription(id, deadline, |rows, row, now_ms| {
-            if row.config.is_webhook() {
-                return Ok(Err(SubscriptionRefusal::Invalid(BadRequest::NotPullWake)));
-            }
-            let current = row.wake.as_ref().filter(|wake| !wake.is_expired(now_ms));
-            if let Some(holder) = current.and_then(|wake| wake.holder.as_ref()) {
-                return Ok(Err(SubscriptionRefusal::AlreadyClaimed {
-                    holder: holder.worker.clone(),
-                    generation: row.generation,
-                }));
-            }
-            let candidates = match row.pending_links {
-                0 => Vec::new(),
-                _ => rows.candidates(&row)?,
-            };
-            Ok(Ok((row, candidates)))
-        });
-        Ok(reading.await??)
+        Ok(self.router.read_subscription(id, Claimable, deadline).await??)
     }
 
     /// Proposes a claim, unless there are no candidates. `None`: no link is pending.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use net::rt::{self, Instant};
 
-use super::{Subscriptions, error::SubscriptionError};
+use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
 use crate::stream::{
     StreamName,
     subscription::{
         Action, Config, CreateSubscription, Delivery, Limit, Phase, Registration, RegistrationState, Secret,
-        Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, Target,
+        SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, Target,
     },
 };
 
@@ -136,7 +136,8 @@ impl Subscriptions {
         deadline: Instant,
     ) -> Result<Option<Limit>, SubscriptionError> {
         loop {
-            let (row, registrations) = self.registrations(id, targets, deadline).await?;
+            let query = Registrations(targets.to_vec());
+            let (row, registrations) = self.router.read_subscription(id, query, deadline).await?;
             if row.incarnation != incarnation {
                 return Err(undone());
             }
@@ -155,19 +156,6 @@ impl Subscriptions {
                 return Ok(Some(limit));
             }
         }
-    }
-
-    async fn registrations(
-        &self,
-        id: &SubscriptionId,
-        targets: &[Target],
-        deadline: Instant,
-    ) -> Result<(Subscription, Vec<Option<Registration>>), SubscriptionError> {
-        let reading = self.router.read_subscription(id, deadline, |rows, row, _| {
-            let registrations = targets.iter().map(|target| rows.registration(id, target));
-            Ok((row, registrations.collect::<Result<_, _>>()?))
-        });
-        reading.await
     }
 
     /// Removes an explicit link, if it exists.

@@ -9,7 +9,7 @@
 //! | `outbox` | notifying subscriptions of changed streams |
 //! | `wakes`, `payload` | issuing, delivering and expiring wakes; their JSON |
 //! | `keys` | the keys that sign webhooks |
-//! | `router` | reads and writes in any group |
+//! | `router`, `queries` | reads and writes in any group; the reads themselves |
 //! | `figures`, `error` | metrics; why a request fails |
 
 mod error;
@@ -21,6 +21,7 @@ pub(crate) mod lease;
 mod lifecycle;
 mod outbox;
 mod payload;
+mod queries;
 mod router;
 mod scheduler;
 mod wakes;
@@ -32,11 +33,13 @@ use net::{entropy::Entropy, rt::Instant};
 
 pub(crate) use error::SubscriptionError;
 pub(crate) use payload::StreamInfo;
+pub(super) use queries::QUERIES;
 pub(crate) use scheduler::run;
 
 use super::{
     leaders::Leaders,
     log_format::{self, UpgradeUnfinished},
+    view::Views,
     write::Writer,
 };
 use crate::{cluster::ClusterMembership, stream::LOG_FORMAT_SUBSCRIPTIONS, webhook::Sender};
@@ -58,6 +61,7 @@ pub(crate) struct Subscriptions {
 impl Subscriptions {
     pub(super) fn new(
         leaders: Arc<Leaders>,
+        views: Arc<Views>,
         writer: Arc<Writer>,
         membership: ClusterMembership,
         keys: Keys,
@@ -66,7 +70,7 @@ impl Subscriptions {
     ) -> Self {
         Self {
             keys,
-            router: Router::new(leaders.clone(), writer),
+            router: Router::new(leaders.clone(), views, writer),
             counters: Counters::new(leaders.groups.count()),
             leaders,
             membership,

@@ -11,6 +11,7 @@ use super::{
     Subscriptions,
     error::SubscriptionError,
     jobs::Jobs,
+    queries::{Outbox, WatchedGroups},
     router::{broken, by_group},
 };
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     service::WriteError,
     stream::{
         StreamName,
-        subscription::{BATCH_MAX, Notification, Subscription, SubscriptionOp, SubscriptionRef, Target},
+        subscription::{BATCH_MAX, Notification, Subscription, SubscriptionOp, SubscriptionRef},
     },
 };
 
@@ -127,11 +128,11 @@ impl Subscriptions {
         let home = self.router.home_of(&subscription.id);
         let mut after: Option<(SubscriptionRef, StreamName)> = None;
         loop {
-            let reading = self.router.read(group, deadline, |rows| {
-                let from = after.as_ref().map(|(subscription, stream)| (subscription, stream));
-                rows.outbox(Some(subscription), from, BATCH_MAX)
-            });
-            let page = reading.await?;
+            let subscription = subscription.clone();
+            let page = self
+                .router
+                .read(group, Outbox { subscription, after }, deadline)
+                .await?;
             after = next_page(&page);
             if !page.is_empty() {
                 self.router
@@ -154,13 +155,10 @@ impl Subscriptions {
             return Ok(self.router.groups().collect());
         }
         let home = self.router.home_of(&row.id);
-        let registrations = self.router.read(home, deadline, |rows| rows.registrations(&row.id));
-        let mut groups = BTreeSet::new();
-        for registration in registrations.await? {
-            if let Target::Stream(stream) = &registration.target {
-                groups.insert(self.router.group_of(stream));
-            }
-        }
-        Ok(groups)
+        let query = WatchedGroups {
+            id: row.id.clone(),
+            groups: self.leaders.groups.count(),
+        };
+        Ok(self.router.read(home, query, deadline).await?)
     }
 }

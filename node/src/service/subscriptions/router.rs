@@ -1,25 +1,32 @@
 //! Reads and writes of subscriptions, in any group.
 //!
-//! Writes go to the leader of their group. Reads are linearizable, and use this node's replica. Apart from the tasks of a
-//! group's leader, which read that group, nothing else in this module depends on where replicas are.
+//! Writes go to the leader of their group. Reads are linearizable, and run on any replica. Apart from the tasks of a group's
+//! leader, which read that group here, nothing else in this module depends on where replicas are.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
 use tokio::sync::Semaphore;
 
-use super::error::SubscriptionError;
+use super::{
+    error::SubscriptionError,
+    queries::{Detail, OfSubscription, Row, Tails},
+};
 use crate::{
     config::WriteRouting,
     ids::GroupId,
-    replication::{GroupView, SubscriptionView},
-    service::{Broken, ReadError, WriteError, leaders::Leaders, write::Writer},
+    service::{
+        Broken, ReadError, WriteError,
+        leaders::Leaders,
+        view::{Query, View, Views},
+        write::Writer,
+    },
     stream::{
         Command, Outcome, StreamName, group_of,
         subscription::{
-            Action, Link, Observation, Phase, StreamTail, Subscription, SubscriptionId, SubscriptionOp,
-            SubscriptionOutcome, SubscriptionRefusal,
+            Action, Link, Observation, StreamTail, Subscription, SubscriptionId, SubscriptionOp, SubscriptionOutcome,
+            SubscriptionRefusal,
         },
     },
 };
@@ -33,6 +40,7 @@ const OBSERVE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Routes the reads and writes of subscriptions.
 pub(super) struct Router {
     leaders: Arc<Leaders>,
+    views: Arc<Views>,
     writer: Arc<Writer>,
     /// By group, so that an unavailable group delays no other.
     writes: Vec<Semaphore>,
@@ -55,18 +63,12 @@ pub(super) fn broken(error: impl ToString) -> ReadError {
     Broken::of(error).into()
 }
 
-/// Runs a scan of many rows outside the runtime's threads.
-pub(super) async fn scan<T: Send + 'static>(
-    read: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, ReadError> {
-    rt::blocking(read).await.map_err(broken)?.map_err(broken)
-}
-
 impl Router {
-    pub(super) fn new(leaders: Arc<Leaders>, writer: Arc<Writer>) -> Self {
+    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>) -> Self {
         Self {
             writes: leaders.groups.ids().map(|_| Semaphore::new(WRITES_MAX)).collect(),
             leaders,
+            views,
             writer,
         }
     }
@@ -84,44 +86,40 @@ impl Router {
         id.group(self.leaders.groups.count())
     }
 
-    /// A view of a group that shows everything committed before this call, and the group's time.
-    pub(super) async fn view(&self, group: GroupId, deadline: Instant) -> Result<(GroupView, u64), ReadError> {
+    /// A view of a group that shows everything committed before this call, and its leader's time.
+    async fn view(&self, group: GroupId, deadline: Instant) -> Result<(View, u64), ReadError> {
         let leaders_ms = self.leaders.barrier(group, deadline).await?;
-        let view = self.leaders.groups.view(group);
-        let now_ms = leaders_ms.max(view.now_ms());
-        Ok((view, now_ms))
+        Ok((self.views.of(group).until(deadline), leaders_ms))
     }
 
     /// [`Router::view`] of all groups, in their order.
-    pub(super) async fn views(&self, deadline: Instant) -> Result<Vec<(GroupView, u64)>, ReadError> {
+    pub(super) async fn views(&self, deadline: Instant) -> Result<Vec<(View, u64)>, ReadError> {
         let views = join_all(self.groups().map(|group| self.view(group, deadline))).await;
         views.into_iter().collect()
     }
 
-    /// Reads rows of a group at one moment. The group applies nothing meanwhile, so `read` reads a page at most.
-    pub(super) async fn read<T>(
+    /// Runs a query in a group.
+    pub(super) async fn read<Q: Query>(
         &self,
         group: GroupId,
+        query: Q,
         deadline: Instant,
-        read: impl FnOnce(&SubscriptionView<'_>) -> io::Result<T>,
-    ) -> Result<T, ReadError> {
+    ) -> Result<Q::Output, ReadError> {
         let (view, _) = self.view(group, deadline).await?;
-        view.subscriptions(|rows, _| read(rows)).map_err(broken)
+        Ok(view.query(query).await?)
     }
 
-    /// Reads a subscription that exists for clients, and at the same moment what `read` returns for it at the group's time.
-    pub(super) async fn read_subscription<T>(
+    /// Reads a detail of a subscription that exists for clients.
+    pub(super) async fn read_subscription<D: Detail>(
         &self,
         id: &SubscriptionId,
+        detail: D,
         deadline: Instant,
-        read: impl FnOnce(&SubscriptionView<'_>, Subscription, u64) -> io::Result<T>,
-    ) -> Result<T, SubscriptionError> {
+    ) -> Result<D::Output, SubscriptionError> {
         let (view, now_ms) = self.view(self.home_of(id), deadline).await?;
-        let found = view.subscriptions(|rows, _| {
-            let row = rows.subscription(id)?.filter(|row| row.phase != Phase::Deleting);
-            row.map(|row| read(rows, row, now_ms)).transpose()
-        });
-        Ok(found.map_err(broken)?.ok_or(SubscriptionRefusal::NotFound)?)
+        let id = id.clone();
+        let found = view.query(OfSubscription { id, now_ms, detail }).await;
+        Ok(found.map_err(ReadError::from)?.ok_or(SubscriptionRefusal::NotFound)?)
     }
 
     /// A subscription that exists for clients.
@@ -130,24 +128,31 @@ impl Router {
         id: &SubscriptionId,
         deadline: Instant,
     ) -> Result<Subscription, SubscriptionError> {
-        self.read_subscription(id, deadline, |_, row, _| Ok(row)).await
+        self.read_subscription(id, Row, deadline).await
     }
 
-    /// The present state of the stream of each item, in the order of the items.
+    /// The present state of the stream of each of up to [`BATCH_MAX`](crate::stream::subscription::BATCH_MAX) items, in their order.
     pub(super) async fn tails<T>(
         &self,
         items: &[T],
         stream_of: fn(&T) -> &StreamName,
         deadline: Instant,
     ) -> Vec<Result<Option<StreamTail>, ReadError>> {
-        let batches = by_group(items, |item| self.group_of(stream_of(item)));
-        let groups: Vec<GroupId> = batches.into_keys().collect();
-        let views = join_all(groups.iter().map(|group| self.view(*group, deadline))).await;
-        let views: BTreeMap<_, _> = groups.into_iter().zip(views).collect();
+        let mut groups = Vec::new();
+        let mut reads = Vec::new();
+        for (group, streams) in by_group(items.iter().map(stream_of).cloned(), |stream| self.group_of(stream)) {
+            groups.push(group);
+            reads.push(self.read(group, Tails(streams), deadline));
+        }
+        let tails = join_all(reads).await.into_iter().map(|tails| tails.map(Vec::into_iter));
+        let mut tails: BTreeMap<_, _> = groups.into_iter().zip(tails).collect();
         let tail = |stream: &StreamName| {
-            let (view, _) = views[&self.group_of(stream)].as_ref().map_err(Clone::clone)?;
-            let row = view.row(stream).map_err(broken)?;
-            Ok(row.and_then(|row| StreamTail::of(&row)))
+            let next = match tails.get_mut(&self.group_of(stream)) {
+                Some(Err(error)) => return Err(error.clone()),
+                Some(Ok(tails)) => tails.next(),
+                None => None,
+            };
+            next.ok_or_else(|| broken("a replica returned too few streams"))
         };
         items.iter().map(stream_of).map(tail).collect()
     }

@@ -7,7 +7,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 
-use super::{Subscriptions, error::SubscriptionError, payload, router::broken};
+use super::{Subscriptions, error::SubscriptionError, payload, queries::Undelivered, router::broken};
 use crate::{
     replication::GroupView,
     stream::{
@@ -168,15 +168,9 @@ impl Subscriptions {
 
     /// The wake in flight, if it is to be delivered. A new leader's replica may not show yet that it was.
     async fn undelivered(&self, id: &SubscriptionId) -> Result<Option<WakeView>, SubscriptionError> {
-        let deadline = self.step_deadline();
-        let reading = self.router.read_subscription(id, deadline, |rows, row, now_ms| {
-            if row.wake_step(now_ms) == Some(WakeStep::Deliver) {
-                rows.wake(&row)
-            } else {
-                Ok(None)
-            }
-        });
-        reading.await
+        self.router
+            .read_subscription(id, Undelivered, self.step_deadline())
+            .await
     }
 
     /// Sends a webhook, and waits for the response as long as the lease lasts. `None`: the wake has ended meanwhile.

@@ -7,7 +7,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
 
-use super::{Subscriptions, error::SubscriptionError, router::by_group};
+use super::{
+    Subscriptions,
+    error::SubscriptionError,
+    queries::{Unsettled, Verdicts},
+    router::by_group,
+};
 use crate::{
     ids::GroupId,
     service::leftovers::Leftovers,
@@ -74,13 +79,11 @@ impl Subscriptions {
         after: Option<&Target>,
         deadline: Instant,
     ) -> Result<Option<(Subscription, Vec<Registration>)>, SubscriptionError> {
-        let reading = self.router.read(self.router.home_of(id), deadline, |rows| {
-            let Some(row) = rows.subscription(id)? else {
-                return Ok(None);
-            };
-            Ok(Some((row, rows.unsettled(id, after, BATCH_MAX)?)))
-        });
-        Ok(reading.await?)
+        let query = Unsettled {
+            id: id.clone(),
+            after: after.cloned(),
+        };
+        Ok(self.router.read(self.router.home_of(id), query, deadline).await?)
     }
 
     /// Installs or removes the watches of these registrations, and records that in the subscription's group. Returns the
@@ -218,9 +221,7 @@ impl Subscriptions {
     async fn check(&self, group: GroupId, home: GroupId, watches: Vec<Watch>) -> Result<(), SubscriptionError> {
         for page in watches.chunks(BATCH_MAX) {
             let deadline = self.step_deadline();
-            let reading = self.router.read(home, deadline, |rows| {
-                page.iter().map(|watch| Ok(watch.verdict(rows.wants(watch)?))).collect()
-            });
+            let reading = self.router.read(home, Verdicts(page.to_vec()), deadline);
             let verdicts = SubscriptionOp::Watch(reading.await?);
             self.router.propose(group, verdicts, deadline).await?;
         }
