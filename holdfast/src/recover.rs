@@ -1,24 +1,25 @@
 //! `holdfast recover`: forced recovery after the permanent loss of a quorum.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
-use net::{
-    clock::{Clock as _, SystemClock},
-    rng::RngSource,
-    rt,
-};
+use net::{clock::SystemClock, rng::RngSource, rt};
 use node::{
     config::{ColdBackend, Config},
-    recovery::{self, RecoveryError, Report, Site},
+    ids::GroupId,
+    recovery::{self, Directory, RecoveryError, Report, Request, Site},
 };
-use storage::local::LocalDisk;
+use storage::{index::Index, local::LocalDisk, memory::MemoryIndex};
+use storage_rocks::RocksIndex;
 
 use crate::{
     Failure,
     backup::{ProgressReport, exists, read_quietly},
     no_runtime, print, print_json, s3,
-    serve::CLOSE_TIMEOUT,
+    serve::{CLOSE_TIMEOUT, open_rocks},
     settings::{ConfigArgs, start_log},
     tls,
 };
@@ -28,6 +29,13 @@ pub(crate) struct RecoverArgs {
     /// Report what would be kept and what may be lost, without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// The data directory of another surviving member, whose node is stopped. Each group is recovered from its most recent copy.
+    /// Can be repeated.
+    #[arg(long, value_name = "DIR")]
+    from: Vec<PathBuf>,
+    /// Groups that start empty if no copy of them is found, separated by commas.
+    #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
+    accept_loss: Vec<u32>,
     /// Print the report as JSON.
     #[arg(long)]
     json: bool,
@@ -39,7 +47,13 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     let checked = read_quietly(args.settings)?;
     start_log(&checked)?;
     let config = &checked.config;
-    let prepared = rt::block_on_and_shut_down(prepare(config, args.dry_run), CLOSE_TIMEOUT);
+    let others = args.from.iter().map(|path| open_other(path, config));
+    let request = Request {
+        dry_run: args.dry_run,
+        others: others.collect::<Result<_, _>>()?,
+        accepted_losses: args.accept_loss.into_iter().map(GroupId).collect(),
+    };
+    let prepared = rt::block_on_and_shut_down(prepare(config, request), CLOSE_TIMEOUT);
     let report = prepared.map_err(no_runtime(Failure::failed))??;
     if args.json {
         return print_json(&report);
@@ -56,7 +70,38 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     ))
 }
 
-async fn prepare(config: &Config, dry_run: bool) -> Result<Report, Failure> {
+/// Locks the directory of another member.
+fn open_other(path: &Path, config: &Config) -> Result<Directory, Failure> {
+    let name = path.display().to_string();
+    // Opening it would create it, and its lock file.
+    if !exists(&path.join("journal")) {
+        return Err(Failure::refused(format!(
+            "invalid value for --from: {name} is not a data directory"
+        )));
+    }
+    if path == Path::new(&config.server.data_dir) {
+        return Err(Failure::refused(format!(
+            "invalid value for --from: {name} is this node's `server.data_dir`, which is always used"
+        )));
+    }
+    Ok(Directory {
+        name,
+        disk: Arc::new(LocalDisk::open(path).map_err(Failure::refused)?),
+        index: read_index(path)?,
+    })
+}
+
+/// The index of a data directory, for reading. Without one, the groups whose logs were never purged are still complete.
+fn read_index(directory: &Path) -> Result<Arc<dyn Index>, Failure> {
+    let folder = directory.join("index");
+    if !exists(&folder.join("CURRENT")) {
+        return Ok(Arc::new(MemoryIndex::new()));
+    }
+    let index = RocksIndex::open_read_only(&folder, &storage_rocks::Options::default());
+    Ok(Arc::new(index.map_err(Failure::refused)?))
+}
+
+async fn prepare(config: &Config, request: Request) -> Result<Report, Failure> {
     let directory = Path::new(&config.server.data_dir);
     // Opening it would create it.
     if !exists(directory) {
@@ -65,17 +110,20 @@ async fn prepare(config: &Config, dry_run: bool) -> Result<Report, Failure> {
     // It locks the directory, so the node must be stopped.
     let disk = Arc::new(LocalDisk::open(directory).map_err(Failure::refused)?);
     let cold = match config.cold.backend {
-        ColdBackend::S3 if dry_run => Some(s3::open_read_only(&config.s3).await?),
+        ColdBackend::S3 if request.dry_run => Some(s3::open_read_only(&config.s3).await?),
         ColdBackend::S3 => Some(s3::open(&config.s3).await?),
         ColdBackend::None | ColdBackend::Local => None,
     };
+    let (own_config, index_folder) = (config.clone(), directory.join("index"));
     let site = Site {
         disk,
+        index: read_index(directory)?,
+        open_index: Box::new(move || Ok(Arc::new(open_rocks(&own_config, &index_folder)?) as Arc<dyn Index>)),
         cold,
         encryption: tls::open(config, &mut Vec::new())?,
         rng: RngSource::from_os(),
-        now_ms: SystemClock.now_ms(),
+        clock: Arc::new(SystemClock),
     };
-    let prepared = recovery::prepare(config, site, dry_run, &mut ProgressReport::default()).await;
+    let prepared = recovery::prepare(config, site, request, &mut ProgressReport::default()).await;
     prepared.map_err(Failure::refused)
 }

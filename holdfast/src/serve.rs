@@ -264,7 +264,7 @@ pub(crate) fn open_index(config: &Config, folder: &Path) -> Result<RocksIndex, F
     open_rocks(config, folder).map_err(|error| index_failure(folder, &error))
 }
 
-fn open_rocks(config: &Config, folder: &Path) -> io::Result<RocksIndex> {
+pub(crate) fn open_rocks(config: &Config, folder: &Path) -> io::Result<RocksIndex> {
     let options = storage_rocks::Options {
         block_cache_bytes: usize::try_from(config.index.block_cache).unwrap_or(usize::MAX),
         write_buffer_bytes: usize::try_from(config.index.write_buffer).unwrap_or(usize::MAX),

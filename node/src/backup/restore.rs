@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `error` | why a backup cannot be read or restored |
 //! | `found` | the clusters in a bucket, and up to when their groups are backed up |
+//! | `offline` | groups that run without a node |
 //! | `reader` | reads a backup |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
 //! | `subscriptions` | makes subscriptions consistent with their restored streams |
@@ -15,6 +16,7 @@
 
 mod error;
 mod found;
+pub(crate) mod offline;
 mod reader;
 mod replay;
 mod subscriptions;
@@ -38,7 +40,9 @@ use crate::{
 pub use error::RestoreError;
 pub use found::{Found, GroupFound, timestamp};
 pub(crate) use reader::BackupReader;
-pub(crate) use replay::{FilledGroups, RestoringBootstrap, last_object_term, reconcile_and_report, replay_as_leader};
+pub(crate) use replay::{
+    FilledGroups, RestoringBootstrap, last_object_term, reconcile_and_report, replay_as_leader, replay_backup,
+};
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// The longest pause between two checks for a heartbeat.

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use net::entropy::Entropy;
 use tokio::sync::Mutex;
 
-use super::{RecoveryError, backup_of, is_ahead};
+use super::{bucket::backup_of, error::RecoveryError, report::is_ahead};
 use crate::ids::{GroupId, MemberId};
 use crate::{
     backup::restore::{
@@ -57,6 +57,9 @@ impl GroupBootstrap for RecoveringBootstrap {
 
 impl RecoveringBootstrap {
     async fn commit_all(&self) -> Result<FilledGroups, GroupError> {
+        if self.pending.importing.is_some() {
+            return Err(RecoveryError::Interrupted.into());
+        }
         let (groups, backup) = (&self.groups, self.backup().await?);
         let mut filled = FilledGroups::new();
         for group in groups.ids().filter(|group| !groups.is_only_member(*group)) {
@@ -107,14 +110,13 @@ impl RecoveringBootstrap {
         let stream = StreamName::roster();
         let group = group_of(&stream, self.groups.count());
         let row = self.groups.view(group).row(&stream)?;
-        let (Some(row), Some(record), Some(restoration)) =
-            (row, self.membership.bootstrap_record(), filled.get_mut(&group))
+        let (Some(row), Some(first), Some(restoration)) = (row, self.membership.first_roster(), filled.get_mut(&group))
         else {
             return Ok(());
         };
         let roster = Roster {
             former: self.pending.former.clone(),
-            ..Roster::of_bootstrap(&record)
+            ..first
         };
         for command in replacement_of(&row, roster)? {
             restoration.add_command(&command);

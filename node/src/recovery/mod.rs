@@ -1,127 +1,106 @@
 //! Forced recovery after the permanent loss of a quorum: one surviving data directory becomes a cluster of one node.
 //!
 //! [`prepare`] runs offline. It makes sure that no other member runs, takes over the S3 bucket, and rewrites the identity: a new member id,
-//! no other members, and a higher restore counter. That fences the former members. The next start rewrites the groups (`bootstrap`).
+//! no other members, and a higher restore counter. That fences the former members. It then copies the groups of which another directory
+//! has a better copy. The next start rewrites the groups (`bootstrap`).
 //!
 //! | file | holds |
 //! |---|---|
-//! | `report` | what a recovery keeps, and what may be lost |
+//! | `survivors`, `bucket` | where copies are found: other data directories; the S3 bucket |
+//! | `report` | which copy of each group is kept, and what may be lost |
+//! | `import` | copies groups into the survivor's directory |
 //! | `bootstrap` | commits what the survivor or the backup has, and makes the survivor the only member |
+//! | `error` | why a cluster is not recovered |
 
 mod bootstrap;
+mod bucket;
+mod error;
+mod import;
 mod report;
+mod survivors;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, io, sync::Arc};
 
-use net::{encryption::Encryption, rng::RngSource};
-use storage::{cold::ColdStore, disk::Disk};
+use net::{clock::Clock, encryption::Encryption, rng::RngSource, rt};
+use storage::{cold::ColdStore, disk::Disk, index::Index};
 
-use crate::ids::{GroupId, MemberId, NodeId};
+use crate::ids::{GroupId, NodeId};
 use crate::{
-    backup::restore::{BackupReader, GroupFound, Progress, RestoreError, wait_for_silence},
-    cluster::{ClusterMembership, IdentityError, MembershipSettings},
-    config::Config,
+    backup::restore::{GroupFound, Progress, RestoreError, offline, wait_for_silence},
+    cluster::{ClusterMembership, FormerMember, IdentityError, MembershipSettings},
+    config::{Config, NodeRole},
     identity::{Restore, UniqueId},
-    objects::{Options, Owner, Store, is_taken_over},
+    objects::{Options, Owner, Store},
     peer::PeerOptions,
-    replication::{self, EntryId, survey_logs},
+    replication::{StartError, StoppedNode, discard_replicas},
 };
 pub(crate) use bootstrap::RecoveringBootstrap;
+use bucket::{Bucket, own_generation};
+pub use error::{DirectoryError, RecoveryError};
+use import::Import;
+use report::Replica;
 pub use report::{GroupReport, Report, Source};
+pub use survivors::Directory;
+use survivors::Survivor;
+
+/// Opens an index for writing.
+pub type OpenIndex = Box<dyn FnOnce() -> io::Result<Arc<dyn Index>> + Send>;
 
 /// The resources of the surviving node.
 pub struct Site {
     /// Its data directory.
     pub disk: Arc<dyn Disk>,
+    /// Its index, which is only read.
+    pub index: Arc<dyn Index>,
+    /// Opens that index for writing, which changes its files. Called only if groups are copied or discarded.
+    pub open_index: OpenIndex,
     /// Its S3 bucket, if it has one.
     pub cold: Option<Arc<dyn ColdStore>>,
     /// Encryption of its connections to other nodes.
     pub encryption: Option<Arc<dyn Encryption>>,
     /// Random numbers.
     pub rng: RngSource,
-    /// The time, in Unix milliseconds.
-    pub now_ms: u64,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
 }
 
-/// Why a cluster is not recovered. The message says what to do.
-#[derive(Debug, thiserror::Error)]
-pub enum RecoveryError {
-    /// The data directory is unsuitable.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// Its journal cannot be read.
-    #[error(transparent)]
-    Data(#[from] replication::StartError),
-    /// It holds nothing to recover.
-    #[error(
-        "this data directory contains no cluster data; set `server.data_dir` to the directory of a surviving member, or use \
-         `holdfast restore` if there is none"
-    )]
-    NoData,
-    /// Another member runs.
-    #[error(
-        "node {node} is running at {address}. If a quorum can be started, no recovery is needed. Otherwise stop all \
-         nodes, compare their directories with `holdfast recover --dry-run`, and recover the most recent one"
-    )]
-    MemberRunning {
-        /// The node.
-        node: NodeId,
-        /// Where it responded.
-        address: String,
-    },
-    /// The cluster has continued without this directory.
-    #[error(
-        "the S3 bucket holds backups of generation {later} of the cluster, and this directory belongs to generation {own}: the cluster \
-         was restored or recovered without it, and may have deleted objects that it needs. Recover a member of that generation, or use \
-         `holdfast restore`"
-    )]
-    Superseded {
-        /// The generation of the directory.
-        own: u64,
-        /// That of the newest backup.
-        later: u64,
-    },
-    /// The S3 bucket is not that of the cluster.
-    #[error(
-        "cluster {cluster} not found in the S3 bucket; correct `s3.bucket`, `s3.prefix` or `s3.endpoint`, or remove `cold.backend` if \
-         the cluster never used an S3 bucket"
-    )]
-    ClusterNotInBucket {
-        /// The cluster.
-        cluster: UniqueId,
-    },
-    /// The node was started with an S3 bucket that the recovery was not prepared with.
-    #[error("the recovery has not taken over the S3 bucket; run `holdfast recover` again with this configuration")]
-    BucketNotClaimed,
-    /// The S3 bucket cannot be taken over.
-    #[error(transparent)]
-    Bucket(#[from] RestoreError),
+/// What the operator asks for.
+#[derive(Default)]
+pub struct Request {
+    /// Only report.
+    pub dry_run: bool,
+    /// The other surviving directories.
+    pub others: Vec<Directory>,
+    /// Groups that start empty if there is no copy of them.
+    pub accepted_losses: BTreeSet<GroupId>,
 }
 
-/// The S3 bucket of the cluster, as a recovery finds it.
-struct Bucket {
-    store: Arc<Store>,
-    /// The generation of its last owner.
-    last_generation: u64,
-    owner: Owner,
-}
-
-/// Reports what a forced recovery from this directory keeps, and unless `dry_run` prepares it. The node is then started like any other.
+/// Reports what a forced recovery keeps, and unless it is a dry run prepares it. The node is then started like any other.
 ///
 /// # Errors
-/// See [`RecoveryError`]. The directory is unchanged then. A generation of the bucket may have been claimed, and the call can be repeated.
+/// See [`RecoveryError`]. A rejected recovery changes no directory. One that fails later can be repeated, and the node does not start
+/// before.
 pub async fn prepare(
     config: &Config,
     site: Site,
-    dry_run: bool,
+    request: Request,
     progress: &mut dyn Progress,
 ) -> Result<Report, RecoveryError> {
     let membership = ClusterMembership::open(site.disk.clone(), MembershipSettings::of(config)).await?;
     let record = membership.bootstrap_record().ok_or(RecoveryError::NoData)?;
-    let (status, cluster) = (membership.status(), record.cluster);
-    let survey = survey_logs(site.disk, status.data.0.to_be_bytes()).await?;
-    let logs = survey.ends;
-    if logs.is_empty() {
+    let (status, cluster, groups) = (membership.status(), record.cluster, membership.groups());
+    if let Some(&group) = request.accepted_losses.iter().find(|group| group.0 >= groups) {
+        return Err(RecoveryError::NoSuchGroup { group, groups });
+    }
+    let identity = status.data.0.to_be_bytes();
+    let mut own = StoppedNode::open(site.disk.clone(), site.index, identity, groups).await?;
+    let pending = membership.pending_recovery();
+    // An interrupted import has left an arbitrary part of these groups.
+    for group in pending.iter().flat_map(|pending| pending.importing.iter().flatten()) {
+        own.ends.remove(group);
+    }
+    let others = survivors::read_all(&membership, request.others).await?;
+    if own.ends.is_empty() && others.is_empty() && site.cold.is_none() {
         return Err(RecoveryError::NoData);
     }
     let options = PeerOptions {
@@ -137,109 +116,122 @@ pub async fn prepare(
     };
     let own_generation = own_generation(&membership, bucket.as_ref());
     let backups = match &bucket {
-        Some(bucket) => bucket.backups(cluster, membership.groups(), own_generation).await?,
+        Some(bucket) => bucket.backups(cluster, groups, own_generation).await?,
         None => Vec::new(),
     };
     let restores = membership.last_restore().map(|restore| restore.count);
-    let count = restores
-        .max(bucket.as_ref().map(|bucket| bucket.last_generation))
-        .unwrap_or(0)
-        + 1;
-    let group_report = |group| {
-        let backup = backups.iter().find(|backup| backup.group == group);
-        GroupReport::new(group, logs.get(&group).copied(), backup)
-    };
-    let others = record
-        .members
-        .keys()
-        .filter(|member| **member != membership.member_id());
+    let last_generation = bucket.as_ref().map(|bucket| bucket.last_generation);
+    let count = restores.max(last_generation).unwrap_or(0) + 1;
+    let former: Vec<FormerMember> = others.iter().map(|other| other.member).collect();
+    let members = record.members.keys().chain(former.iter().map(|member| &member.id));
+    let fenced = members.filter(|member| **member != membership.member_id());
+    let group_reports = group_reports(status.node_id, &own, &others, &backups, groups);
+    let used = others.iter().enumerate();
+    let used = used.filter(|(position, _)| group_reports.iter().any(|group| group.directory == Some(*position)));
     let report = Report {
-        dry_run,
+        dry_run: request.dry_run,
         cluster,
         cluster_name: status.cluster_name.clone(),
         node: status.node_id,
-        fenced: others.copied().map(MemberId::node).collect(),
+        fenced: Vec::from_iter(fenced.map(|member| member.node()).collect::<BTreeSet<_>>()),
         running: running.keys().copied().collect(),
         restores: count,
-        corrupt_records: survey.corrupt_records,
-        groups: GroupId::all(membership.groups()).map(group_report).collect(),
+        corrupt_records: own.corrupt_records + used.map(|(_, other)| other.data.corrupt_records).sum::<u64>(),
+        groups: group_reports,
     };
-    if dry_run {
+    if request.dry_run {
         return Ok(report);
     }
 
     if let Some((node, address)) = running.into_iter().next() {
         return Err(RecoveryError::MemberRunning { node, address });
     }
+    if config.server.role == NodeRole::Edge {
+        return Err(RecoveryError::Edge);
+    }
+    let lost = report.lost_groups();
+    if !lost.iter().all(|group| request.accepted_losses.contains(group)) {
+        return Err(RecoveryError::NoCopy(lost));
+    }
+    let store = bucket.map(|bucket| bucket.store);
+    // An earlier attempt may have committed entries that a better copy replaces.
+    let can_continue = |group| own.ends.contains_key(&group) && pending.is_none();
+    let import = Import::plan(&report.groups, &others, store.clone(), can_continue)?;
+    drop(own);
+    check_space(site.disk.clone(), import.bytes()).await?;
+
     let origin = UniqueId::generate();
-    if let Some(Bucket { store, .. }) = &bucket {
+    if let Some(store) = &store {
         wait_for_silence(store, cluster, progress).await?;
         let owner = Owner {
             data: origin.0,
             cluster_name: status.cluster_name,
-            groups: membership.groups(),
-            at_ms: site.now_ms,
+            groups,
+            at_ms: site.clock.now_ms(),
         };
         let claimed = store.claim_generation(cluster.0, count, &owner).await;
         if !claimed.map_err(RestoreError::from)? {
             return Err(RestoreError::Contended { cluster }.into());
         }
     }
-    let recovered = membership.recover(Restore { count, origin }, own_generation).await;
-    recovered.map_err(IdentityError::Io)?;
+    let importing = (!import.is_empty()).then(|| import.discarded.clone());
+    let recovered = membership.recover(Restore { count, origin }, own_generation, &former, importing);
+    let member_id = recovered.await.map_err(IdentityError::Io)?;
+    if !import.is_empty() {
+        let settings = offline::settings(config, member_id, groups, identity);
+        let index = (site.open_index)().map_err(StartError::from)?;
+        discard_replicas(&settings, site.disk.clone(), index.clone(), &import.discarded).await?;
+        let groups = offline::start(settings, site.disk, index, store, site.clock).await?;
+        let copied = import.copy(&groups, cluster, progress).await;
+        groups.shutdown().await;
+        copied?;
+    }
+    for Survivor { directory, .. } in &others {
+        let fenced = FormerMember::fence(directory.disk.clone()).await;
+        fenced.map_err(|error| directory.error(DirectoryError::Fence(error)))?;
+    }
+    membership.finish_import().await.map_err(IdentityError::Io)?;
     Ok(report)
 }
 
-/// The generation of the backups that have the history of a directory.
-fn own_generation(membership: &ClusterMembership, bucket: Option<&Bucket>) -> u64 {
-    if let Some(pending) = membership.pending_recovery() {
-        return pending.backup_generation;
-    }
-    if let Some(restore) = membership.last_restore() {
-        return restore.count;
-    }
-    // An earlier version may have restored the cluster, without a restore counter.
-    let is_ours = |data| membership.is_member_directory(data);
-    let owned = bucket.filter(|bucket| !is_taken_over(bucket.last_generation, &bucket.owner, is_ours));
-    owned.map_or(0, |bucket| bucket.last_generation)
-}
-
-/// The end of a group's backup, if that is of this generation.
-async fn backup_of(backup: &BackupReader, group: GroupId, generation: u64) -> Result<Option<GroupFound>, RestoreError> {
-    match backup.generation(group) == Some(generation) {
-        true => backup.group_end(group).await,
-        false => Ok(None),
-    }
-}
-
-/// Whether a backup has committed entries that a log lacks. By Raft's log matching, the greater last entry has the other's committed ones.
-fn is_ahead(backup: &GroupFound, last: Option<EntryId>) -> bool {
-    Some((backup.term, backup.index)) > last.map(|last| (last.term, last.index))
-}
-
-impl Bucket {
-    async fn open(store: Store, cluster: UniqueId) -> Result<Self, RecoveryError> {
-        store.set_cluster(cluster.0);
-        let owner = store.owner(cluster.0).await.map_err(RestoreError::from)?;
-        let (last_generation, owner) = owner.ok_or(RecoveryError::ClusterNotInBucket { cluster })?;
-        let store = Arc::new(store);
-        Ok(Self {
-            store,
-            last_generation,
-            owner,
-        })
-    }
-
-    /// The ends of the backups of this generation.
-    async fn backups(&self, cluster: UniqueId, groups: u32, own: u64) -> Result<Vec<GroupFound>, RecoveryError> {
-        let backup = BackupReader::open(&self.store, cluster.0).await?;
-        let mut ends = Vec::new();
-        for group in GroupId::all(groups) {
-            if let Some(later) = backup.generation(group).filter(|generation| *generation > own) {
-                return Err(RecoveryError::Superseded { own, later });
-            }
-            ends.extend(backup_of(&backup, group, own).await?);
+/// Chooses the copy of each group.
+fn group_reports(
+    node: NodeId,
+    own: &StoppedNode,
+    others: &[Survivor],
+    backups: &[GroupFound],
+    groups: u32,
+) -> Vec<GroupReport> {
+    let report = |group| {
+        let replica = |directory, node, data: &StoppedNode| Replica {
+            directory,
+            node,
+            end: data.ends.get(&group).copied(),
+            committed: data.committed.get(&group).copied().unwrap_or(0),
+            corrupt_records: data.corrupt_records,
+        };
+        let mut replicas = vec![replica(None, node, own)];
+        for (position, other) in others.iter().enumerate() {
+            replicas.push(replica(Some(position), other.member.id.node(), &other.data));
         }
-        Ok(ends)
+        GroupReport::new(group, &replicas, backups.iter().find(|backup| backup.group == group))
+    };
+    GroupId::all(groups).map(report).collect()
+}
+
+/// Fails unless the disk can take so many bytes of streams, and their rows.
+async fn check_space(disk: Arc<dyn Disk>, bytes: u64) -> Result<(), RecoveryError> {
+    if bytes == 0 {
+        return Ok(());
+    }
+    let space = rt::offload(async move { disk.space().await }).await;
+    let space = space.map_err(io::Error::other).flatten().map_err(IdentityError::Io)?;
+    let needed = bytes + bytes / 4;
+    match space {
+        Some(space) if space.free < needed => Err(RecoveryError::NoSpace {
+            needed_mib: needed.div_ceil(1 << 20),
+            free_mib: space.free >> 20,
+        }),
+        _ => Ok(()),
     }
 }

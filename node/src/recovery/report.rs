@@ -1,10 +1,10 @@
 //! What a forced recovery keeps, and what may be lost.
 
-use std::fmt;
+use std::{cmp::Reverse, fmt};
 
 use serde::Serialize;
 
-use super::is_ahead;
+use super::error::list;
 use crate::ids::{GroupId, NodeId};
 use crate::{
     backup::restore::{GroupFound, timestamp},
@@ -29,7 +29,7 @@ pub struct Report {
     pub running: Vec<NodeId>,
     /// The restore counter afterwards.
     pub restores: u64,
-    /// Corrupt records in the survivor's journal, whether or not a stream needs them.
+    /// Corrupt records in the journals that groups are recovered from, whether or not a stream needs them.
     pub corrupt_records: u64,
     /// The groups.
     pub groups: Vec<GroupReport>,
@@ -42,19 +42,40 @@ pub struct GroupReport {
     pub group: GroupId,
     /// Where it is recovered from.
     pub source: Source,
+    /// The node whose directory that is.
+    pub node: Option<NodeId>,
+    /// The position of that directory among the other ones, unless it is the survivor's.
+    #[serde(skip)]
+    pub(super) directory: Option<usize>,
     /// The last entry that is kept. Whatever the lost members acknowledged after it is lost.
     pub last: Option<EntryId>,
     /// The time of the last write that is kept, or of the backup, in Unix milliseconds, if it is known.
     pub as_of_ms: Option<u64>,
-    /// How many of the last entries are kept although this node has no record of their commit.
+    /// How many of the last entries are kept although their directory has no record of their commit.
     pub unconfirmed: u64,
+    /// How many entries after the last one are lost although a directory records their commit. More may be.
+    pub lost: u64,
+}
+
+/// What one directory has of a group.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Replica {
+    /// See [`GroupReport::directory`].
+    pub(super) directory: Option<usize>,
+    pub(super) node: NodeId,
+    /// `None`: it is no copy.
+    pub(super) end: Option<LogEnd>,
+    /// How many entries it knows to be committed.
+    pub(super) committed: u64,
+    /// Those of its whole journal.
+    pub(super) corrupt_records: u64,
 }
 
 /// Where a group is recovered from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// The surviving directory.
+    /// A surviving directory.
     Directory,
     /// The backup, which is more recent.
     Backup,
@@ -62,25 +83,52 @@ pub enum Source {
     Nothing,
 }
 
+/// Whether a backup has committed entries that a log lacks. By Raft's log matching, the greater last entry has the other's committed ones.
+pub(super) fn is_ahead(backup: &GroupFound, last: Option<EntryId>) -> bool {
+    Some((backup.term, backup.index)) > last.map(|last| (last.term, last.index))
+}
+
 impl GroupReport {
-    pub(super) fn new(group: GroupId, log: Option<LogEnd>, backup: Option<&GroupFound>) -> Self {
-        let last = log.map(|log| log.last);
-        match backup.filter(|backup| is_ahead(backup, last)) {
-            Some(&GroupFound { term, index, at_ms, .. }) => Self {
-                group,
-                source: Source::Backup,
-                last: Some(EntryId { term, index }),
-                as_of_ms: Some(at_ms),
-                unconfirmed: 0,
-            },
-            None => Self {
-                group,
-                source: log.map_or(Source::Nothing, |_| Source::Directory),
-                last,
-                as_of_ms: log.and_then(|log| log.written_ms),
-                unconfirmed: log.map_or(0, |log| log.unconfirmed),
-            },
+    /// Chooses the copy with the greatest last entry. Of equal ones the survivor's needs no import, and then the least corrupt is best.
+    pub(super) fn new(group: GroupId, replicas: &[Replica], backup: Option<&GroupFound>) -> Self {
+        let copies = replicas.iter().filter_map(|replica| Some((replica, replica.end?)));
+        let best = copies
+            .max_by_key(|(replica, end)| (end.last, replica.directory.is_none(), Reverse(replica.corrupt_records)));
+        let mut report = Self {
+            group,
+            source: Source::Nothing,
+            node: None,
+            directory: None,
+            last: None,
+            as_of_ms: None,
+            unconfirmed: 0,
+            lost: 0,
+        };
+        let last = best.map(|(_, end)| end.last);
+        if let Some(&GroupFound { term, index, at_ms, .. }) = backup.filter(|backup| is_ahead(backup, last)) {
+            report.source = Source::Backup;
+            report.last = Some(EntryId { term, index });
+            report.as_of_ms = Some(at_ms);
+        } else if let Some((replica, end)) = best {
+            report.source = Source::Directory;
+            report.node = Some(replica.node);
+            report.directory = replica.directory;
+            report.last = last;
+            report.as_of_ms = end.written_ms;
+            report.unconfirmed = end.unconfirmed;
         }
+        let committed = replicas.iter().map(|replica| replica.committed).max().unwrap_or(0);
+        report.lost = committed.saturating_sub(report.last.map_or(0, |last| last.index + 1));
+        report
+    }
+}
+
+impl Report {
+    /// The groups of which there is no copy.
+    #[must_use]
+    pub fn lost_groups(&self) -> Vec<GroupId> {
+        let lost = self.groups.iter().filter(|group| group.source == Source::Nothing);
+        lost.map(|group| group.group).collect()
     }
 }
 
@@ -99,22 +147,41 @@ impl fmt::Display for Report {
         };
         row(["group", "source", "last write", "entry", "term", "unconfirmed"])?;
         for group in &self.groups {
-            let source = match group.source {
-                Source::Directory => "directory",
-                Source::Backup => "backup",
-                Source::Nothing => "ALL LOST",
+            let source = match (group.source, group.directory.and(group.node)) {
+                (Source::Directory, None) => "directory".into(),
+                (Source::Directory, Some(node)) => format!("node {node}"),
+                (Source::Backup, _) => "backup".into(),
+                (Source::Nothing, _) => "ALL LOST".into(),
             };
             let as_of = group.as_of_ms.map_or("unknown".into(), timestamp);
             let EntryId { term, index } = group.last.unwrap_or(EntryId { term: 0, index: 0 });
             let [number, index, term, unconfirmed] =
                 [group.group.0.into(), index, term, group.unconfirmed].map(|it| it.to_string());
-            row([&number, source, &as_of, &index, &term, &unconfirmed])?;
+            row([&number, &source, &as_of, &index, &term, &unconfirmed])?;
         }
         write!(
             f,
             "May be lost: writes that other nodes acknowledged after these entries. Unconfirmed entries are kept, although their clients \
              may have received no response."
         )?;
+        for group in self
+            .groups
+            .iter()
+            .filter(|group| group.lost > 0 && group.last.is_some())
+        {
+            let (number, lost) = (group.group, group.lost);
+            write!(
+                f,
+                "\nOut of date: the copy of group {number} lacks at least {lost} committed entries."
+            )?;
+        }
+        let lost = list(&self.lost_groups());
+        if self.dry_run && !lost.is_empty() {
+            write!(
+                f,
+                "\nNo copy of group {lost}: add a directory that has one with `--from DIR`, or pass `--accept-loss {lost}`."
+            )?;
+        }
         if self.corrupt_records > 0 {
             write!(
                 f,
@@ -142,35 +209,66 @@ impl fmt::Display for Report {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_group_is_recovered_from_whichever_has_the_later_entry() {
-        let log = |term, index| LogEnd {
-            last: EntryId { term, index },
-            unconfirmed: 2,
-            written_ms: Some(1),
-        };
-        let backup = |term, index| GroupFound {
-            group: GroupId(0),
-            index,
-            term,
-            at_ms: 9,
-        };
-        let table = [
-            (Some(log(3, 50)), None, Source::Directory, Some(50)),
-            (Some(log(3, 50)), Some(backup(3, 50)), Source::Directory, Some(50)),
-            (Some(log(3, 50)), Some(backup(3, 51)), Source::Backup, Some(51)),
-            // The survivor was a deposed leader, and its last entries were never committed.
-            (Some(log(3, 50)), Some(backup(4, 45)), Source::Backup, Some(45)),
-            (None, Some(backup(1, 0)), Source::Backup, Some(0)),
-            (None, None, Source::Nothing, None),
-        ];
-        for (log, backup, source, index) in table {
-            let report = GroupReport::new(GroupId(0), log, backup.as_ref());
-            assert_eq!(
-                (report.source, report.last.map(|last| last.index)),
-                (source, index),
-                "{log:?} {backup:?}"
-            );
+    /// The replica of node `number`; node 0 is the survivor.
+    fn replica(number: usize, last: Option<(u64, u64)>) -> Replica {
+        Replica {
+            directory: number.checked_sub(1),
+            node: NodeId(number as u64),
+            end: last.map(|(term, index)| LogEnd {
+                last: EntryId { term, index },
+                unconfirmed: 2,
+                written_ms: Some(1),
+            }),
+            committed: 0,
+            corrupt_records: 0,
         }
+    }
+
+    #[test]
+    fn a_group_is_recovered_from_whichever_has_the_latest_entry() {
+        use Source::{Backup, Directory, Nothing};
+        // The last entries of the survivor, another directory and the backup. Then the source, its node and its last index.
+        let table = [
+            (Some((3, 50)), None, None, (Directory, Some(0), Some(50))),
+            (
+                Some((3, 50)),
+                Some((3, 50)),
+                Some((3, 50)),
+                (Directory, Some(0), Some(50)),
+            ),
+            (Some((3, 50)), None, Some((3, 51)), (Backup, None, Some(51))),
+            (
+                Some((3, 50)),
+                Some((3, 52)),
+                Some((3, 51)),
+                (Directory, Some(1), Some(52)),
+            ),
+            // The survivor was a deposed leader, and its last entries were never committed.
+            (Some((3, 50)), None, Some((4, 45)), (Backup, None, Some(45))),
+            (Some((3, 50)), Some((4, 45)), None, (Directory, Some(1), Some(45))),
+            (None, Some((1, 9)), Some((1, 9)), (Directory, Some(1), Some(9))),
+            (None, None, Some((1, 0)), (Backup, None, Some(0))),
+            (None, None, None, (Nothing, None, None)),
+        ];
+        for (own, other, backup, expected) in table {
+            let backup = backup.map(|(term, index)| GroupFound {
+                group: GroupId(0),
+                index,
+                term,
+                at_ms: 9,
+            });
+            let report = GroupReport::new(GroupId(0), &[replica(0, own), replica(1, other)], backup.as_ref());
+            let (node, index) = (report.node.map(|node| node.0), report.last.map(|last| last.index));
+            assert_eq!((report.source, node, index), expected, "{own:?} {other:?} {backup:?}");
+        }
+    }
+
+    #[test]
+    fn an_intact_copy_is_preferred_and_a_vacant_replica_shows_what_it_lacks() {
+        let mut replicas = [replica(0, None), replica(1, Some((3, 50))), replica(2, Some((3, 50)))];
+        replicas[0].committed = 61;
+        replicas[2].corrupt_records = 1;
+        let report = GroupReport::new(GroupId(0), &replicas, None);
+        assert_eq!((report.directory, report.lost), (Some(0), 10));
     }
 }

@@ -14,3 +14,12 @@ pub trait Observer: Send + Sync + 'static {
     /// A snapshot has replaced all rows of a group: any stream may have changed.
     fn replaced(&self, group: GroupId);
 }
+
+/// For groups that serve no readers.
+pub(crate) struct IgnoreChanges;
+
+impl Observer for IgnoreChanges {
+    fn changed(&self, _: GroupId, _: &StreamName, _: Option<&StreamRow>) {}
+
+    fn replaced(&self, _: GroupId) {}
+}

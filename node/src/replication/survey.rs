@@ -1,47 +1,162 @@
-//! Survey of a stopped node: where its logs end. Reads the journal, and changes nothing.
+//! The replicas of a stopped node: where they end, and their content. Reads the journal and the index, and changes neither.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use net::rt;
 use storage::disk::Disk;
+use storage::index::{Batch, Index, Page, View};
 use storage::journal::{self, Corruption, CorruptionKind, Journal, RecordKind, Scanned};
 
 use crate::ids::GroupId;
+use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
+use crate::objects::Store;
 use crate::replication::{
     error::StartError,
     group::status::{EntryId, entry_id},
+    groups::restore::{ReplayError, Restoration},
     log::{
-        codec::{decode_command, next_index},
+        GroupLog,
+        codec::{decode_command, encode_entry, next_index},
+        reader::{BATCH_BYTES, LogReader},
         recovery::Recovery,
+        state::GroupLogState,
     },
+    observer::IgnoreChanges,
+    read::error::ReadError,
+    snapshot::pieces::Pieces,
+    state_machine::{Limits, StateMachine, position::AppliedPosition},
+    tail_cache::TailCache,
+    transport::wire,
 };
 
-/// The end of a group's log.
+/// The end of a replica.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogEnd {
     /// Its last entry.
     pub(crate) last: EntryId,
     /// How many entries at the end are not recorded as committed.
     pub(crate) unconfirmed: u64,
-    /// The time of the last command in the journal, in Unix milliseconds.
+    /// The time of the last command, in Unix milliseconds.
     pub(crate) written_ms: Option<u64>,
 }
 
-/// What a journal holds.
-pub(crate) struct LogSurvey {
-    /// The ends of the logs, by group. Groups without an entry are left out.
+/// The data of a stopped node.
+pub(crate) struct StoppedNode {
+    /// The ends of the replicas that are copies of their groups: not those that are vacant, never had data, or have lost their rows.
     pub(crate) ends: BTreeMap<GroupId, LogEnd>,
-    /// Corrupt records that the node cannot correct by itself. Without the index it is unknown whether they are needed.
+    /// For each group, how many entries the node knows to be committed, whether or not it has them.
+    pub(crate) committed: BTreeMap<GroupId, u64>,
+    /// Corrupt records that the node cannot correct by itself, whether or not they are needed.
     pub(crate) corrupt_records: u64,
+    logs: BTreeMap<GroupId, GroupLog>,
+    index: Arc<dyn Index>,
 }
 
-/// Surveys the journal of the data directory with this id.
-///
-/// # Errors
-/// If the journal cannot be read.
-pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Result<LogSurvey, StartError> {
+/// A replica of a stopped node.
+pub(crate) struct StoppedReplica(Arc<StateMachine>);
+
+/// Why a replica of a stopped node cannot be copied.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    /// Its rows, bytes or entries cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The receiving group has rejected them, or failed.
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
+}
+
+impl StoppedNode {
+    /// Reads the data directory with this id.
+    ///
+    /// # Errors
+    /// If the journal or the index cannot be read.
+    pub(crate) async fn open(
+        disk: Arc<dyn Disk>,
+        index: Arc<dyn Index>,
+        identity: [u8; 16],
+        groups: u32,
+    ) -> Result<Self, StartError> {
+        if let Some(&[found, ..]) = index.get(&Key::Version.encode())?.as_deref()
+            && !(LAYOUT_VERSION_MIN..=LAYOUT_VERSION).contains(&found)
+        {
+            return Err(StartError::Layout { found });
+        }
+        let (journal, mut recovery, written_ms) = read_journal(disk, identity).await?;
+        let mut positions = Vec::new();
+        for group in GroupId::all(groups) {
+            let position = AppliedPosition::load(&*index, group)?;
+            recovery.purge_uncertain(group, position.applied)?;
+            positions.push((group, position));
+        }
+        let is_loss = |found: &&Corruption| matches!(found.kind, CorruptionKind::Payload(_) | CorruptionKind::Gap);
+        let mut node = Self {
+            ends: BTreeMap::new(),
+            committed: BTreeMap::new(),
+            corrupt_records: recovery.corruptions().iter().filter(is_loss).count() as u64,
+            logs: BTreeMap::new(),
+            index: Arc::new(ReadOnlyIndex(index)),
+        };
+        let mut logs = recovery.finish()?;
+        for (group, position) in positions {
+            let log = logs.remove(&group).unwrap_or_default();
+            let committed = next_index(log.committed.max(log.purged).max(position.applied));
+            let is_vacant = node.index.get(&Key::Vacant { group }.encode())?.is_some();
+            if let Some(last) = last_entry(&log, &position).filter(|_| !is_vacant) {
+                let applied_ms = Some(position.last_now_ms).filter(|now_ms| *now_ms > 0);
+                let end = LogEnd {
+                    last,
+                    unconfirmed: (last.index + 1).saturating_sub(committed),
+                    written_ms: written_ms.get(&group).copied().max(applied_ms),
+                };
+                node.ends.insert(group, end);
+            }
+            node.committed.insert(group, committed);
+            node.logs.insert(group, GroupLog::new(group, journal.clone(), 0, log));
+        }
+        Ok(node)
+    }
+
+    /// Opens the replica of one of the groups in [`StoppedNode::ends`].
+    ///
+    /// # Errors
+    /// If the index fails, or the replica has cold data and there is no object store.
+    pub(crate) fn replica(&self, group: GroupId, cold: Option<Arc<Store>>) -> io::Result<StoppedReplica> {
+        let limits = Limits {
+            flush_entries: u64::MAX,
+            hold_bytes: u64::MAX,
+            rows: 1,
+            log_format: u8::MAX,
+            hot_max: u64::MAX,
+        };
+        let machine = StateMachine::open(
+            self.logs[&group].clone(),
+            self.index.clone(),
+            Arc::new(TailCache::new(0)),
+            Arc::new(IgnoreChanges),
+            Arc::default(),
+            cold,
+            limits,
+        )?;
+        Ok(StoppedReplica(Arc::new(machine)))
+    }
+}
+
+/// The last entry of a replica, if its rows and its log together are the whole group up to there. Entry 0 has only the first members.
+fn last_entry(log: &GroupLogState, position: &AppliedPosition) -> Option<EntryId> {
+    let is_complete = next_index(position.applied) >= log.first;
+    let last = log.last().max(position.applied)?;
+    (is_complete && last.index > 0).then(|| entry_id(last))
+}
+
+/// The journal, its logs, and the time of the last command of each group.
+async fn read_journal(
+    disk: Arc<dyn Disk>,
+    identity: [u8; 16],
+) -> Result<(Journal, Recovery, BTreeMap<GroupId, u64>), StartError> {
     let options = journal::Options {
         identity,
         ..journal::Options::default()
@@ -58,23 +173,79 @@ pub(crate) async fn survey_logs(disk: Arc<dyn Disk>, identity: [u8; 16]) -> Resu
                 written_ms.insert(GroupId(record.group), command.now_ms);
             }
         };
-        let replayed = Journal::replay_for_repair(&disk, "journal", &options, &mut visit).await;
-        replayed.map(|()| (recovery, written_ms))
+        let opened = Journal::open_read_only(disk, "journal", options, &mut visit).await;
+        opened.map(|journal| (journal, recovery, written_ms))
     });
-    let (mut recovery, written_ms) = reading.await.map_err(io::Error::other)??;
-    recovery.purge_uncertain_committed()?;
-    let is_loss = |found: &&Corruption| matches!(found.kind, CorruptionKind::Payload(_) | CorruptionKind::Gap);
-    let corrupt_records = recovery.corruptions().iter().filter(is_loss).count() as u64;
-    let ends = recovery.finish()?.into_iter().filter_map(|(group, log)| {
-        let end = LogEnd {
-            last: entry_id(log.last()?),
-            unconfirmed: log.end().saturating_sub(next_index(log.committed.max(log.purged))),
-            written_ms: written_ms.get(&group).copied(),
-        };
-        Some((group, end))
-    });
-    Ok(LogSurvey {
-        ends: ends.collect(),
-        corrupt_records,
-    })
+    Ok(reading.await.map_err(io::Error::other)??)
+}
+
+impl StoppedReplica {
+    /// About how many bytes a copy takes in a journal.
+    pub(crate) fn bytes(&self) -> u64 {
+        let hot = self.0.state().hot_bytes();
+        let log = self.0.log.state();
+        let unapplied = log.last_slots(log.end().saturating_sub(self.0.applied_lower_bound()));
+        hot + unapplied
+            .map(|(_, slot)| u64::from(slot.location.payload_len))
+            .sum::<u64>()
+    }
+
+    /// Replays its state and then all of its log, as if they were a backup.
+    ///
+    /// # Errors
+    /// See [`CopyError`].
+    pub(crate) async fn replay_into(&self, restoration: &mut Restoration) -> Result<(), CopyError> {
+        let mut next = self.0.applied_lower_bound();
+        if next > 0 {
+            let mut pieces = Pieces::new(self.0.clone(), BATCH_BYTES).map_err(ReadError::from)?;
+            while let Some((content, tail)) = pieces.next().await? {
+                restoration
+                    .add_piece(wire::encode(&content, tail).concat().into())
+                    .await?;
+            }
+            restoration.install_state().await?;
+        }
+        let reader = LogReader::new(self.0.log.clone());
+        let end = self.0.log.state().end();
+        while next < end {
+            for entry in reader.read(next, end, BATCH_BYTES).await.map_err(ReadError::from)? {
+                next = entry.log_id.index + 1;
+                restoration.add_entry(&encode_entry(&entry).concat().into()).await?;
+            }
+        }
+        Ok(restoration.wait_applied_all().await?)
+    }
+}
+
+/// An index that ignores writes. Opening a replica would delete the rows of an incomplete Raft snapshot, which nothing reads.
+struct ReadOnlyIndex(Arc<dyn Index>);
+
+impl Index for ReadOnlyIndex {
+    fn write(&self, _: Batch) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        self.0.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.0.scan(from, to, limit)
+    }
+
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        self.0.view()
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
+        self.0.last(from, to)
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn approximate_bytes(&self) -> u64 {
+        self.0.approximate_bytes()
+    }
 }

@@ -136,19 +136,34 @@ impl RocksIndex {
     /// those of the disk. A damaged index must not be deleted: the journal has the log only since the last purge, and earlier state
     /// is only here.
     pub fn open(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
-        let db = open_db(folder, options)?;
+        Ok(Self::of(open_db(folder, options)?, folder, options))
+    }
+
+    /// Opens the index in a folder without changing any file. Nothing may be written to it, and no process may change it meanwhile.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::InvalidData`] if its files are damaged, else those of the disk.
+    pub fn open_read_only(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
+        let opening = format!("open the index in {}", folder.display());
+        let mut native = options.native();
+        native.create_if_missing(false);
+        let db = DB::open_for_read_only(&native, folder, false).map_err(io_error(&opening))?;
+        Ok(Self::of(Arc::new(db), folder, options))
+    }
+
+    fn of(db: Arc<DB>, folder: &Path, options: &Options) -> RocksIndex {
         // Each write buffer may exceed its size by a batch.
         let unflushed_max = options.write_buffer_bytes * (usize::from(options.write_buffers.max(2)) + 1);
         let writes = Writes {
             recent: Recent::default(),
             replay: ReplayBuffer::new(unflushed_max),
         };
-        Ok(RocksIndex {
+        RocksIndex {
             folder: folder.to_owned(),
             options: options.clone(),
             db: RwLock::new(Some(db)),
             writes: Mutex::new(writes),
-        })
+        }
     }
 
     fn db(&self) -> io::Result<OpenDb<'_>> {

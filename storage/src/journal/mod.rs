@@ -62,7 +62,7 @@ pub use self::{
 use self::{
     format::FileName,
     free_space::FreeSpace,
-    queue::{Callback, JournalState, PreparedRecord, Status},
+    queue::{Callback, JournalState, PreparedRecord, Status, Tail},
     verify::{OnCorruption, Verifier, records_only},
 };
 use crate::disk::{Disk, File, Space};
@@ -249,22 +249,7 @@ impl Journal {
                     "discarded unacknowledged data at the end of the journal"
                 );
             }
-            let shared = Arc::new(Shared {
-                disk,
-                folder: folder.into(),
-                state: Mutex::new(recovery.state),
-                open_files: Mutex::new(LruCache::new(
-                    NonZeroUsize::new(options.open_files).unwrap_or(NonZeroUsize::MIN),
-                )),
-                options,
-                space: free_space,
-                work: Notify::new(),
-                queue_shrank: Notify::new(),
-                ended: Notify::new(),
-                slow_sync: Notify::new(),
-                space_checked: Notify::new(),
-                disk_full: Notify::new(),
-            });
+            let shared = Arc::new(Shared::new(disk, folder, options, recovery.state, free_space));
             Ok(Opened {
                 journal: Journal(Arc::new(CloseOnDrop(shared.clone()))),
                 commit_loop: CommitLoop::new(shared, recovery.chain),
@@ -272,6 +257,38 @@ impl Journal {
                 cut: recovery.tail,
             })
         })
+    }
+
+    /// Opens a journal only for reads, and changes nothing. It is closed from the start. `visit` is passed everything that
+    /// [`Journal::open_for_repair`] would find.
+    ///
+    /// # Errors
+    /// Those of [`Journal::open_for_repair`], except for failed writes.
+    pub async fn open_read_only(
+        disk: Arc<dyn Disk>,
+        folder: &str,
+        options: Options,
+        visit: &mut (dyn FnMut(Scanned) + Send),
+    ) -> Result<Journal, JournalError> {
+        let verifier = Verifier {
+            disk: &disk,
+            folder,
+            options: &options,
+            on_corruption: OnCorruption::Salvage,
+        };
+        let verified = verifier.verify(visit).await?;
+        let at = verified
+            .last
+            .map_or(Position::new(0, 0), |last| Position::new(last.id, last.end));
+        let tail = Tail {
+            at,
+            capacity: at.offset,
+            sealed: true,
+        };
+        let mut state = JournalState::new(tail, verified.segments, verified.checkpoint);
+        state.status = Status::Closed;
+        let shared = Shared::new(disk, folder, options, state, FreeSpace::new());
+        Ok(Journal(Arc::new(CloseOnDrop(Arc::new(shared)))))
     }
 
     /// Passes every record that [`Journal::open`] would find to `visit`, and changes nothing.
@@ -496,6 +513,25 @@ impl Journal {
 }
 
 impl Shared {
+    fn new(disk: Arc<dyn Disk>, folder: &str, options: Options, state: JournalState, space: FreeSpace) -> Shared {
+        Shared {
+            disk,
+            folder: folder.into(),
+            state: Mutex::new(state),
+            open_files: Mutex::new(LruCache::new(
+                NonZeroUsize::new(options.open_files).unwrap_or(NonZeroUsize::MIN),
+            )),
+            options,
+            space,
+            work: Notify::new(),
+            queue_shrank: Notify::new(),
+            ended: Notify::new(),
+            slow_sync: Notify::new(),
+            space_checked: Notify::new(),
+            disk_full: Notify::new(),
+        }
+    }
+
     fn segment_name(&self, segment: u64) -> FileName<'_> {
         FileName {
             folder: &self.folder,

@@ -1,5 +1,7 @@
 //! Forced recovery after the permanent loss of a quorum, without an object store.
 
+use std::path::Path;
+
 use super::{
     cluster::Cluster,
     dataset::{Dataset, LostAppend, content, send, write},
@@ -77,6 +79,57 @@ async fn recover(cluster: &mut Cluster) {
     assert_eq!(directory::checksums(&data_dir), before, "a dry run changes nothing");
     cluster[2].offline("recover").await.assert(0, &[]);
     cluster.start(&[2]).await;
+}
+
+#[test]
+fn spread_groups_are_recovered_from_several_directories() {
+    run(async {
+        let mut cluster = Cluster::of_three().await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        dataset.verify(&cluster).await;
+        // This copy has all the data, but ends before the entry at which node 2 releases a replica.
+        let other = cluster.path("copy-of-3");
+        cluster[3].stop();
+        directory::copy(&cluster[3].data_dir(), &other);
+        cluster[3].start();
+        cluster.add_joining(4, 1).start();
+        cluster.settle(&[1, 2, 3, 4]).await;
+        cluster[2].logs("replica_released").await;
+        cluster.kill();
+
+        // Mistakes: node 2 alone lacks a group; directories that are of no use.
+        let from = format!("--from {}", other.display());
+        let before = directory::checksums(&cluster[2].data_dir());
+        let mistakes = [
+            ("recover".to_owned(), "--accept-loss"),
+            ("recover --accept-loss 4".to_owned(), "has 4 groups"),
+            (format!("recover {from}/journal"), "not a data directory"),
+        ];
+        for (words, message) in mistakes {
+            cluster[2].offline(&words).await.assert(2, &[message]);
+        }
+        let report = cluster[2].offline(&format!("recover --dry-run {from}")).await;
+        report.assert(0, &["node 3", "Out of date"]);
+        assert_eq!(directory::checksums(&cluster[2].data_dir()), before);
+
+        let mut before = directory::checksums(&other);
+        cluster[2].offline(&format!("recover {from}")).await.assert(0, &[]);
+        let mut after = directory::checksums(&other);
+        assert!(after.remove(Path::new("stopped")).is_some(), "the directory is fenced");
+        let identity = before.remove(Path::new("identity"));
+        assert_eq!(after.remove(Path::new("identity.stopped")), identity);
+        assert_eq!(after, before);
+
+        cluster.start(&[2]).await;
+        dataset.forget_etags();
+        dataset.extend(&cluster[2], "recovered").await;
+        cluster[2].kill();
+        for id in [1, 3] {
+            cluster[id].lose_disk();
+        }
+        cluster.start(&[1, 2, 3]).await;
+        dataset.verify(&cluster).await;
+    });
 }
 
 #[test]

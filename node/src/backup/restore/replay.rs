@@ -165,8 +165,19 @@ pub(crate) async fn replay_as_leader(
     group: GroupId,
     term: u64,
 ) -> Result<Restoration, RestoreError> {
-    let chain = backup.chain(group);
     let mut restoration = groups.restoration(group, term);
+    replay_backup(backup, group, &mut restoration).await?;
+    restoration.finish_log().await?;
+    Ok(restoration)
+}
+
+/// Replays the state and the log in the backup of a group.
+pub(crate) async fn replay_backup(
+    backup: &Arc<BackupReader>,
+    group: GroupId,
+    restoration: &mut Restoration,
+) -> Result<(), RestoreError> {
+    let chain = backup.chain(group);
     let mut pieces = backup.frames(group, chain.state);
     while let Some(frames) = pieces.next().await {
         for frame in frames? {
@@ -180,6 +191,5 @@ pub(crate) async fn replay_as_leader(
             restoration.add_entry(&frame).await?;
         }
     }
-    restoration.finish_log().await?;
-    Ok(restoration)
+    Ok(())
 }

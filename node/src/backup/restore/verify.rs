@@ -4,10 +4,7 @@
 //! run of bytes that its streams refer to is read and checked against its checksum.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{self, StreamExt};
 use net::clock::Clock;
 use serde::Serialize;
@@ -18,14 +15,13 @@ use storage::index::Index;
 use super::found::{self, Found};
 use super::reader::BackupReader;
 use super::replay::{FilledGroups, reconcile_groups, replay};
-use super::{Progress, RestoreError};
+use super::{Progress, RestoreError, offline};
 use crate::config::Config;
 use crate::identity::UniqueId;
 use crate::ids::{GroupId, MemberId};
 use crate::objects::{Options, Store};
-use crate::peer::{PeerError, PeerErrorKind};
-use crate::replication::{Dependencies, Groups, Inventory, NoCluster, Observer, Settings, Transport};
-use crate::stream::{LostRange, StreamName, StreamRow};
+use crate::replication::{Groups, Inventory};
+use crate::stream::LostRange;
 
 /// Runs read at once.
 const AT_ONCE: usize = 8;
@@ -232,57 +228,7 @@ async fn runs(store: &Arc<Store>, group: GroupId, inventory: &Inventory, verifie
 }
 
 async fn started(config: &Config, groups: u32, scratch: Scratch, store: Arc<Store>) -> Result<Groups, RestoreError> {
-    let settings = Settings {
-        member_id: MemberId(1),
-        groups,
-        identity: [0; 16],
-        raft: config.raft.clone(),
-        journal: config.journal.clone(),
-        index: config.index.clone(),
-        cache: config.cache.clone(),
-        hot_max: u64::MAX,
-        bodies_max: u64::MAX,
-        was_member: false,
-    };
-    let dependencies = Dependencies {
-        disk: scratch.disk,
-        index: scratch.index,
-        cold: Some(store),
-        former_cold: None,
-        clock: scratch.clock,
-        transport: Arc::new(NoPeers),
-        observer: Arc::new(IgnoreChanges),
-        cluster: Arc::new(NoCluster),
-    };
-    Groups::start(settings, dependencies)
-        .await
-        .map_err(|error| RestoreError::Scratch(Box::new(error)))
-}
-
-/// A transport without other nodes.
-struct NoPeers;
-
-impl Transport for NoPeers {
-    fn call(
-        &self,
-        _: MemberId,
-        _: u8,
-        _: GroupId,
-        _: Vec<Bytes>,
-        _: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
-        Box::pin(ready(Err(PeerError {
-            sent: false,
-            kind: PeerErrorKind::NoAddress,
-        })))
-    }
-}
-
-/// An observer that ignores changes.
-struct IgnoreChanges;
-
-impl Observer for IgnoreChanges {
-    fn changed(&self, _: GroupId, _: &StreamName, _: Option<&StreamRow>) {}
-
-    fn replaced(&self, _: GroupId) {}
+    let settings = offline::settings(config, MemberId(1), groups, [0; 16]);
+    let started = offline::start(settings, scratch.disk, scratch.index, Some(store), scratch.clock).await;
+    started.map_err(|error| RestoreError::Scratch(Box::new(error)))
 }

@@ -97,18 +97,6 @@ impl Recovery {
         Ok(log.purged)
     }
 
-    /// As [`Recovery::purge_uncertain`] for all groups, for a reader without the index: committed entries count as applied.
-    ///
-    /// # Errors
-    /// [`JournalError::Damaged`] if uncertain entries are not recorded as committed.
-    pub(crate) fn purge_uncertain_committed(&mut self) -> Result<(), JournalError> {
-        let committed: Vec<_> = self.groups.iter().map(|(group, log)| (*group, log.committed)).collect();
-        for (group, committed) in committed {
-            self.purge_uncertain(group, committed)?;
-        }
-        Ok(())
-    }
-
     /// Takes the next record.
     pub(crate) fn visit(&mut self, record: &RecoveredRecord) {
         if let Err(error) = self.add(record) {
@@ -140,7 +128,8 @@ impl Recovery {
             }
             RecordKind::Vote => log.vote = Some(decode_vote(&record.payload)?),
             RecordKind::Truncate => log.truncate(record.index),
-            RecordKind::Purge => log.purged = log.purged.max(Some(id)),
+            // It goes back only where a forced recovery has discarded the replica.
+            RecordKind::Purge => log.purged = Some(id),
             RecordKind::Committed => log.committed = Some(id),
             // Bytes of a snapshot. Those of early versions don't say of which stream they are.
             RecordKind::Hot if record.term == 0 => {}

@@ -1,14 +1,15 @@
 //! Procedures after the loss of a quorum, which may lose acknowledged writes: `docs/backup.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use node::config::{ColdBackend, Config};
+use node::config::{ColdBackend, Config, NodeRole};
 use node::ids::GroupId;
 use node::keys::Key;
-use node::recovery::{self, Site};
+use node::recovery::{self, Directory, Request, Site};
 use node::replication::applied_index;
 use rand::RngExt;
+use rand::seq::IndexedRandom;
 
 use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
 use crate::engine::Down;
@@ -24,6 +25,15 @@ pub struct Rollback {
     pub at_ns: u64,
     /// The last entry of each group that the procedure guarantees to keep.
     pub kept: BTreeMap<u32, u64>,
+}
+
+/// The arguments of `holdfast recover`.
+#[derive(Clone, Default)]
+struct Arguments {
+    dry_run: bool,
+    /// The machines whose directories are given with `--from`.
+    others: BTreeSet<u32>,
+    accepted_losses: BTreeSet<GroupId>,
 }
 
 impl Cluster {
@@ -78,21 +88,48 @@ impl Cluster {
         Ok(())
     }
 
-    /// All other nodes are lost under load, and this one becomes a cluster by itself.
+    /// A quorum is lost under load, and this node becomes a cluster by itself. If groups are spread, other directories may survive.
     pub(crate) async fn force_recovery(self, target: Target) -> Outcome {
         require(self.voters().len() > 1, "there is only one voter")?;
-        let survivor = self.member_for(&target);
+        let mut survivor = self.member_for(&target);
+        if self.role_of(survivor) == NodeRole::Edge {
+            survivor = self.voters()[0];
+        }
         let config = self.config(survivor);
         if self.chance(0.2) {
             self.recover_beside_running_members(survivor).await;
         }
+        let mut backed_up = BTreeMap::new();
         if self.has_backup() {
+            backed_up = self.state().applied_marks.clone();
             self.wait_for_backup().await;
         }
         self.scrub().await;
-        self.lose_quorum(survivor).await;
-        self.shut_down(survivor).await;
-        let kept = self.committed_on(survivor).await;
+        let others = self.other_survivors(survivor);
+        self.lose_quorum(survivor, &others).await;
+        let mut kept = backed_up;
+        for id in [survivor].into_iter().chain(others.clone()) {
+            self.shut_down(id).await;
+        }
+        for id in [survivor].into_iter().chain(others.clone()) {
+            for (group, index) in self.committed_on(id).await {
+                let best = kept.entry(group).or_default();
+                *best = index.max(*best);
+            }
+        }
+        let mut arguments = Arguments {
+            others,
+            ..Arguments::default()
+        };
+        let groups = 0..self.0.shape.groups;
+        if !self.has_backup() && groups.clone().any(|group| !kept.contains_key(&group)) {
+            self.recover_without_a_copy(survivor, &config, &arguments).await;
+        }
+        for group in groups {
+            if *kept.entry(group).or_default() == 0 {
+                arguments.accepted_losses.insert(GroupId(group));
+            }
+        }
         self.forget_members();
         for (group, index) in &kept {
             self.state().invariants.comes_back(*group, *index);
@@ -100,9 +137,13 @@ impl Cluster {
         self.state().applied_marks = kept;
         self.change_deployment(|deployment| deployment.bootstrap_node = survivor);
         self.maybe_lose_power_soon(survivor);
-        while let Err(error) = self.prepare_recovery(survivor, &config, false).await {
+        while let Err(error) = self.prepare_recovery(survivor, &config, &arguments).await {
             self.state().lifecycle.waiting_for = error;
             self.sleep(POLL).await;
+        }
+        arguments.others.into_iter().for_each(|id| self.retire(id));
+        if self.role_of(survivor) != NodeRole::Storage {
+            self.change_deployment(|deployment| deployment.promoted = Some(survivor));
         }
         self.record_rollback();
         self.state().lifecycle.is_recovering = true;
@@ -113,6 +154,33 @@ impl Cluster {
         Ok(())
     }
 
+    /// The other machines whose directories survive. Mostly they and the survivor have a voter of every group.
+    fn other_survivors(&self, survivor: u32) -> BTreeSet<u32> {
+        let mut survivors = BTreeSet::from([survivor]);
+        if self.is_spread() && self.role_of(survivor) == NodeRole::Storage {
+            for group in 0..self.0.shape.groups {
+                let voters = self.voters_of(group);
+                let is_covered = voters.iter().any(|id| survivors.contains(id));
+                if self.chance(if is_covered { 0.2 } else { 0.8 }) {
+                    let chosen = voters.choose(&mut *self.rng()).copied();
+                    survivors.extend(chosen);
+                }
+            }
+        }
+        survivors.remove(&survivor);
+        survivors
+    }
+
+    /// The operator has not accepted the loss of a group of which no copy is left.
+    async fn recover_without_a_copy(&self, id: u32, config: &Config, arguments: &Arguments) {
+        if self.prepare_recovery(id, config, arguments).await.is_ok() {
+            self.report(
+                "restore-completion",
+                format!("n{id} was recovered without a copy of every group"),
+            );
+        }
+    }
+
     /// The operator takes the other nodes for lost, though they run. Neither a dry run nor the rejected recovery may change anything.
     async fn recover_beside_running_members(&self, id: u32) {
         self.quiesce().await;
@@ -121,8 +189,14 @@ impl Cluster {
         self.kill(id, Down::PowerLoss);
         let (config, disk) = (self.config(id), &self.machine(id).disk);
         let before = disk.copy();
-        let _report = self.prepare_recovery(id, &config, true).await;
-        if self.prepare_recovery(id, &config, false).await.is_ok() {
+        let mut arguments = Arguments {
+            dry_run: true,
+            others: BTreeSet::new(),
+            accepted_losses: GroupId::all(self.0.shape.groups).collect(),
+        };
+        let _report = self.prepare_recovery(id, &config, &arguments).await;
+        arguments.dry_run = false;
+        if self.prepare_recovery(id, &config, &arguments).await.is_ok() {
             self.report(
                 "single-active-cluster",
                 format!("n{id} was recovered while other members were running"),
@@ -138,8 +212,8 @@ impl Cluster {
         self.resume_faults();
     }
 
-    /// All nodes but one are lost. It may have fallen behind before, and they may first have run with corrupt data.
-    async fn lose_quorum(&self, survivor: u32) {
+    /// All nodes but the survivors are lost. The first may have fallen behind before, and the lost ones may have run with corrupt data.
+    async fn lose_quorum(&self, survivor: u32, other_survivors: &BTreeSet<u32>) {
         if self.chance(0.5) {
             self.cut(&Target::node(survivor), &self.node_hosts());
             let lag = Duration::from_millis(self.rng().random_range(0..3000));
@@ -147,7 +221,7 @@ impl Cluster {
             self.repair_network();
         }
         let mut others = self.deployed();
-        others.retain(|id| *id != survivor);
+        others.retain(|id| *id != survivor && !other_survivors.contains(id));
         if self.chance(0.4) {
             others.iter().for_each(|id| self.lose_index(*id));
             others.iter().for_each(|id| self.boot(*id));
@@ -156,37 +230,56 @@ impl Cluster {
         others.into_iter().for_each(|id| self.retire(id));
     }
 
-    /// The last committed entry of each group that is on the synced disk of a stopped node.
+    /// The last committed entry of each group that is on the synced disk of a stopped node. Groups of which it certainly has no copy
+    /// are left out.
     async fn committed_on(&self, id: u32) -> BTreeMap<u32, u64> {
         let machine = self.machine(id);
-        let logs = self.durable_on(machine).await.unwrap_or_default();
+        let logs = self.durable_on(machine).await;
         let state = self.state();
         let last = |group| {
+            if machine.index.rows().contains_key(&Key::Vacant { group }.encode()) {
+                return None;
+            }
             let row = machine.index.durable_row(&Key::Applied { group }.encode());
             let applied = row.and_then(|row| applied_index(&row).ok());
-            let entries = logs.get(&group.0).into_iter().flat_map(|log| &log.entries);
+            let log = logs.as_ref().and_then(|logs| logs.get(&group.0));
+            let entries = log.into_iter().flat_map(|log| &log.entries);
             let committed = entries.filter(|(index, term)| state.applied_terms.get(&(group.0, **index)) == Some(term));
-            committed.map(|(index, _)| *index).chain(applied).max().unwrap_or(0)
+            let may_have_copy = logs.is_none() || log.is_some();
+            let last = committed.map(|(index, _)| *index).chain(applied).max();
+            last.or(may_have_copy.then_some(0))
         };
         (0..self.0.shape.groups)
-            .map(|group| (group, last(GroupId(group))))
+            .filter_map(|group| Some((group, last(GroupId(group))?)))
             .collect()
     }
 
     /// Runs `holdfast recover` on a stopped node.
-    async fn prepare_recovery(&self, id: u32, config: &Config, dry_run: bool) -> Result<(), String> {
+    async fn prepare_recovery(&self, id: u32, config: &Config, arguments: &Arguments) -> Result<(), String> {
         let (machine, config) = (self.machine(id), config.clone());
         machine.state().incarnation += 1;
         self.engine().boot(machine.host);
         let environment = self.environment(machine, &config);
+        let directory = |other: &u32| Directory {
+            name: format!("n{other}"),
+            disk: self.machine(*other).disk.mount(),
+            index: self.machine(*other).index.mount(),
+        };
+        let request = Request {
+            dry_run: arguments.dry_run,
+            others: arguments.others.iter().map(directory).collect(),
+            accepted_losses: arguments.accepted_losses.clone(),
+        };
         let site = Site {
             disk: environment.disk,
+            index: environment.index.clone(),
+            open_index: Box::new(move || Ok(environment.index)),
             cold: environment.cold.filter(|_| config.cold.backend == ColdBackend::S3),
             encryption: None,
             rng: environment.rng,
-            now_ms: environment.clock.now_ms(),
+            clock: environment.clock,
         };
-        let prepare = async move { recovery::prepare(&config, site, dry_run, &mut ()).await };
+        let prepare = async move { recovery::prepare(&config, site, request, &mut ()).await };
         let prepared = self.engine().spawn_on(machine.host, "recover", prepare).await;
         self.kill(id, Down::PowerLoss);
         match prepared {

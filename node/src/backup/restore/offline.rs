@@ -1,0 +1,78 @@
+//! Groups that run without a node, to be filled from a backup or from another data directory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, ready};
+use net::clock::Clock;
+use storage::disk::Disk;
+use storage::index::Index;
+
+use crate::config::Config;
+use crate::ids::{GroupId, MemberId};
+use crate::objects::Store;
+use crate::peer::{PeerError, PeerErrorKind};
+use crate::replication::{
+    Dependencies, Groups, IgnoreChanges, NoCluster, OpenedGroups, Settings, StartError, Transport, WithoutCopy,
+};
+
+/// The settings of such groups. `member_id` must be in no membership, or it would campaign.
+pub(crate) fn settings(config: &Config, member_id: MemberId, groups: u32, identity: [u8; 16]) -> Settings {
+    Settings {
+        member_id,
+        groups,
+        identity,
+        raft: config.raft.clone(),
+        journal: config.journal.clone(),
+        index: config.index.clone(),
+        cache: config.cache.clone(),
+        hot_max: u64::MAX,
+        bodies_max: u64::MAX,
+        was_member: false,
+    }
+}
+
+/// Starts the groups.
+///
+/// # Errors
+/// If their data cannot be used.
+pub(crate) async fn start(
+    settings: Settings,
+    disk: Arc<dyn Disk>,
+    index: Arc<dyn Index>,
+    cold: Option<Arc<Store>>,
+    clock: Arc<dyn Clock>,
+) -> Result<Groups, StartError> {
+    let dependencies = Dependencies {
+        disk,
+        index,
+        cold,
+        former_cold: None,
+        clock,
+        transport: Arc::new(NoPeers),
+        observer: Arc::new(IgnoreChanges),
+        cluster: Arc::new(NoCluster),
+    };
+    let opened = OpenedGroups::open(settings, dependencies).await?;
+    opened.start(WithoutCopy::Start, ready(Ok(()))).await
+}
+
+/// A transport without other nodes.
+struct NoPeers;
+
+impl Transport for NoPeers {
+    fn call(
+        &self,
+        _: MemberId,
+        _: u8,
+        _: GroupId,
+        _: Vec<Bytes>,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+        Box::pin(ready(Err(PeerError {
+            sent: false,
+            kind: PeerErrorKind::NoAddress,
+        })))
+    }
+}

@@ -1,0 +1,147 @@
+//! Why a cluster is not recovered.
+
+use std::io;
+
+use crate::backup::restore::RestoreError;
+use crate::cluster::IdentityError;
+use crate::identity::UniqueId;
+use crate::ids::{GroupId, NodeId};
+use crate::replication::{CopyError, StartError};
+
+/// Why a cluster is not recovered. The message says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// The data directory is unsuitable.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// Its journal or index cannot be used.
+    #[error(transparent)]
+    Data(#[from] StartError),
+    /// It holds nothing to recover.
+    #[error(
+        "this data directory contains no cluster data; set `server.data_dir` to the directory of a surviving member, or use \
+         `holdfast restore` if there is none"
+    )]
+    NoData,
+    /// The node is configured to store nothing.
+    #[error(
+        "an edge node cannot hold the recovered cluster; run the command on another node, or set `server.role = \"storage\"`"
+    )]
+    Edge,
+    /// Another directory is unsuitable.
+    #[error("cannot recover from {name}: {reason}")]
+    OtherDirectory {
+        /// The directory.
+        name: String,
+        /// What is wrong with it.
+        reason: DirectoryError,
+    },
+    /// Groups would be lost.
+    #[error(
+        "no copy of group {list} was found. Add the directory of a node that has one with `--from DIR`, or configure the S3 bucket \
+         with the backup. To continue with all streams of these groups lost, add `--accept-loss {list}`",
+        list = list(.0)
+    )]
+    NoCopy(Vec<GroupId>),
+    /// The loss of a group is accepted that does not exist.
+    #[error("invalid value for --accept-loss: {group}; the cluster has {groups} groups, numbered from 0")]
+    NoSuchGroup {
+        /// The group.
+        group: GroupId,
+        /// How many there are.
+        groups: u32,
+    },
+    /// The copies do not fit on the disk.
+    #[error(
+        "copying the groups of the other directories requires {needed_mib} MiB of disk space, but only {free_mib} MiB are free; move \
+         this data directory to a larger disk"
+    )]
+    NoSpace {
+        /// What is required.
+        needed_mib: u64,
+        /// What is free.
+        free_mib: u64,
+    },
+    /// The node was started after an interrupted `holdfast recover`.
+    #[error("`holdfast recover` was interrupted before it had copied all groups; run it again with the same arguments")]
+    Interrupted,
+    /// Another member runs.
+    #[error(
+        "node {node} is running at {address}. If a quorum can be started, no recovery is needed. Otherwise stop all \
+         nodes, and recover from all their directories with `--from DIR`"
+    )]
+    MemberRunning {
+        /// The node.
+        node: NodeId,
+        /// Where it responded.
+        address: String,
+    },
+    /// The cluster has continued without this directory.
+    #[error(
+        "the S3 bucket holds backups of generation {later} of the cluster, and this directory belongs to generation {own}: the cluster \
+         was restored or recovered without it, and may have deleted objects that it needs. Recover a member of that generation, or use \
+         `holdfast restore`"
+    )]
+    Superseded {
+        /// The generation of the directory.
+        own: u64,
+        /// That of the newest backup.
+        later: u64,
+    },
+    /// The S3 bucket is not that of the cluster.
+    #[error(
+        "cluster {cluster} not found in the S3 bucket; correct `s3.bucket`, `s3.prefix` or `s3.endpoint`, or remove `cold.backend` if \
+         the cluster never used an S3 bucket"
+    )]
+    ClusterNotInBucket {
+        /// The cluster.
+        cluster: UniqueId,
+    },
+    /// The node was started with an S3 bucket that the recovery was not prepared with.
+    #[error("the recovery has not taken over the S3 bucket; run `holdfast recover` again with this configuration")]
+    BucketNotClaimed,
+    /// The S3 bucket cannot be taken over.
+    #[error(transparent)]
+    Bucket(#[from] RestoreError),
+}
+
+/// Why a recovery cannot use another directory.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// Its identity cannot be read.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// It never belonged to a cluster.
+    #[error("it is not the data directory of a cluster member")]
+    NoMember,
+    /// It belongs to another cluster.
+    #[error("it belongs to cluster {0}")]
+    OtherCluster(UniqueId),
+    /// Its logs cannot be compared with those of the survivor.
+    #[error(
+        "only one of it and this node's directory has been restored or recovered since they were members of the same cluster"
+    )]
+    OtherHistory,
+    /// It has the data id of the survivor, or of an earlier directory.
+    #[error("the directory of node {0} is given twice")]
+    Duplicate(NodeId),
+    /// Its journal or index cannot be read.
+    #[error(transparent)]
+    Data(#[from] StartError),
+    /// A replica cannot be copied.
+    #[error("failed to copy group {group}: {reason}. Repeat the command, without this directory if it is corrupt")]
+    Copy {
+        /// The group.
+        group: GroupId,
+        /// What failed.
+        reason: CopyError,
+    },
+    /// It cannot be fenced.
+    #[error("failed to mark it as a former member: {0}")]
+    Fence(io::Error),
+}
+
+/// Groups as `--accept-loss` takes them.
+pub(super) fn list(groups: &[GroupId]) -> String {
+    groups.iter().map(GroupId::to_string).collect::<Vec<_>>().join(",")
+}
