@@ -33,12 +33,14 @@ async function until(what, condition) {
   }
   throw new Error(`after a minute: ${what}`)
 }
-// Waits until nothing is under way, these nodes vote, and there are so many in all.
-async function voters(expected, count = expected.length) {
-  await until(`the voters are not ${expected} of ${count} nodes`, async () => {
-    const { nodes, groups, operations } = await (await fetch(`${origin(expected.at(-1))}/cluster/nodes`)).json()
+// Waits until no operation is in progress, each group has three voters, and exactly these nodes have replicas.
+async function voters(expected) {
+  await until(`the voters are not ${expected}`, async () => {
+    const { nodes, groups, operations, placement } = await (await fetch(`${origin(expected.at(-1))}/cluster/nodes`)).json()
     const open = Object.values(operations).some(({ state }) => state === "running")
-    return !open && nodes.length === count && groups.every((group) => `${group.voters}` === `${expected}`)
+    const placed = placement.balanced && groups.every((group) => group.as_wanted && group.voters.length === 3 && group.learners.length === 0)
+    const voting = [...new Set(groups.flatMap((group) => group.voters))].sort()
+    return !open && placed && nodes.length === expected.length && `${voting}` === `${expected}`
   })
 }
 async function cluster(node, ...words) {
@@ -127,7 +129,7 @@ await voters([1, 2, 3])
 say("a node with a corrupt index is rebuilt")
 
 await start(4)
-await voters([1, 2, 3], 4)
+await voters([1, 2, 3, 4])
 await cluster(3, "remove", "1")
 await end(1, "exited")
 await voters([2, 3, 4])

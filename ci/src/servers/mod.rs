@@ -31,6 +31,9 @@ pub struct Arguments {
     /// Start a single node (1), a cluster of node1, node2 and so on (2 or more), or nothing (0).
     #[arg(long, value_name = "N", default_value_t = 1)]
     nodes: usize,
+    /// Make the last N of these nodes edge nodes.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    edges: usize,
     /// A setting of every node, in TOML: 'http.max_body = "1MiB"'. May be repeated.
     #[arg(long = "set", value_name = "SETTING", value_parser = setting)]
     settings: Vec<String>,
@@ -38,7 +41,7 @@ pub struct Arguments {
     #[arg(long)]
     second_listener: bool,
     /// Start another implementation of the protocol with this shell command, which must listen on $PORT.
-    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["nodes", "settings", "second_listener"])]
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["nodes", "edges", "settings", "second_listener"])]
     other: Option<String>,
     /// Keep configuration files, logs and data in DIR/servers, which is emptied first. The default is a temporary directory.
     #[arg(long, value_name = "DIR")]
@@ -57,6 +60,10 @@ fn setting(text: &str) -> Result<String, toml::de::Error> {
 /// # Errors
 /// If a server does not start, or the command fails.
 pub fn run(arguments: &Arguments) -> Result<()> {
+    ensure!(
+        arguments.edges == 0 || arguments.edges < arguments.nodes,
+        "--edges must be less than --nodes, which includes them"
+    );
     // The socket is always here, because the length of its path is limited.
     let temporary = tempfile::tempdir()?;
     let directory = path::absolute(arguments.keep.as_deref().unwrap_or(temporary.path()))?.join("servers");
@@ -113,6 +120,9 @@ fn start(servers: &Servers, arguments: &Arguments) -> Result<Vec<String>> {
         for node in nodes.iter_mut().filter(|_| arguments.second_listener) {
             let [second] = harness::ports::free_authorities();
             node.settings.set("server.second_listen", second);
+        }
+        for node in nodes.iter_mut().rev().take(arguments.edges) {
+            node.settings.set("server.role", "edge");
         }
         harness::start_all(&mut nodes)?;
     }
