@@ -176,6 +176,11 @@ impl Run {
         self.0.per_second(self.acknowledged())
     }
 
+    /// The number of appends that were not acknowledged.
+    pub(crate) fn failures(&self) -> u64 {
+        self.0.failures
+    }
+
     /// A summary for people.
     pub(crate) fn sentence(&self) -> String {
         let [p50, p99] = [50.0, 99.0].map(|percentile| self.0.latency_us(percentile) as f64 / 1e3);

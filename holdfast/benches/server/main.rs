@@ -7,7 +7,7 @@
 //! - `PEER=durable-streams-server` in the environment also measures that server, in turns: `append-one`, `append-three`,
 //!   `hot-three`, `fan-out`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
-//! - `BASELINE=PATH` names a build of `holdfast` that `subscribed-appends` is also compared with.
+//! - `BASELINE=PATH` names a build of `holdfast` that `subscribed-appends` and `placement-cpu` are also compared with.
 
 // A benchmark belongs to no node: it uses the clock, files and processes of the machine.
 #![expect(
@@ -25,6 +25,7 @@ mod load;
 #[path = "../../../storage/s3/tests/moto/mod.rs"]
 mod moto;
 mod null;
+mod placement;
 mod processes;
 mod reads;
 mod replace;
@@ -49,7 +50,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 24] = [
+const ALL: [&str; 28] = [
     "null",
     "append-one",
     "append-three",
@@ -64,6 +65,10 @@ const ALL: [&str; 24] = [
     "long-streams",
     "idle-streams",
     "scaling",
+    "placement-disk",
+    "placement-cpu",
+    "rebalance",
+    "edge-fan-out",
     "subscribed-appends",
     "subscribe",
     "idle-subscriptions",
@@ -98,6 +103,10 @@ fn main() {
                 "catch-up" => catch_up(64).await,
                 "idle-streams" => idle_streams(100_000).await,
                 "scaling" => scaling::scaling(10_000, 100_000).await,
+                "placement-disk" => placement::disk(256).await,
+                "placement-cpu" => placement::cpu(&spread).await,
+                "rebalance" => placement::rebalance(512, &spread).await,
+                "edge-fan-out" => placement::edge_fan_out(1000).await,
                 "subscribed-appends" => subscriptions::appends(100).await,
                 "subscribe" => subscriptions::creation(1_000, 100_000).await,
                 "idle-subscriptions" => subscriptions::idle(10_000).await,

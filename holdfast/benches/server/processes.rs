@@ -10,6 +10,9 @@ use harness::{Builder, Server};
 /// `ci/pgo` needs the profile that a server writes at a regular exit.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
+/// The last nodes of a cluster have no successor to wait for when they are stopped.
+const CLUSTER_SETTINGS: &str = "server.drain = '1s'";
+
 /// Resource usage of a running server.
 pub(crate) trait Usage {
     /// User and system time in µs, with a resolution of 10 ms.
@@ -86,24 +89,49 @@ pub(crate) fn peer(folder: &Path) -> Option<Server> {
 
 /// Starts one node, or a cluster of several, with additional settings, and waits until they are ready.
 pub(crate) fn start(folder: &Path, name: &str, nodes: usize, settings: &str) -> Vec<Server> {
-    let program = std::env::var_os("SERVER").unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into());
-    start_program(program, folder, name, nodes, settings)
+    start_program(program(), folder, name, nodes, settings)
+}
+
+/// The same with the build in `BASELINE`, if that is set.
+pub(crate) fn start_baseline(folder: &Path, nodes: usize, settings: &str) -> Option<Vec<Server>> {
+    let program = std::env::var_os("BASELINE")?;
+    Some(start_program(program, folder, "baseline", nodes, settings))
 }
 
 /// Starts one node of the build in `BASELINE`, if that is set.
 pub(crate) fn baseline(folder: &Path) -> Option<Server> {
-    start_program(std::env::var_os("BASELINE")?, folder, "baseline", 1, "").pop()
+    start_baseline(folder, 1, "")?.pop()
 }
 
-fn start_program(program: OsString, folder: &Path, name: &str, nodes: usize, settings: &str) -> Vec<Server> {
-    let builder = Builder::new(program, folder)
+/// Starts another node of the cluster that [`start`] returned, without waiting for it.
+pub(crate) fn join(folder: &Path, cluster: &mut Vec<Server>, settings: &str) {
+    let name = cluster[0].settings.get("cluster.name").expect("a cluster");
+    let id = cluster.len() + 1;
+    let builder = builder(program(), folder, settings).settings(CLUSTER_SETTINGS);
+    let mut server = builder.node(&format!("{name}{id}"));
+    server.settings.set("server.node_id", id);
+    server.set_cluster(name, 1, std::slice::from_ref(&cluster[0].authority));
+    server.start().unwrap();
+    cluster.push(server);
+}
+
+fn program() -> OsString {
+    std::env::var_os("SERVER").unwrap_or_else(|| env!("CARGO_BIN_EXE_holdfast").into())
+}
+
+fn builder(program: OsString, folder: &Path, settings: &str) -> Builder {
+    Builder::new(program, folder)
         .env("HOLDFAST_LOG", "warn")
         .env("BENCH_SECRET", "secret")
         .grace_period(GRACE_PERIOD)
-        .settings(settings);
+        .settings(settings)
+}
+
+fn start_program(program: OsString, folder: &Path, name: &str, nodes: usize, settings: &str) -> Vec<Server> {
+    let builder = builder(program, folder, settings);
     let mut servers = match nodes {
         1 => vec![builder.node(name)],
-        _ => builder.settings("server.drain = '1s'").cluster(name, nodes),
+        _ => builder.settings(CLUSTER_SETTINGS).cluster(name, nodes),
     };
     harness::start_all(&mut servers).unwrap();
     servers
