@@ -47,7 +47,8 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     let checked = read_quietly(args.settings)?;
     start_log(&checked)?;
     let config = &checked.config;
-    let others = args.from.iter().map(|path| open_other(path, config));
+    check_distinct(Path::new(&config.server.data_dir), &args.from)?;
+    let others = args.from.iter().map(|path| open_other(path));
     let request = Request {
         dry_run: args.dry_run,
         others: others.collect::<Result<_, _>>()?,
@@ -70,18 +71,30 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     ))
 }
 
+/// Fails if a directory is given twice, which would otherwise seem to be locked by another process.
+#[expect(clippy::disallowed_methods, reason = "asked before there is a disk")]
+fn check_distinct(own: &Path, others: &[PathBuf]) -> Result<(), Failure> {
+    let mut seen = Vec::from_iter(own.canonicalize().ok());
+    for path in others {
+        let Ok(canonical) = path.canonicalize() else { continue };
+        if seen.contains(&canonical) {
+            return Err(Failure::refused(format!(
+                "invalid value for --from: {} is given twice, or is this node's `server.data_dir`",
+                path.display()
+            )));
+        }
+        seen.push(canonical);
+    }
+    Ok(())
+}
+
 /// Locks the directory of another member.
-fn open_other(path: &Path, config: &Config) -> Result<Directory, Failure> {
+fn open_other(path: &Path) -> Result<Directory, Failure> {
     let name = path.display().to_string();
     // Opening it would create it, and its lock file.
     if !exists(&path.join("journal")) {
         return Err(Failure::refused(format!(
             "invalid value for --from: {name} is not a data directory"
-        )));
-    }
-    if path == Path::new(&config.server.data_dir) {
-        return Err(Failure::refused(format!(
-            "invalid value for --from: {name} is this node's `server.data_dir`, which is always used"
         )));
     }
     Ok(Directory {

@@ -124,7 +124,9 @@ pub async fn prepare(
     let count = restores.max(last_generation).unwrap_or(0) + 1;
     let former: Vec<FormerMember> = others.iter().map(|other| other.member).collect();
     let members = record.members.keys().chain(former.iter().map(|member| &member.id));
-    let fenced = members.filter(|member| **member != membership.member_id());
+    let members = members.filter(|member| **member != membership.member_id());
+    let mut fenced: BTreeSet<NodeId> = members.map(|member| member.node()).collect();
+    fenced.extend(pending.iter().flat_map(|pending| pending.former.values()));
     let group_reports = group_reports(status.node_id, &own, &others, &backups, groups);
     let used = others.iter().enumerate();
     let used = used.filter(|(position, _)| group_reports.iter().any(|group| group.directory == Some(*position)));
@@ -133,7 +135,7 @@ pub async fn prepare(
         cluster,
         cluster_name: status.cluster_name.clone(),
         node: status.node_id,
-        fenced: Vec::from_iter(fenced.map(|member| member.node()).collect::<BTreeSet<_>>()),
+        fenced: fenced.into_iter().collect(),
         running: running.keys().copied().collect(),
         restores: count,
         corrupt_records: own.corrupt_records + used.map(|(_, other)| other.data.corrupt_records).sum::<u64>(),

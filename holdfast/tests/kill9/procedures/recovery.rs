@@ -104,6 +104,7 @@ fn spread_groups_are_recovered_from_several_directories() {
             ("recover".to_owned(), "--accept-loss"),
             ("recover --accept-loss 4".to_owned(), "has 4 groups"),
             (format!("recover {from}/journal"), "not a data directory"),
+            (format!("recover {from} {from}/."), "given twice"),
         ];
         for (words, message) in mistakes {
             cluster[2].offline(&words).await.assert(2, &[message]);

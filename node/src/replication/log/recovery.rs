@@ -268,6 +268,16 @@ mod tests {
     }
 
     #[test]
+    fn a_discarded_log_continues_below_its_former_purge() {
+        // The segment with the records that discarded it may have been freed.
+        for discarded in [&[(Truncate, 0, 0), (Purge, 0, 0)][..], &[]] {
+            let records = [&[(Purge, 2, 9)], discarded, &[(Purge, 1, 4), (Entry, 1, 5)]].concat();
+            let state = recover(&records).unwrap();
+            assert_eq!((state.purged, state.last()), (Some(log_id(1, 4)), Some(log_id(1, 5))));
+        }
+    }
+
+    #[test]
     fn an_entirely_purged_log_ends_at_the_purged_entry() {
         let state = recover(&[(Entry, 1, 0), (Entry, 1, 1), (Purge, 1, 1)]).unwrap();
         assert_eq!(state.last(), Some(log_id(1, 1)));
