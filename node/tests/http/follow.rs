@@ -1,6 +1,6 @@
 //! `/v1/follow`: every byte of every stream once, across reconnections, deletions and trims.
 
-mod client;
+pub(crate) mod client;
 mod limits;
 
 use std::time::Duration;

@@ -17,7 +17,7 @@ use crate::server::{Server, code, header};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) struct Follower {
+pub(crate) struct Follower {
     response: Response<Pieces>,
     _client: Client,
     unread: Vec<u8>,
@@ -30,7 +30,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) async fn open(server: &Server, query: &str) -> Self {
+    pub(crate) async fn open(server: &Server, query: &str) -> Self {
         Self::resume(server, query, "").await
     }
 
@@ -70,7 +70,7 @@ impl Follower {
     }
 
     /// The items of the next event.
-    pub(super) async fn event(&mut self) -> Vec<Value> {
+    pub(crate) async fn event(&mut self) -> Vec<Value> {
         assert!(self.items.is_empty(), "{:?}", self.items);
         let block = loop {
             match self.block().await.expect("an event") {
@@ -96,7 +96,7 @@ impl Follower {
         items
     }
 
-    pub(super) async fn item(&mut self) -> Value {
+    pub(crate) async fn item(&mut self) -> Value {
         loop {
             match self.items.pop_front() {
                 Some(item) => return item,
@@ -106,7 +106,7 @@ impl Follower {
     }
 
     /// The items up to and including the first one that satisfies `is_last`.
-    pub(super) async fn until(&mut self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
+    pub(crate) async fn until(&mut self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
         let mut items = vec![self.item().await];
         while !items.last().is_some_and(&is_last) {
             items.push(self.item().await);
@@ -130,7 +130,7 @@ pub(super) async fn rejection(server: &Server, query: &str) -> (u16, String) {
 }
 
 /// Waits until no follower holds anything.
-pub(super) async fn until_released(server: &Server) {
+pub(crate) async fn until_released(server: &Server) {
     let kinds = [
         "waiting readers",
         "streams with waiting readers",
