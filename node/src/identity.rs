@@ -1,6 +1,7 @@
 //! Identity of nodes and clusters: their unique ids, the bootstrap record, and what a node tells of itself in a
 //! handshake.
 
+use crate::config::NodeRole;
 use crate::ids::{MemberId, NodeId};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -123,6 +124,25 @@ impl BootstrapRecord {
             .iter()
             .map(|(id, member)| (*id, member.address.clone()))
             .collect()
+    }
+}
+
+/// What the configuration of a node says about the replicas that it may get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Profile {
+    /// `server.role`.
+    #[serde(skip_serializing_if = "NodeRole::is_storage")]
+    pub role: NodeRole,
+    /// `server.zone`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+}
+
+impl Profile {
+    /// Whether it is that of a storage node without a zone, as all nodes of earlier versions are.
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
     }
 }
 

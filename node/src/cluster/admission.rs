@@ -1,16 +1,22 @@
 //! Admission: nodes that ask to join, and what a node makes of a new roster.
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    time::Duration,
+};
 
 use net::rt::Instant;
 
 use super::{
     ClusterMembership,
+    extension::HelloExtension,
     identity_file::Identity,
     roster::{Applicant, Roster},
 };
+use crate::config::NodeRole;
 use crate::identity::{Exclusion, Hello, UniqueId};
-use crate::ids::NodeId;
+use crate::ids::{MemberId, NodeId};
 use crate::peer::{HandshakePolicy, Peers};
 
 /// How long a node counts as one that asks, after it last did.
@@ -24,6 +30,8 @@ const APPLICANTS_MAX: usize = 100;
 pub(super) struct Admission {
     /// Data directories that must not come back.
     former: BTreeMap<UniqueId, NodeId>,
+    /// The edge nodes that hold no replica.
+    edges: BTreeSet<MemberId>,
     /// Whether a roster was read since the start.
     has_roster: bool,
     /// Nodes that have asked to join, by number, and when they last did.
@@ -35,6 +43,21 @@ impl Admission {
     pub(super) fn has_left(&self, data: UniqueId) -> bool {
         self.former.contains_key(&data)
     }
+
+    /// Whether a member is an edge node that holds no replica, and so needs no object store.
+    pub(super) fn is_edge(&self, member: MemberId) -> bool {
+        self.edges.contains(&member)
+    }
+}
+
+fn applicant_of(hello: &Hello, extension: &HelloExtension) -> Applicant {
+    Applicant {
+        data: hello.data,
+        address: hello.advertise.clone(),
+        replaces: extension.replaces,
+        profile: extension.profile.clone(),
+        log_format: hello.formats.supported,
+    }
 }
 
 impl ClusterMembership {
@@ -44,9 +67,13 @@ impl ClusterMembership {
     /// If the disk fails.
     pub(crate) async fn follow_roster(&self, roster: &Roster, peers: &Peers) -> io::Result<()> {
         let data = self.identity().data;
+        let edges = roster.nodes.iter().filter(|(number, node)| {
+            node.profile.role == NodeRole::Edge && roster.placement.is_some() && !roster.is_named_by_placement(**number)
+        });
         {
             let admission = &mut self.observed().admission;
             admission.former.clone_from(&roster.former);
+            admission.edges = edges.map(|(_, node)| node.member).collect();
             admission.has_roster = true;
         }
         if roster.former.contains_key(&data) {
@@ -80,8 +107,8 @@ impl ClusterMembership {
         is_alone && self.0.settings.other_routes().is_empty()
     }
 
-    /// Records a hello as a join request, if it is one. `replaces` is the quarantined directory of the same node.
-    pub(super) fn record_join_request(&self, theirs: &Hello, replaces: Option<UniqueId>) {
+    /// Records a hello as a join request, if it is one.
+    pub(super) fn record_join_request(&self, theirs: &Hello, extension: &HelloExtension) {
         let mine = self.hello();
         let Some(record) = mine.bootstrap.filter(|_| !self.is_closed()) else {
             return;
@@ -94,14 +121,17 @@ impl ClusterMembership {
             && record.member_with(theirs.data).is_none()
             && !admission.has_left(theirs.data);
         if asks && admission.applicants.len() < APPLICANTS_MAX {
-            let applicant = Applicant {
-                data: theirs.data,
-                address: theirs.advertise.clone(),
-                replaces,
-            };
+            let applicant = applicant_of(theirs, extension);
             let number = theirs.member_id.node();
             admission.applicants.insert(number, (applicant, Instant::now()));
         }
+    }
+
+    /// The data directory of a node, if that runs at this address and belongs to no cluster.
+    pub(crate) async fn applicant_at(&self, node: NodeId, address: &str) -> Option<Applicant> {
+        let peer = self.identify(address).await.ok()?;
+        let is_new = peer.hello.bootstrap.is_none() && peer.hello.member_id.node() == node;
+        is_new.then(|| applicant_of(&peer.hello, &peer.extension))
     }
 
     /// The nodes that ask to join, by number.

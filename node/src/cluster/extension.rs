@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{object_stores::StoreName, shared_settings::SharedSettings, starts::Start};
-use crate::identity::{Exclusion, Restore, UniqueId};
+use super::{layout::Layout, object_stores::StoreName, shared_settings::SharedSettings, starts::Start};
+use crate::identity::{Exclusion, Profile, Restore, UniqueId};
 
 /// Each field has its own reader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,12 @@ pub(super) struct HelloExtension {
     /// The sender's object store: see `object_stores`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) store: Option<StoreName>,
+    /// The sender's zone and role.
+    #[serde(skip_serializing_if = "Profile::is_default")]
+    pub(super) profile: Profile,
+    /// The layout with which the sender's cluster was bootstrapped: see `layout`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) layout: Option<Layout>,
     /// Whether the sender ignores join requests: see `admission`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_closed: bool,

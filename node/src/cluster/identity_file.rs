@@ -2,19 +2,24 @@
 //!
 //! Its form is that of [`TextFile`].
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
 use super::{
     ClusterMembership, MembershipSettings,
+    layout::Layout,
     rejection::Rejection,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::config::GROUPS_DEFAULT;
 use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestoredCluster, UniqueId};
-use crate::ids::{MemberId, NodeId};
+use crate::ids::{GroupId, MemberId, NodeId};
 
 /// The name of the file. Every data directory that was ever used has it.
 pub const NAME: &str = "identity";
@@ -66,6 +71,9 @@ pub(super) struct Identity {
     /// A forced recovery that is not complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) recovery: Option<PendingRecovery>,
+    /// The layout with which the cluster was bootstrapped, unless every node had every group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) layout: Option<Layout>,
 }
 
 /// A step of the refill of a node whose data is damaged.
@@ -86,6 +94,9 @@ pub(crate) struct PendingRecovery {
     pub(crate) former: BTreeMap<UniqueId, NodeId>,
     /// The generation of the backups that have the history of this directory.
     pub(crate) backup_generation: u64,
+    /// Present until the groups of other directories are copied: the groups whose replicas here are incomplete until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) importing: Option<BTreeSet<GroupId>>,
 }
 
 /// How a data directory differs from the configuration, and what to do.
@@ -201,7 +212,13 @@ impl Identity {
             refill: None,
             restore: None,
             recovery: None,
+            layout: None,
         }
+    }
+
+    /// The layout of the bootstrap, unless this directory was added or recovered later.
+    pub(super) fn first_layout(&self) -> Option<&Layout> {
+        self.layout.as_ref().filter(|_| self.member_id.epoch() == 0)
     }
 
     /// The quarantined directory whose place this one asks for.
@@ -248,6 +265,12 @@ impl Identity {
             true => Ok(None),
             false => Err(IdentityError::Missing),
         }
+    }
+
+    /// Reads the file of a directory that must not be started again.
+    pub(super) async fn read_stopped(disk: &dyn Disk) -> Result<Option<Identity>, IdentityError> {
+        let file = TextFile { name: STOPPED, ..FILE };
+        Ok(file.read(disk).await?.transpose()?)
     }
 
     /// Replaces the file, durably.
@@ -382,6 +405,7 @@ crc32c 628e713b
             refill: None,
             restore: None,
             recovery: None,
+            layout: None,
         }
     }
 

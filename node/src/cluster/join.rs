@@ -143,7 +143,7 @@ impl ClusterMembership {
             match self.next_step(Data::Open, &responses) {
                 Step::Serve => break,
                 Step::Create(members) => {
-                    self.create_cluster(members).await?;
+                    self.create_cluster(members, &responses).await?;
                     // The members have just told their formats. So the first write to a new cluster can use the newest one.
                     for (_, peer) in responses.peers() {
                         self.agreement().note(peer.hello.member_id, peer.hello.formats);
@@ -187,7 +187,7 @@ impl ClusterMembership {
     }
 
     /// Stores the record of a new cluster.
-    async fn create_cluster(&self, members: BTreeMap<MemberId, Member>) -> io::Result<()> {
+    async fn create_cluster(&self, members: BTreeMap<MemberId, Member>, responses: &Responses) -> io::Result<()> {
         let record = BootstrapRecord {
             cluster: self
                 .restored()
@@ -195,8 +195,10 @@ impl ClusterMembership {
             members,
         };
         tracing::info!(cluster = %record.cluster, members = ?record.addresses(), "bootstrapping a new cluster");
+        let layout = self.layout_for(&record, responses);
         self.replace(|identity| Identity {
             bootstrap: Some(record),
+            layout,
             ..identity
         })
         .await
@@ -228,10 +230,10 @@ impl ClusterMembership {
     }
 
     async fn initialise(&self, groups: &dyn GroupBootstrap, record: &BootstrapRecord) -> Result<(), BootstrapError> {
-        for group in GroupId::all(self.groups()) {
+        for (group, members) in self.first_members(record) {
             let failed = |reason| BootstrapError::Group { group, reason };
             if !groups.is_initialised(group).await.map_err(failed)? {
-                groups.initialise(group, record.addresses()).await.map_err(failed)?;
+                groups.initialise(group, members).await.map_err(failed)?;
             }
         }
         Ok(())

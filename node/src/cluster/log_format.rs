@@ -54,6 +54,11 @@ impl FormatAgreement {
             .is_some_and(|supported| *supported >= format)
     }
 
+    /// Whether another member is known not to read a format.
+    pub(super) fn is_behind(&self, format: u8, member: MemberId) -> bool {
+        self.supported.contains_key(&member) && !self.is_supported(format, member)
+    }
+
     /// Given the members, of which this node is `me`: the agreed format if it has to be stored, also if another member has told it.
     pub(super) fn update(&mut self, me: MemberId, members: impl Iterator<Item = MemberId>) -> Option<u8> {
         let supported = |node| match node == me {

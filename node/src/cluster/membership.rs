@@ -20,15 +20,15 @@ use tokio::sync::{Notify, OnceCell};
 use super::{
     BootstrapError, MembershipSettings,
     admission::Admission,
-    identity_file::{Identity, IdentityError, PendingRecovery},
+    identity_file::{Identity, IdentityError},
     log_format::{FormatAgreement, LOG_FORMAT_MEMBERSHIP_CHANGES},
     object_stores::StoreName,
     shared_settings::SharedSettings,
     starts::{Start, Starts},
     startup::{Data, Directory, Peer, Responses, Step, decide},
 };
-use crate::config::Config;
-use crate::identity::{BootstrapRecord, Exclusion, Member, Restore, RestoredCluster, UniqueId};
+use crate::config::{Config, VOTERS_DEFAULT};
+use crate::identity::{BootstrapRecord, Exclusion, Profile, Restore, RestoredCluster, UniqueId};
 use crate::ids::{MemberId, NodeId};
 use crate::peer::{PeerOptions, Peers};
 
@@ -95,6 +95,12 @@ pub(super) struct Observed {
     pub(super) shared_settings: SharedSettings,
     /// This node's object store.
     pub(super) store: Option<StoreName>,
+    /// This node's zone and role.
+    pub(super) profile: Profile,
+    /// Its `cluster.voters`.
+    pub(super) voters: usize,
+    /// The zones of other members.
+    pub(super) zones: BTreeMap<MemberId, String>,
     pub(super) admission: Admission,
     /// The latest warning about each node.
     pub(super) warnings: BTreeMap<NodeId, String>,
@@ -124,6 +130,7 @@ impl ClusterMembership {
         };
         let observed = Observed {
             stores: starts.stores.clone(),
+            voters: VOTERS_DEFAULT,
             ..Observed::default()
         };
         Ok(Self(Arc::new(Inner {
@@ -220,6 +227,11 @@ impl ClusterMembership {
         let mut observed = self.observed();
         observed.shared_settings = SharedSettings(config.shared());
         observed.store = Some(StoreName::of(config));
+        observed.profile = Profile {
+            role: config.server.role,
+            zone: config.server.zone.clone(),
+        };
+        observed.voters = config.voters();
     }
 
     /// Why this node must not write objects: a member might be unable to read them. `has_objects`: whether the cluster has any.
@@ -227,7 +239,10 @@ impl ClusterMembership {
         let (record, me) = (self.bootstrap_record()?, self.member_id());
         let observed = self.observed();
         let ours = observed.store.as_ref()?;
-        let mut others = record.members.iter().filter(|(id, _)| **id != me);
+        let mut others = record
+            .members
+            .iter()
+            .filter(|(id, _)| **id != me && !observed.admission.is_edge(**id));
         others.find_map(|(id, member)| {
             let (node, theirs) = (id.node(), observed.stores.get(&member.data));
             (!ours.is_readable_by(theirs, has_objects)).then(|| match theirs {
@@ -274,49 +289,6 @@ impl ClusterMembership {
             ..identity
         };
         Ok(self.replace(restore).await?)
-    }
-
-    /// Makes this member the only one of its cluster, under a new member id. The next start completes the forced recovery.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub(crate) async fn recover(&self, restore: Restore, backup_generation: u64) -> io::Result<()> {
-        let address = self.0.settings.advertise.clone();
-        self.replace(|mut identity| {
-            let Some(record) = &mut identity.bootstrap else {
-                return identity;
-            };
-            let mut members = std::mem::take(&mut record.members);
-            let last_epoch = members.keys().copied().map(MemberId::epoch).max().unwrap_or(0);
-            members.remove(&identity.member_id);
-            let mut former = identity
-                .recovery
-                .take()
-                .map(|pending| pending.former)
-                .unwrap_or_default();
-            former.extend(members.iter().map(|(id, member)| (member.data, id.node())));
-            let node_id = MemberId::new(identity.member_id.node(), last_epoch + 1);
-            let data = identity.data;
-            record.members.insert(node_id, Member { address, data });
-            Identity {
-                member_id: node_id,
-                bootstrapped: false,
-                restored: None,
-                refill: None,
-                restore: Some(restore),
-                recovery: Some(PendingRecovery {
-                    former,
-                    backup_generation,
-                }),
-                ..identity
-            }
-        })
-        .await
-    }
-
-    /// The forced recovery that this node has yet to complete.
-    pub(crate) fn pending_recovery(&self) -> Option<PendingRecovery> {
-        self.identity().recovery.clone()
     }
 
     /// The last restore or forced recovery of the cluster.
@@ -395,6 +367,14 @@ impl ClusterMembership {
         others.map(MemberId::node).collect()
     }
 
+    /// The other nodes that have reported that they do not read a log format.
+    pub(crate) fn nodes_behind(&self, format: u8) -> Vec<NodeId> {
+        let record = self.bootstrap_record();
+        let members = record.into_iter().flat_map(|record| record.members.into_keys());
+        let behind = members.filter(|member| self.agreement().is_behind(format, *member));
+        behind.map(MemberId::node).collect()
+    }
+
     /// Agrees on a newer log format, if every member reads it by now.
     pub(super) fn update_log_format(&self) {
         let Some(record) = self.bootstrap_record() else { return };
@@ -443,6 +423,7 @@ impl ClusterMembership {
                     member_id: node_id,
                     groups: peer.hello.groups,
                     restore: peer.extension.restore,
+                    layout: peer.extension.layout.clone().filter(|_| node_id.epoch() == 0),
                     bootstrap: Some(record),
                     bootstrapped: true,
                     refill: None,

@@ -18,7 +18,10 @@
 //! | `startup` | whether a directory is opened, quarantined, bootstraps or joins a cluster; pure |
 //! | `join` | takes these steps, and follows members that have moved |
 //! | `roster` | the nodes that the cluster wants, and operations that change them; pure |
+//! | `layout` | the first placement of a new cluster; pure |
+//! | `profiles` | zones and roles of the members, and the first roster |
 //! | `admission` | what a node makes of the roster, and of nodes that ask to join |
+//! | `recovery` | the identities of the directories of a forced recovery |
 //! | `refill` | quarantine of corrupt data, after which the node is rebuilt from its peers |
 //! | `object_stores` | whether all members can read the objects that this node would write; pure |
 //! | `log_format` | negotiation of the format of commands in the log |
@@ -30,10 +33,13 @@ mod extension;
 mod handshake_result;
 mod identity_file;
 mod join;
+mod layout;
 mod log_format;
 mod membership;
 mod object_stores;
 mod peer_policy;
+mod profiles;
+mod recovery;
 pub mod refill;
 mod rejection;
 pub(crate) mod roster;
@@ -49,5 +55,6 @@ pub(crate) use identity_file::PendingRecovery;
 pub use identity_file::{IdentityError, Mismatch, NAME as IDENTITY};
 pub use join::{BootstrapError, GroupBootstrap, GroupError, Joined};
 pub use membership::{ClusterMembership, MembershipStatus};
+pub(crate) use recovery::FormerMember;
 pub use rejection::{Excluded, Rejection};
 pub use settings::MembershipSettings;

@@ -123,6 +123,10 @@ impl ClusterMembership {
             stored.map_err(unwritable)?;
         }
         let theirs = &peer.hello;
+        match peer.extension.profile.zone.clone() {
+            Some(zone) => self.observed().zones.insert(theirs.member_id, zone),
+            None => self.observed().zones.remove(&theirs.member_id),
+        };
         if !self.agreement().note(theirs.member_id, theirs.formats) {
             let (node, format) = (theirs.member_id, theirs.formats.supported);
             tracing::warn!(
@@ -193,6 +197,7 @@ impl HandshakePolicy for ClusterMembership {
     fn extension(&self, exclusion: Option<Exclusion>) -> Vec<u8> {
         let settings = self.observed().shared_settings.clone();
         let store = self.observed().store.clone();
+        let profile = self.profile();
         let is_closed = self.is_closed();
         let identity = self.identity();
         let extension = HelloExtension {
@@ -201,6 +206,8 @@ impl HandshakePolicy for ClusterMembership {
             replaces: identity.replaces(),
             restore: identity.restore,
             store,
+            profile,
+            layout: identity.first_layout().cloned(),
             is_closed,
             exclusion,
         };
@@ -213,7 +220,7 @@ impl HandshakePolicy for ClusterMembership {
         if mine.bootstrap.is_none() && peer.shows_cluster(&mine.cluster_name) {
             self.observed().witness.get_or_insert_with(|| peer.clone());
         }
-        self.record_join_request(theirs, peer.extension.replaces);
+        self.record_join_request(theirs, &peer.extension);
         self.stop_if_excluded_by(&peer);
         if evaluate(&mine, theirs) == HandshakeResult::Accepted {
             self.compare_settings(theirs, &peer.extension.settings);

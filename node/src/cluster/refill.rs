@@ -165,6 +165,7 @@ mod tests {
             refill: None,
             restore: None,
             recovery: None,
+            layout: None,
         }
     }
 

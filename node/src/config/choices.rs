@@ -1,5 +1,38 @@
 //! Settings with a few possible values.
 
+use serde::{Deserialize, Serialize};
+
+/// Which replicas a node holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeRole {
+    /// Voting replicas of the groups that are placed on it.
+    #[default]
+    Storage,
+    /// None: it serves requests from the replicas of other nodes.
+    Edge,
+    /// A non-voting replica of every group.
+    Learner,
+}
+
+impl NodeRole {
+    /// The word for it in the file.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Storage => "storage",
+            Self::Edge => "edge",
+            Self::Learner => "learner",
+        }
+    }
+
+    /// Whether it is [`NodeRole::Storage`].
+    #[must_use]
+    pub fn is_storage(&self) -> bool {
+        *self == Self::Storage
+    }
+}
+
 /// What a node does with a write if it isn't the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteRouting {

@@ -32,8 +32,8 @@ use std::collections::BTreeMap;
 use draft::Draft;
 
 pub use choices::{
-    CacheScope, ClientCaExempt, ColdBackend, LogFormat, OnSnapshot, PlainConnections, ReadConsistency, S3Addressing,
-    S3Encryption, WriteRouting,
+    CacheScope, ClientCaExempt, ColdBackend, LogFormat, NodeRole, OnSnapshot, PlainConnections, ReadConsistency,
+    S3Addressing, S3Encryption, WriteRouting,
 };
 pub use problem::{ConfigProblem, Location};
 pub use settings::{
@@ -46,6 +46,12 @@ use crate::{stream::LOG_FORMAT, webhook::AddressPolicy};
 
 /// Raft groups of a new cluster, unless `cluster.groups` says otherwise.
 pub const GROUPS_DEFAULT: u32 = 4;
+
+/// Voters of each group of a new cluster, unless `cluster.voters` says otherwise.
+pub const VOTERS_DEFAULT: usize = 3;
+
+/// The numbers of voters that a group can be given. An even number tolerates no more failures than one less.
+pub const VOTER_COUNTS: [usize; 4] = [3, 5, 7, 9];
 
 /// The version of the file's format.
 pub const VERSION: u64 = 1;
@@ -247,6 +253,13 @@ impl Config {
     pub fn text(&self, key: &str) -> Option<String> {
         let setting = settings::SETTINGS.iter().find(|setting| setting.key == key)?;
         setting.field.to_toml(self)?.as_str().map(str::to_owned)
+    }
+
+    /// The number of voters of each group, if this node creates a cluster.
+    #[must_use]
+    pub fn voters(&self) -> usize {
+        let cluster = self.cluster.as_ref();
+        cluster.map_or(VOTERS_DEFAULT, |cluster| cluster.voters as usize)
     }
 
     /// The address that clients and peers get for this node.

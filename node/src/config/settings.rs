@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use super::{
-    Config, VERSION,
+    Config, VERSION, VOTERS_DEFAULT,
     choices::{
-        CacheScope, ClientCaExempt, ColdBackend, LogFormat, OnSnapshot, PlainConnections, ReadConsistency,
+        CacheScope, ClientCaExempt, ColdBackend, LogFormat, NodeRole, OnSnapshot, PlainConnections, ReadConsistency,
         S3Addressing, S3Encryption, WriteRouting,
     },
     format::{Boolean, List, Number, OneOf, Optional, Secret, Size, Text, Time},
@@ -88,6 +88,13 @@ settings! {
         second_listen: Option<String> = None, Optional(Text);
         /// Data directory.
         data_dir: String = "./data".to_owned(), Text;
+        /// Failure domain of this node, such as an availability zone or a rack: up to 64 letters, digits, dots, dashes and
+        /// underscores. The voters of a group are placed in different zones. A node without a zone counts as a zone of its own.
+        zone: Option<String> = None, Optional(Text);
+        /// "storage" holds voting replicas of some groups. "edge" holds none, and serves requests from the replicas of other
+        /// nodes. "learner" holds a non-voting replica of every group.
+        role: NodeRole = NodeRole::Storage,
+            OneOf(&[("storage", NodeRole::Storage), ("edge", NodeRole::Edge), ("learner", NodeRole::Learner)]);
         /// Graceful shutdown timeout, for transferring leadership and completing requests. The default is below the 30 s after
         /// which many supervisors kill a process.
         drain: Duration = secs(10), Time(Duration::ZERO..=mins(10));
@@ -106,9 +113,16 @@ settings! {
         /// requests.
         routes: Vec<String> = Vec::new(), List;
         /// Number of Raft groups over which streams are sharded, 4 by default. It cannot be changed after bootstrap. Groups
-        /// spread load over nodes and cores: use one to four per node on machines with many cores. More groups use more CPU per
-        /// append: 1.6 times as much with 16 groups, measured with three nodes on two cores.
+        /// spread data and load over nodes and cores: a cluster can use at most `cluster.voters` storage nodes per group, and
+        /// balances well with at least one group per node. More groups use more CPU per append: 1.6 times as much with 16 groups,
+        /// measured with three nodes on two cores.
         groups: Option<u32> = None, Optional(Number(1..=1024));
+        /// Replication factor of a new cluster: 3, 5, 7 or 9 voters for each group. To change it in a running cluster, use
+        /// `holdfast cluster set voters=N`.
+        voters: u64 = VOTERS_DEFAULT as u64, Number(3..=9);
+        /// How long a node may be unreachable before its replicas are rebuilt on other nodes. Choose more than a reboot takes,
+        /// and the same value on every node. 0s disables self-repair.
+        repair_after: Duration = mins(10), Time(Duration::ZERO..=days(90));
         /// PEM file with the CA certificates that sign node certificates. Use a CA that signs no other certificates. Peers then
         /// use mutual TLS, and each presents its `tls.certificate`.
         ca: Option<String> = None, Optional(Text);
@@ -348,7 +362,7 @@ settings! {
         /// Size of a stream's hot data above which it is tiered regardless of age.
         hot_stream: u64 = 64 * MIB, Size(KIB..=64 * GIB);
         /// Size of a group's hot data above which the oldest data is tiered. The journal size is approximately this value times
-        /// `cluster.groups`.
+        /// the number of replicas on the node.
         hot_group: u64 = GIB, Size(64 * KIB..=64 * TIB);
         /// Size of a group's hot data above which appends are rejected with 503 until tiering catches up. Must be greater than
         /// `cold.hot_group`.

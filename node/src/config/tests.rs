@@ -68,6 +68,36 @@ fn warnings_of(text: &str) -> Vec<String> {
 }
 
 #[test]
+fn settings_for_placement_are_checked() {
+    let cluster = "[cluster]\nname = \"prod\"\nbootstrap_node_id = 1\nroutes = [\"a:1\"]\n";
+    let check = |server: &str, rest: &str| {
+        let file = format!("version = 1\n[server]\nadvertise = \"b:1\"\n{server}\n{rest}");
+        Config::check(&file, [], &Overrides::default())
+    };
+    let edge = "node_id = 2\nrole = \"edge\"\nzone = \"eu-central-1a\"";
+    assert_eq!(check(edge, cluster).unwrap().server.role, NodeRole::Edge);
+    for (server, rest, expected) in [
+        ("zone = \"\"", cluster.to_owned(), "non-empty"),
+        ("zone = \"a b\"", cluster.to_owned(), "invalid name"),
+        ("", format!("{cluster}voters = 4"), "use an odd number"),
+        ("", format!("{cluster}voters = 1"), "cluster.voters"),
+        ("role = \"learner\"", cluster.to_owned(), "the bootstrap node cannot be"),
+        (edge, String::new(), "requires a [cluster] section"),
+        (
+            edge,
+            format!("{cluster}[raft]\nlog_format = 7"),
+            "requires log format 8",
+        ),
+    ] {
+        let problems = check(server, &rest).unwrap_err();
+        assert!(
+            matches!(&problems[..], [it] if it.to_string().contains(expected)),
+            "{problems:?}"
+        );
+    }
+}
+
+#[test]
 fn no_setting_is_required() {
     let config = check("").expect("a valid configuration");
     assert_eq!(config, standalone());

@@ -42,7 +42,7 @@ pub(super) const NAMES: &[(&str, Meaning)] = &[
     ("raft.group_count", Nothing(GROUPS)),
     (
         "raft.groups",
-        Nothing("Ursula setting is ignored: remove it. Every node replicates every group"),
+        Nothing("Ursula setting is ignored: remove it. Replicas are placed automatically: see cluster.voters"),
     ),
     ("raft.grpc_reconnect_after_failures", Nothing(TUNING)),
     ("raft.init_membership", Nothing(BOOTSTRAP)),

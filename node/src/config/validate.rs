@@ -3,20 +3,21 @@
 use std::net::SocketAddr;
 
 use super::{
-    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION,
+    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS,
     settings::SETTINGS,
     unit::{KIB, show_size, show_time},
 };
 use crate::{
     ids::NodeId,
+    stream::LOG_FORMAT_PLACEMENT,
     webhook::{Network, WebhookUrl},
 };
 
 /// The most that a journal record holds besides a body.
 const RECORD_OVERHEAD: u64 = 64 * KIB;
 
-/// The longest name of a cluster, which is sent with every handshake.
-const CLUSTER_NAME_LEN_MAX: usize = 64;
+/// The longest name of a cluster or a zone, which are sent with every handshake.
+const NAME_LEN_MAX: usize = 64;
 
 /// Settings that break a rule, each with what is wrong.
 #[derive(Default)]
@@ -42,6 +43,7 @@ pub(super) fn violations(config: &Config) -> Vec<(&'static str, String)> {
     if let Some(cluster) = &config.cluster {
         members(config, cluster, &mut found);
     }
+    placement(config, &mut found);
     encryption(config, &mut found);
     access(config, &mut found);
     elections(config, &mut found);
@@ -99,18 +101,12 @@ fn server(config: &Config, found: &mut Violations) {
 }
 
 fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     let (name, routes, bootstrap_node_id) = (&cluster.name, &cluster.routes, cluster.bootstrap_node_id);
     if name.is_empty() {
         let message = "required in [cluster]: set the same name on every node";
         found.add("cluster.name", message);
     }
-    let is_illegal = name.len() > CLUSTER_NAME_LEN_MAX || !name.chars().all(is_legal);
-    found.add_if(is_illegal, "cluster.name", || {
-        format!(
-            "invalid name {name:?}: use at most {CLUSTER_NAME_LEN_MAX} letters, digits, dots, dashes and underscores"
-        )
-    });
+    plain_name("cluster.name", name, found);
     if bootstrap_node_id == NodeId(0) {
         let message = "required in [cluster]: set it to the number of the bootstrap node, the same on every node";
         found.add("cluster.bootstrap_node_id", message);
@@ -133,6 +129,44 @@ fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
     found.add_if(routes.is_empty() && !is_bootstrapped, "cluster.routes", || {
         format!("required except on the bootstrap node (node {bootstrap_node_id}): list at least one other node")
     });
+}
+
+fn plain_name(key: &'static str, name: &str, found: &mut Violations) {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    found.add_if(name.len() > NAME_LEN_MAX || !name.chars().all(is_legal), key, || {
+        format!("invalid name {name:?}: use at most {NAME_LEN_MAX} letters, digits, dots, dashes and underscores")
+    });
+}
+
+fn placement(config: &Config, found: &mut Violations) {
+    let server = &config.server;
+    if let Some(zone) = &server.zone {
+        plain_name("server.zone", zone, found);
+    }
+    let voters = config.voters();
+    // `bounds` reports the others.
+    let is_between = VOTER_COUNTS.windows(2).any(|pair| pair[0] < voters && voters < pair[1]);
+    found.add_if(is_between, "cluster.voters", || {
+        format!(
+            "{voters} voters tolerate no more failures than {}: use an odd number",
+            voters - 1
+        )
+    });
+    if server.role.is_storage() {
+        return;
+    }
+    let role = server.role.name();
+    match &config.cluster {
+        None => found.add("server.role", format!("{role:?} requires a [cluster] section")),
+        Some(cluster) => found.add_if(cluster.bootstrap_node_id == server.node_id, "server.role", || {
+            format!("the bootstrap node cannot be {role:?}: set cluster.bootstrap_node_id to a storage node")
+        }),
+    }
+    found.add_if(
+        config.raft.log_format_max() < LOG_FORMAT_PLACEMENT,
+        "server.role",
+        || format!("{role:?} requires log format {LOG_FORMAT_PLACEMENT}: remove raft.log_format"),
+    );
 }
 
 fn encryption(config: &Config, found: &mut Violations) {

@@ -89,6 +89,30 @@ pub enum Infeasible {
          with an empty data directory, or remove it with --lost"
     )]
     Unsupported(NodeId),
+    /// A node may run a version without placement.
+    #[error(
+        "not every node has reported a version that supports replica placement; upgrade and start all nodes, and remove \
+         `raft.log_format`"
+    )]
+    PlacementUnsupported,
+    /// A replica would fill a disk.
+    #[error(
+        "node {node} would have to store group {group} ({bytes} bytes), but has too little free disk space; free space or add a node \
+         first"
+    )]
+    NoSpace {
+        /// The node.
+        node: NodeId,
+        /// The group.
+        group: GroupId,
+        /// The size of a replica.
+        bytes: u64,
+    },
+    /// A group cannot change its members.
+    #[error(
+        "group {0} has no quorum of reachable voters, so its members cannot change; start its unreachable nodes first"
+    )]
+    GroupUnavailable(GroupId),
 }
 
 /// What an operation requires of a node.
@@ -118,6 +142,9 @@ pub enum RosterError {
     /// The node is completing a forced recovery.
     #[error("cannot read the cluster membership: this node is still completing a forced recovery")]
     Recovering,
+    /// The node does not know the members of every group.
+    #[error("cannot place the groups: this node has not caught up with all of them; retry, or use another node")]
+    MembersUnknown,
     /// Its stream cannot be read, for this reason.
     #[error("cannot read the cluster membership: {0}")]
     Read(String),

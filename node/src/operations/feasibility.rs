@@ -1,6 +1,7 @@
 //! Feasibility of an order: whether its operation can finish, and what it does to fault tolerance. Pure.
 //!
-//! Only one operation runs at a time, so one that cannot finish would block all others.
+//! Only one operation runs at a time, so one that cannot finish would block all others. Changes of members in a cluster with a placement
+//! are assessed by the planner.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +64,7 @@ pub(super) fn assess(
                 warnings.push("the cluster tolerates no failure: writes are unavailable while a voter restarts".into());
             }
         }
-        Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. } => {
+        Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. } | Order::Set { .. } => {
             if wanted.may_vote.is_empty() {
                 return Err(Infeasible::NoActiveNode);
             }
@@ -77,6 +78,8 @@ pub(super) fn assess(
         }
         // The new member is not connected yet, and the number of voters does not fall.
         Order::Add { .. } | Order::Replace { .. } => {}
+        // It needs a placement.
+        Order::Move { .. } => {}
     }
     Ok(warnings)
 }
@@ -118,7 +121,11 @@ fn tolerance(voters: &BTreeSet<MemberId>, available: &BTreeSet<MemberId>) -> usi
 }
 
 /// The warning about a change of voters that lowers fault tolerance, or leaves fewer copies in a cluster that has none.
-fn reduced_tolerance(order: &Order, voters: &BTreeSet<MemberId>, target: &BTreeSet<MemberId>) -> Option<String> {
+pub(super) fn reduced_tolerance(
+    order: &Order,
+    voters: &BTreeSet<MemberId>,
+    target: &BTreeSet<MemberId>,
+) -> Option<String> {
     let before = tolerance(voters, voters);
     let after = tolerance(target, target);
     let consequence = match after {
@@ -164,7 +171,7 @@ mod tests {
             full: having('!'),
         };
         roster.order(order.clone(), None, 1).unwrap();
-        let wanted = crate::operations::wanted_members(&roster, false, &conditions.reachable);
+        let wanted = crate::operations::wanted::wanted_members(&roster, false, &conditions.reachable);
         assess(order, &roster, &wanted, &conditions)
     }
 

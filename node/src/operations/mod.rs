@@ -3,6 +3,9 @@
 //! | file | what it does |
 //! |---|---|
 //! | `store` | the roster, as every node has it |
+//! | `following` | takes over each new version of the roster |
+//! | `wanted` | the members that the roster wants a group to have |
+//! | `planner/`, `planning` | which replicas move: the decisions, and their I/O |
 //! | `orders` | what an operator may order, and how far it is |
 //! | `error` | why an operation is rejected |
 //! | `feasibility` | whether an operation can finish, and what it does to fault tolerance |
@@ -10,15 +13,19 @@
 //! | `restarts` | nodes that restart one after the other |
 //!
 //! Every node runs [`Operations::run`]. It follows the roster, and gives the groups that it leads the members that the roster names.
-//! The node that leads the roster's group also notes when operation completed. So an operation goes on whichever node ends: the next leader
-//! finds in the logs how far each group has come.
+//! The node that leads the roster's group also runs the planner, and notes when an operation has completed. So an operation goes on
+//! whichever node ends: the next leader finds in the logs how far each group has come.
 
 mod error;
 mod feasibility;
+mod following;
 mod health;
 mod orders;
+mod planner;
+mod planning;
 mod restarts;
 mod store;
+mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,19 +37,22 @@ use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use net::serve::Shutdown;
 
-pub use crate::cluster::roster::{OperationState, Order, OrderError};
+pub use crate::cluster::roster::{MoveReason, OperationState, Order, OrderError};
 pub use error::{Duty, Infeasible, OrderRefused, RosterError};
+use following::Progress;
 pub use health::ClusterHealth;
 pub(crate) use health::answer_health;
 pub use restarts::{RestartCheck, RestartCheckError};
 use store::RosterStore;
 pub(crate) use store::replacement_of;
+use wanted::{placed_members, wanted_members};
 
 use crate::ids::{GroupId, MemberId, NodeId};
 use crate::{
     cluster::roster::{Applicant, Roster},
     replication::{Leader, MembersStatus, WantedMembers},
     service::Service,
+    stream::LOG_FORMAT_PLACEMENT,
 };
 
 /// How long a step of the background task may take.
@@ -55,8 +65,10 @@ pub(crate) struct Operations {
     store: RosterStore,
     /// What the groups wait for that this node leads.
     waiting: Mutex<BTreeMap<GroupId, String>>,
-    /// The operation that is not finished, as far as this node knows.
-    open: Mutex<Option<OpenOperation>>,
+    /// The roster that this node follows.
+    followed: Mutex<Option<Arc<Roster>>>,
+    /// Since when each member has been unreachable.
+    unreachable_since: Mutex<BTreeMap<MemberId, Instant>>,
     /// Tells this process from those before and after it.
     process: u32,
     /// Begun when this node is to restart.
@@ -79,9 +91,6 @@ impl fmt::Display for OpenOperation {
     }
 }
 
-/// The position of the roster's stream as of the version that this node follows.
-type Seen = Option<(u64, u64)>;
-
 impl Operations {
     pub(crate) fn new(service: Arc<Service>, clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -89,7 +98,8 @@ impl Operations {
             service,
             clock,
             waiting: Mutex::default(),
-            open: Mutex::default(),
+            followed: Mutex::default(),
+            unreachable_since: Mutex::default(),
             process: rt::random_u64() as u32,
             restarts: Shutdown::new(),
             restart_check: Mutex::default(),
@@ -98,73 +108,44 @@ impl Operations {
 
     /// Follows the roster, until the node ends.
     pub(crate) async fn run(self: Arc<Self>) {
-        let (mut roster, mut seen) = (None, None);
+        let mut progress = Progress::default();
         loop {
             let interval = self.service.config.raft.heartbeat;
             self.service.groups.ticks().wait(interval).await;
-            if let Err(error) = self.follow(&mut roster, &mut seen).await {
-                tracing::debug!(%error, "failed to read the roster");
-            }
+            let is_confirmed = self.refresh(&mut progress).await;
+            let roster = self.followed();
             if let Some(roster) = &roster {
-                self.change_groups(roster).await;
-                self.finish(roster).await;
+                self.note_absences(roster);
+                self.change_groups(roster, is_confirmed).await;
+                let is_at_rest = self.plan(roster).await;
+                self.finish(roster, is_at_rest).await;
                 self.restart(roster).await;
-                self.announce_address(roster).await;
                 self.recall_roster(roster).await;
             }
+            self.announce(roster.as_deref()).await;
             let applicants = self.service.membership.applicants();
             if !applicants.is_empty() {
-                self.refill_damaged(roster.as_ref(), &applicants).await;
-                self.add_applicants(roster.as_ref(), applicants).await;
+                self.refill_damaged(roster.as_deref(), &applicants).await;
+                self.add_applicant(roster.as_deref()).await;
             }
         }
-    }
-
-    /// Takes over the roster if this node has a newer one than before.
-    async fn follow(&self, roster: &mut Option<Roster>, seen: &mut Seen) -> Result<(), RosterError> {
-        let row = self.store.local_row()?;
-        let now = row.map(|row| (row.incarnation, row.tail.0));
-        if now.is_none() || now == *seen {
-            return Ok(());
-        }
-        let Some(newest) = self.store.stored(true, self.deadline()).await? else {
-            return Ok(());
-        };
-        let followed = self
-            .service
-            .membership
-            .follow_roster(&newest, &self.service.peers)
-            .await;
-        if let Err(error) = &followed
-            && roster.as_ref() != Some(&newest)
-        {
-            tracing::warn!(%error, "failed to persist the cluster membership; retrying");
-        }
-        // Until they are stored, as after a full disk, this node checks handshakes against the former members.
-        let now = now.filter(|_| followed.is_ok());
-        for group in self.service.groups.ids() {
-            let leader = newest.leaders.get(&group).and_then(|number| newest.nodes.get(number));
-            self.service.groups.prefer_leader(group, leader.map(|node| node.member));
-        }
-        let open = newest.open();
-        *self.open.lock().unwrap_or_else(PoisonError::into_inner) = open.map(|(number, operation)| OpenOperation {
-            number,
-            order: operation.order.clone(),
-        });
-        (*roster, *seen) = (Some(newest), now);
-        Ok(())
     }
 
     /// The operation that is not finished, as far as this node knows.
     pub(crate) fn open_operation(&self) -> Option<OpenOperation> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let roster = self.followed()?;
+        let (number, operation) = roster.open()?;
+        let order = operation.order.clone();
+        Some(OpenOperation { number, order })
     }
 
-    /// Brings the groups that this node leads a step closer to the members that are wanted.
-    async fn change_groups(&self, roster: &Roster) {
+    /// Brings the groups that this node leads a step closer to the members that are wanted. Unless `may_begin`, they only finish the
+    /// changes that are under way.
+    async fn change_groups(&self, roster: &Roster, may_begin: bool) {
         let (groups, reachable) = (&self.service.groups, self.reachable());
         let step = async |group| {
-            let wanted = self.wanted(roster, group, &reachable);
+            let mut wanted = self.wanted(roster, group, &reachable);
+            wanted.may_begin &= may_begin;
             (group, groups.change_members(group, &wanted).await)
         };
         let steps = join_all(groups.ids().map(step)).await.into_iter();
@@ -175,8 +156,9 @@ impl Operations {
         *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = waiting.collect();
     }
 
-    /// Notes that the open operation is done, if this node leads the roster's group, and every group has the members that are wanted.
-    async fn finish(&self, roster: &Roster) {
+    /// Notes that the open operation is done, if this node leads the roster's group, and its groups have the members that are wanted.
+    /// `is_at_rest`: the planner has nothing to do.
+    async fn finish(&self, roster: &Roster, is_at_rest: bool) {
         let groups = &self.service.groups;
         let Some((number, operation)) = roster.open() else {
             return;
@@ -187,16 +169,32 @@ impl Operations {
         match operation.order {
             Order::Restart { .. } => return,
             Order::Transfer { group, node } if self.leader_of(group) != Some(node) => return,
+            Order::Transfer { .. } => {}
+            _ if roster.placement.is_none() => {}
+            Order::Move { .. } if roster.moves().any(|(_, moving)| moving.reason == MoveReason::Ordered) => return,
+            Order::Move { .. } => {}
+            Order::Add { node } | Order::Replace { node } if !self.reaches(roster, node) => return,
+            Order::Drain { node } | Order::Remove { node, .. } if roster.is_named_by_placement(node) => return,
+            _ if !is_at_rest => return,
             _ => {}
         }
         let (deadline, reachable) = (self.deadline(), self.reachable());
-        for group in groups.ids() {
+        let is_concerned = |group: &GroupId| match operation.order {
+            Order::Move { group: own, .. } | Order::Transfer { group: own, .. } if roster.placement.is_some() => {
+                *group == own
+            }
+            _ => true,
+        };
+        for group in groups.ids().filter(is_concerned) {
             let wanted = self.wanted(roster, group, &reachable);
             // This node may be behind in a group that another one leads.
             if !groups.are_members_as_wanted(group, &wanted)
                 || self.service.leaders.barrier(group, deadline).await.is_err()
-                || !groups.are_members_as_wanted(group, &wanted)
             {
+                return;
+            }
+            let members = self.service.views.of(group).until(deadline).members().await;
+            if !members.is_ok_and(|(voters, all)| wanted.are_met_by(&voters, &all)) {
                 return;
             }
         }
@@ -208,21 +206,36 @@ impl Operations {
         }
     }
 
-    /// Notes where this node can be reached, if that has changed: nodes that join later learn it from the roster.
-    async fn announce_address(&self, roster: &Roster) {
-        let config = &self.service.config;
+    /// Notes the address, the zone and the role of this node, if they have changed: other nodes learn them from the roster.
+    async fn announce(&self, roster: Option<&Roster>) {
+        let (config, membership) = (&self.service.config, &self.service.membership);
         let (number, address) = (config.server.node_id, config.advertised());
-        if roster.nodes.get(&number).is_none_or(|node| node.address == address) {
+        // Earlier versions would drop it from the roster.
+        let profile = Some(membership.profile()).filter(|_| membership.log_format() >= LOG_FORMAT_PLACEMENT);
+        let is_special = profile.as_ref().is_some_and(|profile| !profile.role.is_storage());
+        let has_changed = match roster {
+            Some(roster) => roster.nodes.get(&number).is_some_and(|node| {
+                node.address != address || profile.as_ref().is_some_and(|profile| *profile != node.profile)
+            }),
+            // The first roster of a cluster without a layout has storage nodes only.
+            None => is_special && membership.member_id().epoch() == 0 && !membership.has_layout(),
+        };
+        if !has_changed {
             return;
         }
         let announced = self.update(|roster| {
-            if let Some(node) = roster.nodes.get_mut(&number) {
-                address.clone_into(&mut node.address);
+            let Some(node) = roster.nodes.get_mut(&number) else {
+                return Ok(());
+            };
+            address.clone_into(&mut node.address);
+            if let Some(profile) = profile.as_ref().filter(|profile| **profile != node.profile) {
+                node.profile.clone_from(profile);
+                roster.set_balancing(true);
             }
-            Ok(())
+            if is_special { self.place(roster) } else { Ok(()) }
         });
         if let Err(error) = announced.await {
-            tracing::debug!(%error, "failed to record this node's new address; retrying");
+            tracing::debug!(%error, "failed to record this node's new address, zone or role; retrying");
         }
     }
 
@@ -240,22 +253,48 @@ impl Operations {
         }
     }
 
-    /// Adds a node that has asked to join, if no operation is open.
-    async fn add_applicants(&self, roster: Option<&Roster>, applicants: BTreeMap<NodeId, Applicant>) {
-        let is_new = |number: &NodeId| match roster {
-            Some(roster) => !roster.nodes.contains_key(number) && roster.open().is_none(),
-            None => !self.service.membership.status().members.contains(number),
+    /// The first node that has asked to join, and can be added.
+    fn next_applicant(&self, roster: Option<&Roster>) -> Option<(NodeId, Applicant)> {
+        let membership = &self.service.membership;
+        membership.applicants().into_iter().find(|(number, applicant)| {
+            let is_new = match roster {
+                Some(roster) => !roster.nodes.contains_key(number),
+                None => !membership.status().members.contains(number),
+            };
+            let is_supported = match roster.and_then(|roster| roster.placement.as_ref()) {
+                Some(_) => applicant.log_format >= LOG_FORMAT_PLACEMENT,
+                None => applicant.profile.role.is_storage() || membership.supports_placement(),
+            };
+            is_new && is_supported
+        })
+    }
+
+    /// The open addition, if the next one may continue its rebalance: several new nodes then cost one rebalance.
+    fn superseded_addition(&self, roster: &Roster) -> Option<u64> {
+        let (number, operation) = roster.open().filter(|_| roster.placement.is_some())?;
+        let Order::Add { node } = operation.order else {
+            return None;
         };
-        let Some((node, applicant)) = applicants.into_iter().find(|(number, _)| is_new(number)) else {
-            return;
-        };
-        if !self.service.membership.supports_membership_changes() {
+        (operation.state == OperationState::Running && self.reaches(roster, node)).then_some(number)
+    }
+
+    /// Adds a node that has asked to join, if no other operation is open.
+    async fn add_applicant(&self, roster: Option<&Roster>) {
+        let is_busy =
+            roster.is_some_and(|roster| roster.open().is_some() && self.superseded_addition(roster).is_none());
+        if is_busy || !self.service.membership.supports_membership_changes() {
             return;
         }
-        let now_ms = self.clock.now_ms();
-        let order = || Order::Add { node };
+        let Some((node, applicant)) = self.next_applicant(roster) else {
+            return;
+        };
         let added = self
-            .update(|roster| roster.order(order(), Some(applicant.clone()), now_ms))
+            .update(|roster| {
+                if let Some(number) = self.superseded_addition(roster) {
+                    roster.set_state(number, OperationState::Done, self.clock.now_ms())?;
+                }
+                self.take_order(roster, &Order::Add { node }, Some(applicant.clone()))
+            })
             .await;
         match added {
             Ok(number) => tracing::info!(
@@ -304,7 +343,10 @@ impl Operations {
     }
 
     /// Changes the newest roster.
-    async fn update<T>(&self, change: impl Fn(&mut Roster) -> Result<T, OrderError>) -> Result<T, OrderRefused> {
+    async fn update<T, E>(&self, change: impl Fn(&mut Roster) -> Result<T, E>) -> Result<T, OrderRefused>
+    where
+        OrderRefused: From<E>,
+    {
         let deadline = self.deadline();
         loop {
             let mut roster = self.store.read(false, deadline).await?;
@@ -336,29 +378,21 @@ impl Operations {
         self.service.leaders.reachable()
     }
 
+    /// Whether this node reaches the data directory that a node has in the roster.
+    fn reaches(&self, roster: &Roster, node: NodeId) -> bool {
+        let node = roster.nodes.get(&node);
+        node.is_some_and(|node| self.reachable().contains(&node.member))
+    }
+
     /// The members that a group is to have.
     fn wanted(&self, roster: &Roster, group: GroupId, reachable: &BTreeSet<MemberId>) -> WantedMembers {
-        wanted_members(roster, group == self.store.group(), reachable)
+        match roster.placement_of(group) {
+            Some(placed) => placed_members(roster, placed),
+            None => wanted_members(roster, group == self.store.group(), reachable),
+        }
     }
 
     fn deadline(&self) -> Instant {
         Instant::now() + STEP_TIMEOUT.min(self.service.config.http.request_deadline)
-    }
-}
-
-/// The members that a group is to have. `has_roster`: it is the group that stores the roster.
-fn wanted_members(roster: &Roster, has_roster: bool, reachable: &BTreeSet<MemberId>) -> WantedMembers {
-    let (may_vote, all) = roster.wanted(has_roster);
-    let open = roster.open();
-    let is_paused = open.is_some_and(|(_, operation)| operation.state == OperationState::Paused);
-    // An operation waits for its own node.
-    let joins = open.and_then(|(_, operation)| operation.order.node());
-    let is_absent = |member: &&MemberId| !reachable.contains(member) && Some(member.node()) != joins;
-    WantedMembers {
-        absent: may_vote.iter().filter(is_absent).copied().collect(),
-        all,
-        may_vote,
-        voters: roster.voters,
-        may_begin: !is_paused,
     }
 }

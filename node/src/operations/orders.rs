@@ -10,12 +10,14 @@ use super::{
     Operations,
     error::{Infeasible, OrderRefused, RosterError},
     feasibility::{Conditions, assess},
-    wanted_members,
+    planner,
+    wanted::wanted_members,
 };
 use crate::ids::{MemberId, NodeId};
 use crate::{
     admin_api::{Accepted, Operation, OperationList},
     cluster::roster::{Applicant, OperationState, Order, OrderError, Role, Roster},
+    stream::LOG_FORMAT_PLACEMENT,
 };
 
 /// How long an order waits for this node to learn the current voters. After that it is judged by the last known ones.
@@ -28,9 +30,8 @@ impl Operations {
     /// When it is refused; nothing has changed then.
     pub(crate) async fn order(&self, order: Order) -> Result<Accepted, OrderRefused> {
         let (applicant, warnings) = self.prepare(&order).await?;
-        let now_ms = self.clock.now_ms();
         let number = self
-            .update(|roster| roster.order(order.clone(), applicant.clone(), now_ms))
+            .update(|roster| self.take_order(roster, &order, applicant.clone()))
             .await?;
         tracing::info!(event = "operation_ordered", number, %order, "operation started");
         for warning in &warnings {
@@ -55,8 +56,46 @@ impl Operations {
     /// # Errors
     /// When the roster cannot be read on this node.
     pub(crate) async fn list(&self) -> Result<OperationList, OrderRefused> {
-        let roster = self.store.read(true, self.deadline()).await?;
-        Ok(Operation::list(roster.operations))
+        Ok(Operation::list(self.known_roster().await?.operations))
+    }
+
+    /// Adds an order to a roster, which gets a placement if it needs one for that. Returns the number of the operation.
+    pub(super) fn take_order(
+        &self,
+        roster: &mut Roster,
+        order: &Order,
+        applicant: Option<Applicant>,
+    ) -> Result<u64, OrderRefused> {
+        let is_outdated = applicant
+            .as_ref()
+            .is_some_and(|it| it.log_format < LOG_FORMAT_PLACEMENT);
+        let is_special = applicant.as_ref().is_some_and(|it| !it.profile.role.is_storage());
+        let may_place = self.service.membership.supports_placement() && !is_outdated;
+        let needs_support = match roster.placement {
+            Some(_) => is_outdated,
+            None => is_special || matches!(order, Order::Move { .. } | Order::Set { .. }),
+        };
+        if needs_support && !may_place {
+            return Err(Infeasible::PlacementUnsupported.into());
+        }
+        if matches!(order, Order::Move { .. }) {
+            self.place(roster)?;
+        }
+        let number = roster.order(order.clone(), applicant, self.clock.now_ms())?;
+        // An upgraded cluster moves nothing until an operator changes its size.
+        let changes_size = matches!(order, Order::Add { .. } | Order::Remove { .. } | Order::Set { .. });
+        if may_place && (changes_size || is_special) && roster.needs_placement() {
+            self.place(roster)?;
+        }
+        Ok(number)
+    }
+
+    /// Gives a roster a placement, unless it has one.
+    pub(super) fn place(&self, roster: &mut Roster) -> Result<(), RosterError> {
+        if roster.placement.is_none() {
+            roster.place(&self.present_voters().ok_or(RosterError::MembersUnknown)?);
+        }
+        Ok(())
     }
 
     /// Checks an order. Returns the new data directory that it needs, if any, and the warnings.
@@ -67,10 +106,18 @@ impl Operations {
             Order::Replace { node } => self.new_directory(&roster, node).await,
             _ => None,
         };
-        roster.order(order.clone(), applicant.clone(), self.clock.now_ms())?;
+        self.take_order(&mut roster, order, applicant.clone())?;
         let conditions = self.conditions().await;
+        let mut facts = self.facts(&roster);
+        if roster.placement.is_some() && order.changes_members() {
+            self.measure(&roster, &mut facts).await;
+            return Ok((applicant, planner::assess(order, &roster, &facts)?));
+        }
         let wanted = wanted_members(&roster, false, &conditions.reachable);
-        let warnings = assess(order, &roster, &wanted, &conditions)?;
+        let mut warnings = assess(order, &roster, &wanted, &conditions)?;
+        if matches!(order, Order::Set { .. }) {
+            warnings.extend(planner::shortfalls(&roster, &facts));
+        }
         Ok((applicant, warnings))
     }
 
@@ -138,7 +185,7 @@ impl Operations {
                 return Err(Infeasible::RemoveUnreachable(node));
             }
             Order::Add { .. } => return Err(Infeasible::ManualAdd),
-            Order::Transfer { group, .. } if group.0 >= self.service.groups.count() => {
+            Order::Transfer { group, .. } | Order::Move { group, .. } if group.0 >= self.service.groups.count() => {
                 return Err(Infeasible::NoSuchGroup {
                     group: *group,
                     groups: self.service.groups.count(),
@@ -149,6 +196,10 @@ impl Operations {
             }
             Order::Remove { lost: true, .. } => {}
             _ => self.check_versions(roster, order, &reachable)?,
+        }
+        // Each group is checked by itself then.
+        if roster.placement.is_some() {
+            return Ok(());
         }
         let stays = roster.nodes.iter().filter(|(number, other)| {
             let leaves = matches!(
@@ -199,12 +250,7 @@ impl Operations {
         }
         // It may have asked other nodes only.
         let known = roster.nodes.get(&node)?;
-        let hello = self.service.peers.fetch_hello(&known.address).await.ok()?;
-        let is_new = hello.bootstrap.is_none() && hello.data != known.data && hello.member_id.node() == node;
-        is_new.then_some(Applicant {
-            data: hello.data,
-            address: hello.advertise,
-            replaces: None,
-        })
+        let applicant = self.service.membership.applicant_at(node, &known.address).await;
+        applicant.filter(|applicant| applicant.data != known.data)
     }
 }

@@ -75,22 +75,24 @@ impl RosterStore {
         group_of(&self.stream, self.service.groups.count())
     }
 
-    /// The row of the stream as this node has it: it changes with each version.
-    pub(super) fn local_row(&self) -> Result<Option<Arc<StreamRow>>, RosterError> {
-        self.service
-            .groups
-            .view(self.group())
-            .row(&self.stream)
-            .map_err(unreadable)
+    /// The row of the stream on this node, or on any replica if it has none. It changes with each version.
+    pub(super) async fn row(&self, deadline: Instant) -> Result<Option<Arc<StreamRow>>, RosterError> {
+        let view = self.service.views.of(self.group()).until(deadline);
+        let row = view.row(&self.stream).await;
+        row.map_err(|broken| unreadable(ReadError::from(broken)))
     }
 
     /// Whether an earlier version has tiered the roster, so that it cannot be read without the object store.
     pub(super) fn is_tiered(&self) -> Result<bool, RosterError> {
-        let (Some(_), Some(row)) = (&self.service.cold, self.local_row()?) else {
+        if self.service.cold.is_none() {
             return Ok(false);
-        };
-        let view = self.service.groups.view(self.group());
-        view.is_cold(row.incarnation, row.earliest).map_err(unreadable)
+        }
+        let view = self.service.views.of(self.group());
+        let is_cold = view.locally(|replica| match replica.row(&self.stream)? {
+            Some(row) => replica.is_cold(row.incarnation, row.earliest),
+            None => Ok(false),
+        });
+        is_cold.unwrap_or(Ok(false)).map_err(unreadable)
     }
 
     /// The newest roster, or the newest that this node has. A cluster that never had one has that of its bootstrap.
@@ -114,8 +116,7 @@ impl RosterStore {
         if membership.pending_recovery().is_some() {
             return Err(RosterError::Recovering);
         }
-        let record = membership.bootstrap_record().ok_or(RosterError::NoCluster)?;
-        let mut first = Roster::of_bootstrap(&record);
+        let mut first = membership.first_roster().ok_or(RosterError::NoCluster)?;
         let known = self.service.peers.known();
         for node in first.nodes.values_mut() {
             let own = (node.member == membership.member_id()).then(|| self.service.config.advertised().to_owned());

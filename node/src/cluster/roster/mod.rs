@@ -9,10 +9,12 @@
 //! | file | holds |
 //! |---|---|
 //! | `operation` | orders, operations, and why an order is refused |
+//! | `placement` | which nodes have the replicas of each group, and how orders change that |
 //! | `quorum` | quorum arithmetic |
 //! | `restart` | the turns in which nodes are restarted |
 
 mod operation;
+mod placement;
 pub(crate) mod quorum;
 mod restart;
 
@@ -22,12 +24,12 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use operation::{Operation, list};
 pub use operation::{OperationState, Order, OrderError, Turn};
+pub use placement::MoveReason;
+pub(crate) use placement::{GroupPlacement, Move, Placement};
 
-use crate::identity::{BootstrapRecord, Member, UniqueId};
+use crate::config::{VOTER_COUNTS, VOTERS_DEFAULT};
+use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
-
-/// How many nodes vote in each group of a cluster that was created with fewer.
-const VOTERS: usize = 3;
 
 /// How many operations are remembered.
 const OPERATIONS_MAX: usize = 100;
@@ -50,6 +52,9 @@ pub(crate) struct Roster {
     pub(crate) leaders: BTreeMap<GroupId, NodeId>,
     /// By number, the oldest first.
     pub(crate) operations: BTreeMap<u64, Operation>,
+    /// Where the replicas are. `None`: every node has every group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) placement: Option<Placement>,
 }
 
 /// A node of the roster.
@@ -63,6 +68,16 @@ pub(crate) struct RosterNode {
     pub(crate) address: String,
     /// What it is to do.
     pub(crate) role: Role,
+    /// Its zone, and which replicas it holds.
+    #[serde(default, skip_serializing_if = "Profile::is_default")]
+    pub(crate) profile: Profile,
+}
+
+impl RosterNode {
+    /// Whether it may be given voting replicas.
+    pub(crate) fn takes_replicas(&self) -> bool {
+        self.role == Role::Active && self.profile.role.is_storage()
+    }
 }
 
 /// What a node is to do.
@@ -71,7 +86,7 @@ pub(crate) struct RosterNode {
 pub enum Role {
     /// Vote and lead.
     Active,
-    /// Keep copies, but neither vote nor lead.
+    /// Neither vote nor lead. It keeps its replicas only while every node has every group.
     Drained,
     /// Hand everything over, and leave.
     Leaving,
@@ -86,6 +101,10 @@ pub(crate) struct Applicant {
     pub(crate) address: String,
     /// The damaged directory of the same node whose place it asks for.
     pub(crate) replaces: Option<UniqueId>,
+    /// The zone and the role of its node.
+    pub(crate) profile: Profile,
+    /// The newest log format that its node reads.
+    pub(crate) log_format: u8,
 }
 
 impl Roster {
@@ -97,6 +116,7 @@ impl Roster {
                 data: known.data,
                 address: known.address.clone(),
                 role: Role::Active,
+                profile: Profile::default(),
             };
             (member.node(), node)
         };
@@ -104,11 +124,12 @@ impl Roster {
             cluster: record.cluster,
             // Above 0 after a forced recovery: no later member may get the id of the survivor.
             version: record.members.keys().copied().map(MemberId::epoch).max().unwrap_or(0),
-            voters: record.members.len().max(VOTERS),
+            voters: record.members.len().max(VOTERS_DEFAULT),
             nodes: record.members.iter().map(node).collect(),
             former: BTreeMap::new(),
             leaders: BTreeMap::new(),
             operations: BTreeMap::new(),
+            placement: None,
         }
     }
 
@@ -153,7 +174,7 @@ impl Roster {
         found.map(|(number, operation)| (*number, operation))
     }
 
-    /// Members that may vote, and all members that a group should have. A node that leaves keeps its copy of the roster's group until it
+    /// Without a placement: members that may vote, and all members that a group should have. A node that leaves keeps its copy of the roster's group until it
     /// has handed everything over, or it would not know that it has to.
     pub(crate) fn wanted(&self, has_roster: bool) -> (BTreeSet<MemberId>, BTreeMap<MemberId, String>) {
         let stays = self
@@ -174,6 +195,13 @@ impl Roster {
         })
     }
 
+    fn storage_node(&self, number: NodeId) -> Result<&RosterNode, OrderError> {
+        let node = self.node(number)?;
+        let role = node.profile.role;
+        let not_storage = OrderError::NotStorage { node: number, role };
+        role.is_storage().then_some(node).ok_or(not_storage)
+    }
+
     /// Takes an order, and returns its operation. `applicant` is the directory that the node has now, if it is another one than before.
     ///
     /// # Errors
@@ -185,6 +213,7 @@ impl Roster {
         }
         let number = order.node().unwrap_or_default();
         let before = self.nodes.get(&number).cloned();
+        let mut voters_before = None;
         // It may have asked before it became a member, and have left since.
         let applicant = applicant.filter(|applicant| !self.knows(applicant.data));
         match (&order, applicant) {
@@ -211,8 +240,8 @@ impl Roster {
                     Order::Drain { .. } => (Role::Drained, OrderError::AlreadyDrained(number)),
                     _ => (Role::Active, OrderError::AlreadyActive(number)),
                 };
-                let is_active = |node: &&RosterNode| node.role == Role::Active;
-                if self.node(number)?.role == role {
+                let is_active = |node: &&RosterNode| node.takes_replicas();
+                if self.storage_node(number)?.role == role {
                     return Err(unchanged);
                 }
                 if role == Role::Drained && self.nodes.values().filter(is_active).count() == 1 {
@@ -221,7 +250,8 @@ impl Roster {
                 self.set_role(number, role);
             }
             (Order::Transfer { group, .. }, _) => {
-                self.node(number)?;
+                self.storage_node(number)?;
+                self.check_replica(*group, number)?;
                 self.leaders.insert(*group, number);
             }
             (Order::Restart { nodes, .. }, _) => {
@@ -229,9 +259,24 @@ impl Roster {
                     self.node(*node)?;
                 }
             }
+            (Order::Move { group, from, to }, _) => self.order_move(*group, *from, *to)?,
+            (Order::Set { voters }, _) => {
+                if !VOTER_COUNTS.contains(voters) {
+                    return Err(OrderError::InvalidVoters(*voters));
+                }
+                voters_before = Some(std::mem::replace(&mut self.voters, *voters));
+            }
+        }
+        if order.changes_members() {
+            // A rebalance would undo a move.
+            self.set_balancing(!matches!(order, Order::Move { .. }));
         }
         let operation = self.operations.last_key_value().map_or(1, |(last, _)| last + 1);
-        self.operations.insert(operation, Operation::new(order, before, now_ms));
+        let opened = Operation {
+            voters_before,
+            ..Operation::new(order, before, now_ms)
+        };
+        self.operations.insert(operation, opened);
         while self.operations.len() > OPERATIONS_MAX {
             self.operations.pop_first();
         }
@@ -252,8 +297,16 @@ impl Roster {
             return Err(OrderError::Ended { number, state });
         }
         (operation.state, operation.changed_ms) = (state, now_ms);
-        let before = operation.before.clone();
-        let Some(node) = operation.order.node().filter(|_| operation.order.changes_members()) else {
+        let Operation {
+            order,
+            before,
+            voters_before,
+            ..
+        } = operation.clone();
+        if state == OperationState::Cancelled {
+            self.cancel_moves(&order, voters_before);
+        }
+        let Some(node) = order.node().filter(|_| order.changes_members()) else {
             return Ok(());
         };
         match state {
@@ -262,6 +315,10 @@ impl Roster {
                 if self.nodes.get(&node).is_some_and(|node| node.role == Role::Leaving) {
                     self.forget(node);
                 }
+            }
+            // Groups may depend on its replicas by now: it leaves once they have moved away.
+            OperationState::Cancelled if before.is_none() && self.is_named_by_placement(node) => {
+                self.set_role(node, Role::Leaving);
             }
             OperationState::Cancelled => {
                 // The other directory has copies by now, and may have voted: it must not come back under its id.
@@ -281,12 +338,15 @@ impl Roster {
     fn seat(&mut self, number: NodeId, applicant: Applicant) {
         // Each version has at most one new member, so this epoch is new.
         let epoch = self.version + 1;
-        let Applicant { data, address, .. } = applicant;
+        let Applicant {
+            data, address, profile, ..
+        } = applicant;
         let node = RosterNode {
             member: MemberId::new(number, epoch),
             data,
             address,
             role: Role::Active,
+            profile,
         };
         self.nodes.insert(number, node);
     }
@@ -298,7 +358,7 @@ impl Roster {
     }
 
     /// Removes a node; its data directory must not come back.
-    fn forget(&mut self, number: NodeId) {
+    pub(crate) fn forget(&mut self, number: NodeId) {
         if let Some(node) = self.nodes.remove(&number) {
             self.former.insert(node.data, number);
         }
@@ -321,12 +381,14 @@ pub(crate) mod tests {
         })
     }
 
-    fn applicant(data: u128) -> Option<Applicant> {
+    pub(crate) fn applicant(data: u128) -> Option<Applicant> {
         let address = format!("a{data}:1");
         Some(Applicant {
             data: UniqueId(data),
             address,
             replaces: None,
+            profile: Profile::default(),
+            log_format: crate::stream::LOG_FORMAT,
         })
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::RosterNode;
+use crate::config::NodeRole;
 use crate::ids::{GroupId, NodeId};
 
 /// An order of an operator, or of the cluster itself.
@@ -55,6 +56,20 @@ pub enum Order {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         version: Option<String>,
     },
+    /// One replica moves to another node.
+    Move {
+        /// The group.
+        group: GroupId,
+        /// The node that has the replica.
+        from: NodeId,
+        /// The node that gets it.
+        to: NodeId,
+    },
+    /// The replication factor is set, and replicas are rebalanced.
+    Set {
+        /// The number of voters of each group.
+        voters: usize,
+    },
 }
 
 impl Order {
@@ -68,7 +83,7 @@ impl Order {
             | Self::Drain { node }
             | Self::Activate { node }
             | Self::Transfer { node, .. } => Some(node),
-            Self::Restart { .. } => None,
+            Self::Restart { .. } | Self::Move { .. } | Self::Set { .. } => None,
         }
     }
 
@@ -88,6 +103,8 @@ impl fmt::Display for Order {
             Self::Drain { node } => write!(f, "drain {node}"),
             Self::Activate { node } => write!(f, "activate {node}"),
             Self::Transfer { group, node } => write!(f, "transfer --group {group} --to {node}"),
+            Self::Move { group, from, to } => write!(f, "move --group {group} --from {from} --to {to}"),
+            Self::Set { voters } => write!(f, "set voters={voters}"),
             Self::Restart { nodes, version } => {
                 f.write_str("restart")?;
                 nodes.iter().try_for_each(|node| write!(f, " {node}"))?;
@@ -115,6 +132,9 @@ pub(crate) struct Operation {
     /// The node before, to which a cancelled operation returns. `None`: it was not there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) before: Option<RosterNode>,
+    /// The number of voters before, to which a cancelled [`Order::Set`] returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) voters_before: Option<usize>,
     /// Nodes that were restarted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) restarted: Vec<NodeId>,
@@ -132,6 +152,7 @@ impl Operation {
             changed_ms: now_ms,
             note: None,
             before,
+            voters_before: None,
             restarted: Vec::new(),
             turn: None,
         }
@@ -230,6 +251,54 @@ pub enum OrderError {
     /// The node is active already.
     #[error("node {0} is already active")]
     AlreadyActive(NodeId),
+    /// The order applies to storage nodes only.
+    #[error("node {node} has the role \"{}\" and holds no voting replicas; choose a storage node", role.name())]
+    NotStorage {
+        /// The node.
+        node: NodeId,
+        /// Its role.
+        role: NodeRole,
+    },
+    /// The node that would get a replica is drained or leaving.
+    #[error("node {0} is not active and cannot receive a replica; activate it first")]
+    InactiveTarget(NodeId),
+    /// The node has no replica to move, or to lead with.
+    #[error("node {node} has no voting replica of group {group}; the group is on nodes {}", list(.replicas))]
+    NoReplica {
+        /// The node.
+        node: NodeId,
+        /// The group.
+        group: GroupId,
+        /// The nodes that have one.
+        replicas: Vec<NodeId>,
+    },
+    /// The node that would get a replica has one.
+    #[error("node {node} already has a replica of group {group}; choose another node")]
+    HasReplica {
+        /// The node.
+        node: NodeId,
+        /// The group.
+        group: GroupId,
+    },
+    /// Only one replica of a group moves at a time.
+    #[error("a replica of group {0} is already moving; wait until that has finished")]
+    Moving(GroupId),
+    /// A group needs three replicas to move one.
+    #[error("group {0} has fewer than three replicas, so none can move; add storage nodes first")]
+    TooFewReplicas(GroupId),
+    /// The move would put more voters of a group into one zone.
+    #[error(
+        "zone `{zone}` already has a voter of group {group}, so its loss could cost the quorum; choose a node in another zone"
+    )]
+    SameZone {
+        /// The group.
+        group: GroupId,
+        /// The zone of the node that would get the replica.
+        zone: String,
+    },
+    /// The number of voters is not one of [`VOTER_COUNTS`](crate::config::VOTER_COUNTS).
+    #[error("invalid number of voters {0}; use 3, 5, 7 or 9")]
+    InvalidVoters(usize),
 }
 
 /// Nodes, separated by commas.

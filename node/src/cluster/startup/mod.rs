@@ -18,6 +18,7 @@ use super::{
 };
 use crate::identity::{BootstrapRecord, Hello, Member};
 use crate::ids::{MemberId, NodeId};
+use crate::stream::LOG_FORMAT_PLACEMENT;
 
 /// How long a bootstrap node without routes waits for members of an existing cluster to connect. They retry every second.
 pub(super) const LISTEN_FOR: Duration = Duration::from_secs(3);
@@ -253,6 +254,9 @@ HandshakeResult::Join(_) => return Step::Join(route.clone()),
             format!("node {} has not bootstrapped the cluster yet", me.bootstrap_node_id),
         );
     }
+    if !has_member {
+        obstacles.extend(unsupported_role(settings, responses));
+    }
     // A restore is the operator's statement that the earlier cluster is lost, and the S3 bucket fences what is left of it.
     if !restores && !has_member {
         obstacles.extend(identity.replaces().map(|_| quarantined(me.member_id.node())));
@@ -268,6 +272,21 @@ HandshakeResult::Join(_) => return Step::Join(route.clone()),
     } else {
         Step::Wait(obstacles)
     }
+}
+
+/// Without placement, an edge or learner node would become a voter of every group.
+fn unsupported_role(settings: &MembershipSettings, responses: &Responses) -> Option<String> {
+    let peers = || responses.peers().map(|(_, peer)| peer);
+    let special = peers().find(|peer| !peer.extension.profile.role.is_storage())?;
+    let formats = peers().map(|peer| (peer.hello.formats.supported, peer.hello.member_id.node()));
+    let (format, oldest) = formats.fold((settings.log_format, settings.node_id), Ord::min);
+    (format < LOG_FORMAT_PLACEMENT).then(|| {
+        format!(
+            "node {} has the role \"{}\", which node {oldest} does not support; upgrade that node, or remove its `raft.log_format`",
+            special.hello.member_id.node(),
+            special.extension.profile.role.name()
+        )
+    })
 }
 
 fn quarantined(node: NodeId) -> String {

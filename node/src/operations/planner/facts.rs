@@ -1,0 +1,108 @@
+//! What the planner knows of nodes and groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use storage::disk::Space;
+
+use crate::cluster::roster::{Roster, quorum::has_quorum};
+use crate::ids::{GroupId, MemberId, NodeId};
+
+/// How long the planner waits for an unreachable node that would be the best target of a move. Longer than a restart takes.
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A move leaves this part of a disk free,
+const HEADROOM_PART: u64 = 5;
+
+/// or this many bytes if that is less.
+const HEADROOM_MAX: u64 = 10 << 30;
+
+/// The state of a cluster at one moment.
+#[derive(Debug, Clone, Default)]
+pub(in crate::operations) struct Facts {
+    /// In Unix milliseconds.
+    pub(in crate::operations) now_ms: u64,
+    /// `cluster.repair_after`. `None`: self-repair is disabled.
+    pub(in crate::operations) repair_after: Option<Duration>,
+    /// The nodes that are unreachable, and for how long.
+    pub(in crate::operations) away: BTreeMap<NodeId, Duration>,
+    /// The nodes whose disks are nearly full.
+    pub(in crate::operations) full: BTreeSet<NodeId>,
+    /// The disk space of the nodes, as far as it is known.
+    pub(in crate::operations) space: BTreeMap<NodeId, Space>,
+    /// Whether more nodes wait to be added, so that a rebalance would have to be repeated.
+    pub(in crate::operations) is_growing: bool,
+    /// By group.
+    pub(in crate::operations) groups: Vec<GroupFacts>,
+}
+
+/// The state of a group.
+#[derive(Debug, Clone, Default)]
+pub(in crate::operations) struct GroupFacts {
+    /// One set of voters, or two in a joint configuration.
+    pub(in crate::operations) voters: Vec<BTreeSet<MemberId>>,
+    /// Voters and learners.
+    pub(in crate::operations) members: BTreeSet<MemberId>,
+    pub(in crate::operations) has_leader: bool,
+    /// The size of a replica; 0 if it is not known.
+    pub(in crate::operations) bytes: u64,
+}
+
+/// Whether a disk can take so many more bytes.
+pub(super) fn fits(space: &Space, bytes: u64) -> bool {
+    let headroom = (space.total / HEADROOM_PART).min(HEADROOM_MAX);
+    space.free >= bytes.saturating_add(headroom)
+}
+
+impl Facts {
+    pub(super) fn group(&self, number: GroupId) -> &GroupFacts {
+        &self.groups[number.index()]
+    }
+
+    pub(super) fn group_ids(&self) -> impl Iterator<Item = GroupId> + use<> {
+        GroupId::all(self.groups.len() as u32)
+    }
+
+    pub(in crate::operations) fn is_reachable(&self, roster: &Roster, node: NodeId) -> bool {
+        roster.nodes.contains_key(&node) && !self.away.contains_key(&node)
+    }
+
+    /// Whether a node was removed, or has been unreachable for so long that its replicas are rebuilt.
+    pub(super) fn is_lost(&self, roster: &Roster, node: NodeId) -> bool {
+        let away = self.away.get(&node).zip(self.repair_after);
+        !roster.nodes.contains_key(&node) || away.is_some_and(|(away, limit)| *away >= limit)
+    }
+
+    /// Whether a node is lost, or has been unreachable for so long that no move waits for it.
+    pub(super) fn is_overdue(&self, roster: &Roster, node: NodeId) -> bool {
+        self.is_lost(roster, node) || self.away.get(&node).is_some_and(|away| *away >= PATIENCE)
+    }
+
+    /// Whether the disk of a node can take a replica of a group.
+    pub(in crate::operations) fn has_room(&self, node: NodeId, number: GroupId) -> bool {
+        let bytes = self.group(number).bytes;
+        !self.full.contains(&node) && self.space.get(&node).is_none_or(|space| fits(space, bytes))
+    }
+
+    /// Whether the present data directory of a node votes in a group.
+    pub(super) fn votes(&self, roster: &Roster, number: GroupId, node: NodeId) -> bool {
+        let mut sets = self.group(number).voters.iter();
+        let node = roster.nodes.get(&node);
+        node.is_some_and(|node| sets.any(|set| set.contains(&node.member)))
+    }
+
+    /// Whether a quorum of the voters of a group is reachable.
+    pub(in crate::operations) fn has_quorum(&self, roster: &Roster, number: GroupId) -> bool {
+        let group = self.group(number);
+        let is_up = |member: &&MemberId| {
+            let node = roster.nodes.get(&member.node());
+            node.is_some_and(|node| node.member == **member) && !self.away.contains_key(&member.node())
+        };
+        has_quorum(&group.voters, &group.members.iter().filter(is_up).copied().collect())
+    }
+
+    /// Whether a group can change its members.
+    pub(super) fn is_available(&self, roster: &Roster, number: GroupId) -> bool {
+        self.group(number).has_leader && self.has_quorum(roster, number)
+    }
+}
