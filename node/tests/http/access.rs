@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::server::{Server, TEXT, code, environment, header, with_server, within};
 
-const OPERATOR: &str = "of the operator";
+pub(crate) const OPERATOR: &str = "of the operator";
 pub(crate) const WRITER: &str = "of the writer";
 pub(crate) const READER: &str = "of the reader";
 

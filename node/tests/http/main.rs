@@ -21,6 +21,7 @@
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
 //! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
 //! | `cluster` | three nodes that answer alike |
+//! | `placement`, `placement_live` | clusters with more nodes than replicas; live reads on a node without the replica |
 //! | `full_disk` | a cluster in which some disks are full |
 //! | `admin` | health, metrics, shutdown |
 //! | `ports` | listeners on addresses that other nodes must know beforehand |
@@ -48,6 +49,8 @@ mod methods;
 mod own_permissions;
 mod pages;
 mod permissions;
+mod placement;
+mod placement_live;
 #[path = "../../../storage/tests/ports/mod.rs"]
 mod ports;
 mod quotas;

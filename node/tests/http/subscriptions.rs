@@ -7,7 +7,7 @@
 //! | `webhooks`, `receiver` | deliveries, callbacks, retries and keys; the receiver on loopback |
 //! | `invalid`, `limits` | invalid requests; limits |
 //! | `permissions` | access rules and wake tokens |
-//! | `cluster` | three nodes, and the loss of one |
+//! | `cluster` | three nodes, and the loss of one; nodes without the replicas |
 
 mod cluster;
 mod invalid;

@@ -1,42 +1,87 @@
-//! Subscriptions on three nodes.
+//! Subscriptions in a cluster.
 
 use std::time::Duration;
 
-use node::config::WriteRouting;
+use node::{
+    config::{NodeRole, WriteRouting},
+    ids::GroupId,
+};
 use serde_json::json;
 
 use super::{
     ROOT, admit_loopback, call, claim, describe, done, in_wake, link, offset,
     receiver::Receiver,
-    subscribe, until,
+    send, subscribe, until,
     webhooks::{DONE, webhook},
 };
 use crate::{
     cluster::{end, three, until_status},
-    server::{TEXT, within},
+    placement::fixture::{GROUPS, TestCluster, assign_role, stream_in},
+    server::{Server, TEXT, within},
 };
+
+/// Runs six wakes, and sends each step of a wake to another node.
+async fn rotate_through(servers: &[&Server]) {
+    for (round, id) in ["a", "b", "c", "d", "e", "f"].into_iter().enumerate() {
+        let server = |step: usize| servers[(round + step) % servers.len()];
+        let stream = format!("{id}/log");
+        subscribe(server(0), id, json!({ "pattern": format!("{id}/*") })).await;
+        server(1).create(&stream).await;
+        server(1).append(&stream, b"hello").await;
+        let lease = claim(server(2), id, "first").await.expect(200);
+        assert_eq!(claim(server(3), id, "second").await.outcome(), (409, "ALREADY_CLAIMED"));
+        in_wake(server(4), &format!("{id}/ack"), &lease, done(&stream, 5))
+            .await
+            .expect(200);
+        assert_eq!(
+            describe(server(5), id).await["streams"],
+            json!([link(&stream, "glob", 5)])
+        );
+    }
+}
 
 #[test]
 fn every_node_serves_every_step_of_a_wake() {
     within(async {
         let servers = three(|_| {}).await;
-        for (round, id) in ["a", "b", "c", "d", "e", "f"].into_iter().enumerate() {
-            let server = |step: usize| &servers[(round + step) % 3];
-            let stream = format!("{id}/log");
-            subscribe(server(0), id, json!({ "pattern": format!("{id}/*") })).await;
-            server(1).create(&stream).await;
-            server(1).append(&stream, b"hello").await;
-            let lease = claim(server(2), id, "first").await.expect(200);
-            assert_eq!(claim(server(0), id, "second").await.outcome(), (409, "ALREADY_CLAIMED"));
-            in_wake(server(1), &format!("{id}/ack"), &lease, done(&stream, 5))
+        rotate_through(&Vec::from_iter(&servers)).await;
+        end(servers).await;
+    });
+}
+
+#[test]
+fn nodes_without_the_replicas_serve_wakes_and_webhooks() {
+    const EDGE: u64 = 6;
+    within(async {
+        let cluster = TestCluster::start(EDGE, |config| {
+            assign_role(config, EDGE, NodeRole::Edge);
+            admit_loopback(config);
+        })
+        .await;
+        rotate_through(&cluster.servers()).await;
+
+        let edge = cluster.node(EDGE);
+        let receiver = Receiver::start().await;
+        call(edge, "PUT", "hook", &webhook(&receiver)).await.expect(201);
+        for group in GroupId::all(GROUPS) {
+            let stream = stream_in(group, "chat/s");
+            assert_eq!(edge.call("PUT", &stream, &TEXT, b"hello").await.status(), 201);
+            receiver.next().await.respond(200, DONE).await;
+            let acked = link(&stream, "glob", 5);
+            until(edge, &format!("{ROOT}/hook"), |found| {
+                found["streams"].as_array().is_some_and(|links| links.contains(&acked))
+            })
+            .await;
+        }
+        for server in cluster.servers() {
+            let listed = send(server, "", "GET", "/cluster/subscriptions", b"").await.expect(200);
+            assert_eq!(listed["subscriptions"].as_array().map(Vec::len), Some(7), "{listed}");
+            let keys = send(server, "", "GET", "/v1/stream/__ds/jwks.json", b"")
                 .await
                 .expect(200);
-            assert_eq!(
-                describe(server(2), id).await["streams"],
-                json!([link(&stream, "glob", 5)])
-            );
+            assert_eq!(keys["keys"].as_array().map(Vec::len), Some(1), "{keys}");
         }
-        end(servers).await;
+        cluster.end().await;
     });
 }
 
