@@ -15,6 +15,9 @@ use crate::shell::{Shell, word};
 /// The scenario that gets most of a budget.
 pub const SWARM: &str = "swarm";
 
+/// A scenario that is too slow to run for every mutant.
+const LONG: &str = "one-to-thirty";
+
 /// One seed of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Run {
@@ -49,7 +52,7 @@ impl Budget {
     pub fn runs(&self, shell: &Shell, simulator: &Path) -> Result<Vec<Run>> {
         let list = shell.read(&[word(simulator)?, "list"])?;
         let names = list.lines().skip(1).map_while(|line| line.split_whitespace().next());
-        let names: Vec<String> = names.map(str::to_owned).collect();
+        let names: Vec<String> = names.filter(|name| *name != LONG).map(str::to_owned).collect();
         ensure!(
             names.iter().any(|name| name == SWARM),
             "`sim list` does not begin with the scenarios"

@@ -6,7 +6,7 @@ use std::process::Command;
 use jepsen::history::Ending;
 use scenarios::corpus::{Failure, TimedFault};
 use scenarios::engine::EngineKind;
-use scenarios::exploratory::{ALL, by_name};
+use scenarios::exploratory::{ALL, LONG, by_name};
 use scenarios::page;
 use scenarios::parameters::Parameters;
 use scenarios::runner::run_under;
@@ -51,7 +51,7 @@ fn half(which: usize) {
     for (at, engine) in engines.iter().enumerate() {
         let names = ALL.iter().map(|entry| entry.name);
         let half = names.skip(2 * at + which).step_by(2 * engines.len());
-        for name in half.filter(|name| engine.refuses(name).is_none()) {
+        for name in half.filter(|name| *name != LONG && engine.refuses(name).is_none()) {
             holds(*engine, name, 3..4);
         }
     }

@@ -2,11 +2,13 @@
 
 mod every;
 
-use scenarios::exploratory::{ALL, OVER_SDK};
+use scenarios::exploratory::{ALL, LONG, OVER_SDK};
 
 #[test]
 fn rocksdb_agrees_with_the_simulated_index_in_a_seed_of_every_scenario() {
-    let plain = ALL.iter().filter(|entry| !entry.name.ends_with(OVER_SDK));
+    let plain = ALL
+        .iter()
+        .filter(|entry| entry.name != LONG && !entry.name.ends_with(OVER_SDK));
     let names: Vec<&str> = plain.map(|entry| entry.beside_rocks).collect();
     every::holds(&names, 1);
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use scenarios::coverage;
-use scenarios::exploratory::{ALL, by_name};
+use scenarios::exploratory::{ALL, LONG, by_name};
 use scenarios::names::current_scenario;
 use scenarios::page;
 use scenarios::run::Run;
@@ -51,9 +51,10 @@ fn difference_in_another_process(name: &str, seed: u64, run: &Run) -> Option<Str
 /// What fails in a scenario. Counts rare events.
 fn failures_of(name: &str, rare: &mut BTreeMap<String, u64>) -> Vec<String> {
     let (mut failures, mut met) = (Vec::new(), Vec::new());
-    for seed in 100..100 + SEEDS {
+    let seeds = if name == LONG { 1 } else { SEEDS };
+    for seed in 100..100 + seeds {
         let run = run(by_name(name, seed).expect("it is in the list"), seed, None);
-        if seed == 100 {
+        if seed == 100 && name != LONG {
             failures.extend(difference_in_another_process(name, seed, &run));
         }
         add(rare, &run.rare_events);

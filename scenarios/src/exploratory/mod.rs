@@ -49,6 +49,9 @@ mod unreliable_network;
 /// The end of the names of scenarios in which nodes use the AWS SDK. They need the feature `sdk`.
 pub const OVER_SDK: &str = "-sdk";
 
+/// The scenario that costs as much as dozens of others. One seed of it is a test; whatever runs all scenarios omits it.
+pub const LONG: &str = "one-to-thirty";
+
 /// A scenario in the list.
 #[derive(Clone, Copy)]
 pub struct Entry {
@@ -171,6 +174,8 @@ scenarios! {
     "zone-loss" = |_| placement::zone_loss(), "one of three zones loses power; the others must serve after an election";
     "self-repair" = placement::self_repair, "a node stays down until its replicas are rebuilt elsewhere, and then returns";
     "learner" = |_| placement::learner(), "a learner never votes, and the cluster is recovered from it after the loss of all voters";
+    "spread-recovery" = placement::spread_recovery,
+        "a cluster with spread groups is recovered from several directories and its backup, or restored, and grows again";
     "one-to-thirty" = |_| placement::one_to_thirty(), "a cluster grows from 3 to 30 nodes under load, and shrinks again";
     "forks-under-partitions" = |_| forks_under_partitions::forks_under_partitions(),
         "streams and forks are forked while leaders are partitioned and nodes crash";

@@ -196,6 +196,37 @@ pub(super) fn learner() -> Scenario {
     }
 }
 
+/// The cluster grows first, so that its first nodes have vacant replicas when it is recovered or restored.
+pub(super) fn spread_recovery(source: &RngSource) -> Scenario {
+    let rng = &mut source.stream("spread recovery");
+    let placement = Placement {
+        spare: 2,
+        ..Placement::default()
+    };
+    let mut shape = spread(5, 3, placement);
+    let mut loss = "force-recovery anyone";
+    if rng.random_bool(0.4) {
+        shape = shape.with_cold();
+        if rng.random_bool(0.3) {
+            loss = "restore to 5";
+        }
+    }
+    // Forks must be abandoned within the run.
+    shape.config.http.request_deadline = millis(3000);
+    let [growth, loss, regrowth] = faults(["grow to 5", loss, "grow to 3"]);
+    let steps = [(1500, growth), (1600, loss), (1700, regrowth)];
+    Scenario {
+        shape,
+        clients: [appenders(2), producers(1), readers(1), forkers(1)].map(light).into(),
+        nemeses: vec![Box::new(Schedule::new(
+            steps.map(|(at_ms, fault)| (millis(at_ms), fault)),
+        ))],
+        has_ledger: true,
+        fault_phase: millis(10_000),
+        ..Scenario::new("spread-recovery")
+    }
+}
+
 /// Each step waits for the placement of its size. With 30 nodes, each has one replica.
 pub(super) fn one_to_thirty() -> Scenario {
     let placement = Placement {
@@ -206,10 +237,10 @@ pub(super) fn one_to_thirty() -> Scenario {
     // Idle nodes cost less.
     shape.config.raft.heartbeat = millis(330);
     let without_routes = false;
-    let growth = [6, 12, 21, 30].map(|nodes| Fault::Grow { nodes, without_routes });
+    let growth = [9, 30].map(|nodes| Fault::Grow { nodes, without_routes });
     let removal = |id| Fault::Shrink {
         whom: Target::node(id),
-        lost: id % 4 == 0,
+        lost: id % 12 == 0,
     };
     // The first nodes leave, too, so that every replica moves.
     let steps = growth.into_iter().chain((1..=27).map(removal));

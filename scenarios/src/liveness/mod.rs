@@ -15,6 +15,7 @@ mod outages;
 mod tests;
 mod timing;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use jepsen::checker::availability_during_faults::{self, Guarantee};
@@ -170,7 +171,7 @@ impl Liveness {
             }
             from_ns = from_ns.max(end);
         }
-        let by_ns = from_ns.saturating_add(self.timing.response());
+        let by_ns = from_ns.saturating_add(self.timing.response() + self.detour(event, node, period));
         let is_small = match &event.op {
             Op::Read(read) => {
                 let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
@@ -185,6 +186,17 @@ impl Liveness {
             (false, true) => Guarantee::None,
             _ => Guarantee::Response,
         }
+    }
+
+    /// A node without a replica reads from one in its zone first. Each impaired one may cost it `raft.rpc_deadline`.
+    fn detour(&self, event: &Event, node: u32, period: &Range<u64>) -> u64 {
+        let zone = self.shape.zone_of(node);
+        if zone.is_none() || !self.shape.is_spread() || matches!(event.op, Op::Append(_)) {
+            return 0;
+        }
+        let impaired = self.impairments.during(period.clone()).map(|it| it.node);
+        let neighbours: BTreeSet<u32> = impaired.filter(|other| self.shape.zone_of(*other) == zone).collect();
+        nanos(self.shape.config.raft.rpc_deadline) * neighbours.len() as u64
     }
 
     /// Whether an outage, which lasts for each node until it has caught up, overlaps a request to this node.

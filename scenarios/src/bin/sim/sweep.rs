@@ -35,7 +35,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 pub(crate) struct Sweep {
-    /// Scenario name [default: the one in the `--faults` file, or all scenarios]
+    /// Scenario name [default: the one in the `--faults` file, or all scenarios except `one-to-thirty`]
     name: Option<String>,
     /// Range of seeds, as A..B (excluding B)
     #[arg(long, value_parser = seeds, required_unless_present = "fresh", conflicts_with = "fresh")]
@@ -92,8 +92,9 @@ fn names(engine: EngineKind, name: Option<&str>) -> Result<Vec<String>> {
             None => Ok(vec![original_scenario(name)]),
         };
     }
-    let beside_rocks = exploratory::ALL.iter().map(|entry| entry.beside_rocks);
-    let names = exploratory::ALL.iter().map(|entry| entry.name);
+    let entries = exploratory::ALL.iter().filter(|entry| entry.name != exploratory::LONG);
+    let beside_rocks = entries.clone().map(|entry| entry.beside_rocks);
+    let names = entries.map(|entry| entry.name);
     let names = names.chain(beside_rocks.filter(|_| cfg!(feature = "rocks")));
     let names = names.filter(|name| engine.refuses(name).is_none());
     Ok(names.map(original_scenario).collect())

@@ -302,9 +302,13 @@ impl Cluster {
 
         // No leader promotes a node that has missed three heartbeats, so the pause precedes every promotion. The node still counts as
         // connected for some seconds.
-        self.cut(&Target::node(id), &self.node_hosts());
-        self.sleep(self.0.shape.config.raft.heartbeat * 3).await;
+        // With a placement the request asks the node for its free space, so the partition follows it.
+        if !self.is_spread() {
+            self.cut(&Target::node(id), &self.node_hosts());
+            self.sleep(self.0.shape.config.raft.heartbeat * 3).await;
+        }
         let paused = self.submit(self.any_node(id), &activate).await;
+        self.cut(&Target::node(id), &self.node_hosts());
         let number = match paused {
             Some(number) if self.drill_pause(id, number).await? => number,
             _ => {

@@ -10,7 +10,7 @@ use node::Node;
 use node::admin_api::{Order, Role};
 use node::identity::Profile;
 use node::ids::{MemberId, NodeId};
-use node::operations::{Infeasible, OrderError, OrderRefused};
+use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
 use node::peer::PeerState;
 use node::service::{Query, ReadError};
 use node::stream::{ReadPosition, StreamName};
@@ -196,6 +196,16 @@ impl Cluster {
                 self.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
             }
             OrderRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => self.has_filled_disks(),
+            // With a placement, a node that looks connected counts as unreachable if it does not report its free space in time.
+            OrderRefused::Harmful(
+                Infeasible::Unreachable(_, Duty::Vote)
+                | Infeasible::GroupUnavailable(_)
+                | Infeasible::NoQuorumOfVoters(_)
+                | Infeasible::NoSuccessor(_),
+            ) if new.placement.is_some() || matches!(order, Order::Move { .. }) => {
+                models.any(|model| model.justifies(order, reason))
+                    || self.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults)
+            }
             // It may have begun and ended during the request.
             OrderRefused::Order(OrderError::Busy { number, .. }) if !old.operations.contains_key(number) => {
                 new.operations.contains_key(number)
