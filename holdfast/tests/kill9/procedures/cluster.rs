@@ -32,6 +32,9 @@ cold.record_every = '1s'
 server.drain = '3s'
 ";
 
+/// The default of `cluster.voters`.
+const VOTERS: usize = 3;
+
 /// A node and its configuration. Changed settings take effect at the next start.
 pub(super) struct Node {
     pub(super) server: Server,
@@ -227,6 +230,15 @@ impl Cluster {
         self.nodes.entry(id).insert_entry(node).into_mut()
     }
 
+    /// Configures a node that joins the running cluster. It needs a route to one member.
+    pub(super) fn add_joining(&mut self, id: u64, member: u64) -> &mut Node {
+        let route = self[member].authority();
+        self.add(id)
+            .set("cluster.name", "procedures")
+            .set("cluster.bootstrap_node_id", 1)
+            .set("cluster.routes", vec![route])
+    }
+
     /// Gives these nodes a `[cluster]` section with routes to each other. The first one is the bootstrap node.
     pub(super) fn connect(&mut self, ids: &[u64]) {
         let authorities: Vec<String> = ids.iter().map(|id| self[*id].authority()).collect();
@@ -248,7 +260,8 @@ impl Cluster {
         self.nodes.values_mut().for_each(Node::kill);
     }
 
-    /// Waits until all started nodes are ready, no operation is in flight, every group has these voters, and `cluster status` exits 0.
+    /// Waits until all started nodes are ready, no operation is in flight, the voters of all groups are spread evenly over these nodes,
+    /// and `cluster status` exits 0.
     pub(super) async fn settle(&mut self, voters: &[u64]) {
         eventually(
             &format!("the cluster is healthy with the voters {voters:?}"),
@@ -261,8 +274,9 @@ impl Cluster {
                     let report = node.json("/cluster/nodes").await?;
                     let mut operations = report["operations"].as_object().unwrap().values();
                     let is_settled = report["problems"] == json!([])
+                        && report["placement"]["balanced"] != false
                         && operations.all(|operation| operation["state"] != "running")
-                        && groups(&report).all(|group| group["voters"] == json!(voters));
+                        && is_spread_over(&report, voters);
                     ensure(is_settled, &report)?;
                 }
                 Ok(())
@@ -299,6 +313,24 @@ impl IndexMut<u64> for Cluster {
     fn index_mut(&mut self, id: u64) -> &mut Node {
         self.nodes.get_mut(&id).expect("a node of the test")
     }
+}
+
+/// Whether each group has as many voters as it should, all among these nodes, and no node has two more than another.
+fn is_spread_over(report: &Value, nodes: &[u64]) -> bool {
+    let is_placed = |group: &Value| {
+        let voters = voters(group);
+        group["as_wanted"] != false
+            && voters.len() == nodes.len().min(VOTERS)
+            && voters.iter().all(|id| nodes.contains(id))
+    };
+    let replicas = |id: &u64| groups(report).filter(|group| voters(group).contains(id)).count();
+    let fewest = nodes.iter().map(replicas).min().unwrap();
+    groups(report).all(is_placed) && nodes.iter().all(|id| replicas(id) <= fewest + 1)
+}
+
+/// The voters of a group in a response of `/cluster/nodes`.
+pub(super) fn voters(group: &Value) -> Vec<u64> {
+    serde_json::from_value(group["voters"].clone()).expect("voters")
 }
 
 /// The groups in a response of `/cluster/nodes` or `/cluster/status`.

@@ -195,7 +195,12 @@ impl Dataset {
 
     /// Creates one small stream, which stays in the journal.
     pub(super) async fn add(&mut self, node: &Node, name: &str) {
-        let text = content(name, 64);
+        self.add_sized(node, name, 64).await;
+    }
+
+    /// Creates one stream of this length.
+    pub(super) async fn add_sized(&mut self, node: &Node, name: &str, length: usize) {
+        let text = content(name, length);
         write(node, "PUT", name, &[], &text).await;
         self.expect(name, &text);
     }

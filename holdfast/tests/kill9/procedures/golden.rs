@@ -5,22 +5,28 @@
 //! | `single` | a killed single node with locally tiered data and its whole log |
 //! | `cluster` | three killed nodes with purged logs and a roster; node 3 was replaced |
 //! | `recovered` | node 3 of `cluster`, killed after a forced recovery |
+//! | `placed` | four killed nodes with spread groups; nodes 1 to 3 have each released a replica |
 //! | `grown-without-cold-data` | `single` after `a21c4be` grew it to three: nodes 2 and 3 refer to objects that only node 1 has |
 //!
-//! To add the first three for a new version, run the ignored test of `binary/golden.rs`, and then the one here. Keep the kinds whose
+//! To add the first four for a new version, run the ignored test of `binary/golden.rs`, and then those here. Keep the kinds whose
 //! format has changed: each adds some seconds to the tests.
 
 use std::{
     fs,
+    io::ErrorKind,
     net::TcpListener,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
-use super::{cluster::Cluster, dataset::Dataset, directory, run};
-use crate::process::eventually;
+use super::{
+    cluster::{Cluster, Node},
+    dataset::Dataset,
+    directory, run,
+};
 
 /// The addresses of a golden cluster are stored in its data, so they are fixed: this port plus the node id. Tests take turns by
-/// listening on the port itself. All four lie below the range of `ports`.
+/// listening on the port itself. All of them lie below the range of `ports`.
 const GOLDEN_PORT: u64 = 9470;
 
 /// The expected responses, next to the data directories.
@@ -61,13 +67,28 @@ fn save(kind: &str, cluster: &mut Cluster, ids: &[u64], dataset: &Dataset) {
     fs::write(golden.join(DATASET), serde_json::to_string(dataset).unwrap() + "\n").unwrap();
 }
 
+fn fixed_address(id: u64) -> String {
+    format!("127.0.0.1:{}", GOLDEN_PORT + id)
+}
+
+/// Configures the fourth node of the kind `placed`.
+pub(super) fn add_fourth_node(cluster: &mut Cluster) -> &mut Node {
+    cluster.add_joining(4, 1).set_address(&fixed_address(4))
+}
+
 /// Three nodes at the fixed addresses, which belong to the caller until it drops the listener.
 pub(super) async fn at_fixed_addresses() -> (TcpListener, Cluster) {
-    let bind = async || TcpListener::bind(format!("127.0.0.1:{GOLDEN_PORT}")).map_err(|error| error.to_string());
-    let turn = eventually("the ports of the golden cluster are free", bind).await;
+    // Several tests may be ahead of this one, so only the timeout of the whole test applies.
+    let turn = loop {
+        match TcpListener::bind(format!("127.0.0.1:{GOLDEN_PORT}")) {
+            Ok(listener) => break listener,
+            Err(error) => assert_eq!(error.kind(), ErrorKind::AddrInUse, "{error}"),
+        }
+        net::rt::sleep(Duration::from_millis(100)).await;
+    };
     let mut cluster = Cluster::of(&[1, 2, 3]);
     for id in 1..=3 {
-        cluster[id].set_address(&format!("127.0.0.1:{}", GOLDEN_PORT + id));
+        cluster[id].set_address(&fixed_address(id));
     }
     cluster.connect(&[1, 2, 3]);
     (turn, cluster)
@@ -102,5 +123,23 @@ fn aged_directories_of_this_version_are_kept() {
         dataset.add(&cluster[3], "recovered").await;
         dataset.verify(&cluster).await;
         save("recovered", &mut cluster, &[3], &dataset);
+    });
+}
+
+#[test]
+#[ignore = "adds the kind `placed` to the newest directory of holdfast/golden/, for those who change a format"]
+fn placed_directories_of_this_version_are_kept() {
+    run(async {
+        let (_turn, mut cluster) = at_fixed_addresses().await;
+        cluster.start(&[1, 2, 3]).await;
+        let mut dataset = Dataset::aged(&cluster).await;
+        add_fourth_node(&mut cluster).start();
+        cluster.settle(&[1, 2, 3, 4]).await;
+        for id in 1..=3 {
+            cluster[id].logs("replica_released").await;
+        }
+        dataset.add(&cluster[4], "placed").await;
+        dataset.verify(&cluster).await;
+        save("placed", &mut cluster, &[1, 2, 3, 4], &dataset);
     });
 }

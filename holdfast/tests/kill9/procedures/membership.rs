@@ -26,8 +26,8 @@ fn nodes_are_added_drained_replaced_moved_and_removed_under_load() {
         dataset.add(&cluster[3], "replaced").await;
         dataset.verify(&cluster).await;
 
-        add(&mut cluster, 4).await;
-        cluster.settle(&[1, 2, 3]).await;
+        cluster.add_joining(4, 3).start_ready();
+        cluster.settle(&[1, 2, 3, 4]).await;
         dataset.verify(&cluster).await;
 
         remove_the_bootstrap_node(&mut cluster).await;
@@ -36,8 +36,8 @@ fn nodes_are_added_drained_replaced_moved_and_removed_under_load() {
         dataset.verify(&cluster).await;
 
         change_address(&mut cluster).await;
-        add(&mut cluster, 5).await;
-        cluster.settle(&[2, 3, 4]).await;
+        cluster.add_joining(5, 3).start_ready();
+        cluster.settle(&[2, 3, 4, 5]).await;
         remove_a_lost_node(&mut cluster).await;
         dataset.add(&cluster[5], "lost").await;
         load.progress(10, "at the only node that has kept its address").await;
@@ -126,17 +126,6 @@ async fn replace_a_lost_disk(cluster: &mut Cluster) {
     cluster.settle(&[1, 2, 3]).await;
 }
 
-/// A new node needs a route to one member.
-async fn add(cluster: &mut Cluster, id: u64) {
-    let route = cluster[3].authority();
-    cluster
-        .add(id)
-        .set("cluster.name", "procedures")
-        .set("cluster.bootstrap_node_id", 1)
-        .set("cluster.routes", vec![route])
-        .start_ready();
-}
-
 /// The operation outlives a crash of the node that accepted it.
 async fn remove_the_bootstrap_node(cluster: &mut Cluster) {
     // Mistake: the node is running.
@@ -157,7 +146,7 @@ async fn change_address(cluster: &mut Cluster) {
     cluster.settle(&[2, 3, 4]).await;
 }
 
-/// The learner takes the place of the lost voter.
+/// The replicas of the lost node are rebuilt on the others.
 async fn remove_a_lost_node(cluster: &mut Cluster) {
     cluster[2].lose_disk();
     cluster[3].admin_until("status", 1).await;

@@ -15,6 +15,7 @@ mod golden;
 mod growth;
 mod membership;
 mod object_store;
+mod placement;
 mod recovery;
 mod stale_copies;
 mod upgrade;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The binary that `KILL9_PREVIOUS` names, or the one under test.
-fn previous_binary() -> PathBuf {
+pub(super) fn previous_binary() -> PathBuf {
     env::var_os("KILL9_PREVIOUS").map_or(BINARY.into(), PathBuf::from)
 }
 
@@ -29,7 +29,7 @@ fn install(binary: &Path, at: &Path) {
     fs::rename(&new, at).unwrap();
 }
 
-async fn wait_for_log_format(cluster: &Cluster, format: u64) {
+pub(super) async fn wait_for_log_format(cluster: &Cluster, format: u64) {
     for node in cluster.started() {
         eventually(&format!("the log format is {format}"), async || {
             let status = node.json("/cluster/status").await?;
@@ -132,7 +132,7 @@ async fn restart_with_a_mistyped_version(cluster: &mut Cluster) {
 }
 
 /// The agreed log format in the file `identity`.
-fn stored_log_format(data_dir: &Path) -> u64 {
+pub(super) fn stored_log_format(data_dir: &Path) -> u64 {
     let text = fs::read_to_string(data_dir.join("identity")).unwrap();
     let identity: serde_json::Value = serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap();
     identity["log_format"].as_u64().unwrap()
