@@ -386,7 +386,10 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
             current.unwrap_or_default()
         );
     }
-    if let Some(moving) = report.placement.as_ref().and_then(placement::progress) {
+    // A replacement rebuilds the replicas of a node in place.
+    if operation.action != Action::Replace
+        && let Some(moving) = report.placement.as_ref().and_then(placement::progress)
+    {
         return moving;
     }
     let done = report.groups.iter().filter(|group| group.as_wanted).count();

@@ -38,7 +38,11 @@ impl FromStr for Setting {
 pub(super) fn describe(placement: &PlacementReport, nodes: &[NodeReport]) -> Vec<String> {
     let mut lines = Vec::new();
     if placement.placed {
-        let state = if placement.balanced { "settled" } else { "rebalancing" };
+        let state = match placement.moves[..] {
+            [] if placement.balanced => "settled",
+            [] => "not settled",
+            _ => "rebalancing",
+        };
         let spread = spread(nodes);
         lines.push(format!("placement   voters={}   {spread}   {state}", placement.voters));
     }
@@ -82,10 +86,11 @@ fn move_cells(step: &MoveReport) -> Vec<String> {
     cells
 }
 
-/// The moves in progress in one line. `None`: there are none.
+/// The moves in progress in one line. `None`: the groups are not placed.
 pub(super) fn progress(placement: &PlacementReport) -> Option<String> {
     let moves = placement.moves.iter().map(|step| move_cells(step).join(" "));
-    moves.reduce(|line, next| format!("{line}; {next}"))
+    let line = moves.reduce(|line, next| format!("{line}; {next}"));
+    line.or_else(|| placement.placed.then(|| "no replica is moving".to_owned()))
 }
 
 #[cfg(test)]

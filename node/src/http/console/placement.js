@@ -8,8 +8,10 @@ import { capital, count, counted, element, size, table, userText } from "./page.
  */
 export function placement({ placement: report, nodes, groups }) {
   if (!report?.placed && !report?.unsatisfied.length && !report?.moves.length) return element("section");
+  const state = report.balanced ? "No moves are pending."
+    : report.moves.length ? "The cluster is rebalancing." : "The placement is not settled.";
   const summary = report.placed
-    ? `Each group is to have ${counted(report.voters, "voter")}. ${report.balanced ? "No moves are pending." : "The cluster is rebalancing."}`
+    ? `Each group is to have ${counted(report.voters, "voter")}. ${state}`
     : "Every node has a replica of every group.";
   return element("section", { id: "placement" },
     element("h2", {}, "Placement"),
