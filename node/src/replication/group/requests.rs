@@ -31,6 +31,7 @@ impl Group {
                     return Err(RequestError::Vacant);
                 }
                 let appended = self.raft.append_entries(request).await;
+                self.residence.note_progress();
                 if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
                     self.last_heard.note(arrived);
                 }
@@ -61,6 +62,7 @@ impl Group {
                 drop(payload);
                 let (arrived, sender) = (rt::Instant::now(), piece.vote);
                 let reply = Box::pin(self.receive_piece(piece, tail)).await;
+                self.residence.note_progress();
                 // The leader extends its lease by this reply, as by that to an AppendEntries.
                 if matches!(reply, Ok(wire::PieceReply::Done(vote)) if vote == sender) {
                     self.last_heard.note(arrived);

@@ -154,6 +154,13 @@ impl Residence {
         recent.map(|announced| (announced.term, announced.leader))
     }
 
+    /// The replica has received entries or a Raft snapshot. It may have become a voter, to which nothing is announced.
+    pub(crate) fn note_progress(&self) {
+        if self.tenure().is_none() {
+            self.attention.notify_one();
+        }
+    }
+
     fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::SeqCst)
     }
