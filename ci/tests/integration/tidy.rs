@@ -296,6 +296,7 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "holdfast/src/cli/token.rs",
         "holdfast/src/inspect.rs",
         "holdfast/src/log/",
+        "holdfast/src/recover.rs",
         "holdfast/src/reload.rs",
         "holdfast/src/restart.rs",
         "holdfast/src/settings.rs",
@@ -411,6 +412,11 @@ const IGNORED: &[(&str, &str, &str)] = &[
     (
         "holdfast/tests/kill9/procedures/golden.rs",
         "aged_directories_of_this_version_are_kept",
+        "by hand, before a format on disk changes",
+    ),
+    (
+        "holdfast/tests/kill9/procedures/golden.rs",
+        "placed_directories_of_this_version_are_kept",
         "by hand, before a format on disk changes",
     ),
 ];

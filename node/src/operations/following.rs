@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use net::rt::Instant;
 
-use super::{Operations, error::RosterError};
+use super::{Operations, Progress, error::RosterError};
 use crate::cluster::roster::Roster;
 use crate::replication::Leader;
 
@@ -14,15 +14,6 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a node waits for another to read the roster. The changes of its own groups wait meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How far a node has followed the roster.
-#[derive(Default)]
-pub(super) struct Progress {
-    /// The incarnation and the tail of the roster's stream as of the version that is followed.
-    seen: Option<(u64, u64)>,
-    /// When it last looked for a new version.
-    polled: Option<Instant>,
-}
 
 impl Operations {
     /// The roster that this node follows. `None`: the cluster has stored none and has no placement, or this node has not read it yet.

@@ -39,7 +39,6 @@ use net::serve::Shutdown;
 
 pub use crate::cluster::roster::{MoveReason, OperationState, Order, OrderError};
 pub use error::{Duty, Infeasible, OrderRefused, RosterError};
-use following::Progress;
 pub use health::ClusterHealth;
 pub(crate) use health::answer_health;
 pub use restarts::{RestartCheck, RestartCheckError};
@@ -89,6 +88,15 @@ impl fmt::Display for OpenOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "operation {} ({})", self.number, self.order)
     }
+}
+
+/// How far a node has followed the roster.
+#[derive(Default)]
+struct Progress {
+    /// The incarnation and the tail of the roster's stream as of the version that is followed.
+    seen: Option<(u64, u64)>,
+    /// When it last looked for a new version.
+    polled: Option<Instant>,
 }
 
 impl Operations {

@@ -7,6 +7,7 @@ use storage::disk::Space;
 
 use crate::cluster::roster::{Roster, quorum::has_quorum};
 use crate::ids::{GroupId, MemberId, NodeId};
+use crate::operations::wanted::placed_members;
 
 /// How long the planner waits for an unreachable node that would be the best target of a move. Longer than a restart takes.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -52,6 +53,13 @@ pub(in crate::operations) struct GroupFacts {
 pub(super) fn fits(space: &Space, bytes: u64) -> bool {
     let headroom = (space.total / HEADROOM_PART).min(HEADROOM_MAX);
     space.free >= bytes.saturating_add(headroom)
+}
+
+/// Whether a group serves, and has the members that the roster names.
+pub(super) fn is_settled(roster: &Roster, facts: &Facts, number: GroupId) -> bool {
+    let group = facts.group(number);
+    let is_met = |placed| placed_members(roster, placed).are_met_by(&group.voters, &group.members);
+    facts.is_available(roster, number) && roster.placement_of(number).is_some_and(is_met)
 }
 
 impl Facts {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::Facts;
+use super::facts::{Facts, is_settled};
 use crate::cluster::roster::Roster;
 use crate::ids::{GroupId, NodeId};
 
@@ -42,7 +42,7 @@ fn candidates(roster: &Roster, facts: &Facts, group: GroupId) -> Vec<NodeId> {
         return Vec::new();
     };
     // Only in a settled group is a replica without a vote going to remain so.
-    let is_settled = placed.moving.is_none() && super::is_settled(roster, facts, group);
+    let is_settled = placed.moving.is_none() && is_settled(roster, facts, group);
     let can_lead = |node: &&NodeId| {
         let is_active = roster.nodes.get(node).is_some_and(|node| node.takes_replicas());
         is_active && (!is_settled || facts.votes(roster, group, **node))

@@ -23,9 +23,9 @@ pub(super) use facts::{Facts, GroupFacts};
 pub(super) use feasibility::assess;
 pub(super) use outlook::{is_at_rest, shortfalls};
 
-use super::wanted::placed_members;
 use crate::cluster::roster::{GroupPlacement, Move, MoveReason, OperationState, Order, Role, Roster};
 use crate::ids::{GroupId, NodeId};
+use facts::is_settled;
 use round::{Pace, Round};
 
 /// Ends the moves that are finished or have failed, and begins the next ones. Does nothing without a placement.
@@ -43,13 +43,6 @@ fn plan_at(roster: &mut Roster, facts: &Facts, pace: Pace) {
     Round::new(roster, facts, pace).run();
     leaders::assign(roster, facts);
     forget_emptied(roster, facts);
-}
-
-/// Whether a group serves, and has the members that the roster names.
-fn is_settled(roster: &Roster, facts: &Facts, number: GroupId) -> bool {
-    let group = facts.group(number);
-    let is_met = |placed| placed_members(roster, placed).are_met_by(&group.voters, &group.members);
-    facts.is_available(roster, number) && roster.placement_of(number).is_some_and(is_met)
 }
 
 /// Ends a move that the group has followed, or undoes one that cannot finish.

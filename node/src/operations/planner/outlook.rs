@@ -2,7 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{Facts, facts::PATIENCE, is_settled, plan, plan_at, round::Pace};
+use super::{
+    Facts,
+    facts::{PATIENCE, is_settled},
+    plan, plan_at,
+    round::Pace,
+};
 use crate::cluster::roster::{Roster, list};
 use crate::config::VOTERS_DEFAULT;
 use crate::ids::{GroupId, NodeId};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::disk::Space;
 
-use super::{Facts, facts::fits, is_settled};
+use super::facts::{Facts, fits, is_settled};
 use crate::cluster::roster::{Move, MoveReason, Role, Roster};
 use crate::config::VOTERS_DEFAULT;
 use crate::ids::{GroupId, NodeId};

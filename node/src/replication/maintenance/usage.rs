@@ -74,7 +74,7 @@ impl JournalUsage {
             groups: groups.len() as u64,
             released: groups
                 .iter()
-                .filter_map(|group| group.machine.released_in_segment())
+                .filter_map(|group| group.machine.vacancy.last_segment())
                 .max(),
         }
     }

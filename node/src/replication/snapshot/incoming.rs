@@ -333,7 +333,9 @@ impl StateMachine {
             batch.delete_range(old.from, old.to);
             batch.put(Key::Generation { group }.encode(), number::encode(generation));
             incoming.position.put(&mut batch, group, true);
-            self.set_vacant(&mut batch, incoming.is_vacant);
+            let last_segment = || self.journal.segments().last().map_or(0, |segment| segment.id);
+            self.vacancy
+                .set(&mut batch, group, incoming.is_vacant.then(last_segment));
 
             state.generation = generation;
             let segments = incoming.live.keys().copied().collect();

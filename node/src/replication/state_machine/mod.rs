@@ -86,7 +86,7 @@ pub(crate) struct StateMachine {
     pub(crate) maintenance_due: Arc<Notify>,
     /// One past the last entry applied, or a little less. Read without the lock.
     applied_next: AtomicU64,
-    vacancy: Vacancy,
+    pub(crate) vacancy: Vacancy,
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
     pub(crate) limits: Limits,
@@ -311,6 +311,11 @@ impl StateMachine {
     /// One past the index of the last entry applied, or a little less. Doesn't wait for the lock.
     pub(crate) fn applied_lower_bound(&self) -> u64 {
         self.applied_next.load(Ordering::Relaxed)
+    }
+
+    /// Whether the replica was released, and has not received a Raft snapshot since.
+    pub(crate) fn is_vacant(&self) -> bool {
+        self.vacancy.last_segment().is_some()
     }
 
     /// Whether the journal holds as many bytes of streams as it may.

@@ -352,6 +352,11 @@ fn a_quota_counts_the_streams_of_groups_that_are_elsewhere() {
                 assert_eq!(ask(cluster.node(EDGE), WRITER, "PUT", &url, body).await.0, 201);
             }
             for server in cluster.servers() {
+                // A node's first count uses its replicas as they are, so they must have caught up.
+                for group in GroupId::all(GROUPS) {
+                    let url = url_in(group, &format!("{bucket}/s"));
+                    assert_eq!(ask(server, WRITER, "GET", &url, b"").await.0, 200);
+                }
                 let rejected = ask(server, WRITER, "PUT", &format!("/{bucket}/more"), body).await;
                 assert_eq!(rejected, (429, "quota_exceeded".to_owned()), "{bucket}");
             }
