@@ -14,7 +14,7 @@ use crate::{
     service::{
         error::{Bound, ReadError},
         mirror::Mirrors,
-        read::{Identity, MESSAGE_END},
+        read::{Identity, MESSAGE_END, Reading},
         reader::{Query, Reader, Window},
         view::View,
     },
@@ -147,7 +147,12 @@ impl Follower {
             let positions = join_all(resolving).await;
             for (Selected { stream, found, .. }, position) in batch.iter().zip(positions) {
                 let position = position.map_err(|error| FollowError::Stream(stream.clone(), error))?;
-                follower.add(stream, found.as_ref().map(|(row, _)| row.clone()), position)?;
+                let (position, row) = position.unzip();
+                follower.add(
+                    stream,
+                    row.or_else(|| found.as_ref().map(|(row, _)| row.clone())),
+                    position,
+                )?;
             }
         }
         Ok(follower)
@@ -257,13 +262,13 @@ impl Follower {
         }
     }
 
-    /// The first position in a stream; `None` if it is read from its beginning.
+    /// The first position in a stream, and a row that reaches it; `None` if it is read from its beginning.
     async fn resolve(
         &self,
         selected: &Selected,
         window: Window,
         deadline: Instant,
-    ) -> Result<Option<Position>, ReadError> {
+    ) -> Result<Option<(Position, Arc<StreamRow>)>, ReadError> {
         let (stream, (read_from, expected)) = (&selected.stream, selected.from);
         let Some((row, identity)) = &selected.found else {
             return Ok(None);
@@ -275,13 +280,18 @@ impl Follower {
             window,
             ..Query::new(stream.clone(), read_from, true, deadline)
         };
+        let mut newest = row.clone();
         let next = match read_from {
             ReadPosition::Start if !query.selects_start() => return Ok(None),
             ReadPosition::Now => row.tail,
             // A trimmed offset is reported in an event.
             ReadPosition::At(offset) if offset <= row.earliest || offset == row.tail => offset,
             ReadPosition::Start | ReadPosition::At(_) => match self.plan_start(&query, selected, row).await {
-                Ok(start) => start,
+                Ok(reading) => {
+                    // A window is resolved on the current row. A mirror may not have that yet.
+                    newest = Arc::new(reading.row().clone());
+                    reading.plan().start
+                }
                 // The stream was deleted or trimmed meanwhile. The first update reports that.
                 Err(error) => match (is_overtaken(&error, selected, row).await, read_from) {
                     (true, ReadPosition::At(offset)) => offset,
@@ -294,18 +304,18 @@ impl Follower {
         let keep_alive = renews.then(|| self.reader.keep_alive(stream, row.lifetime)).flatten();
         let mut position = Position::new(row, *identity, next, keep_alive);
         (position.reported, position.is_known) = (selected.reported, expected.is_some());
-        Ok(Some(position))
+        Ok(Some((position, newest)))
     }
 
-    /// The start of a query, validated as for a read of one stream.
-    async fn plan_start(&self, query: &Query, selected: &Selected, row: &Arc<StreamRow>) -> Result<Offset, ReadError> {
+    /// An empty reading at the start of a query, validated as for a read of one stream.
+    async fn plan_start(&self, query: &Query, selected: &Selected, row: &Arc<StreamRow>) -> Result<Reading, ReadError> {
         let mut reading = self.reader.plan(query, selected.view.clone(), row.clone()).await?;
         reading.limit(0);
         if !query.selects_start() && row.is_json() && !reading.align(MESSAGE_END).await? {
             let (bound, token) = (Bound::Offset, reading.token());
             return Err(ReadError::InsideMessage { bound, token });
         }
-        Ok(reading.plan().start)
+        Ok(reading)
     }
 }
 
