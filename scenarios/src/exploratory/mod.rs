@@ -169,6 +169,7 @@ scenarios! {
     "swarm" = swarm::swarm, "nodes, groups, clients, faults and settings, all sampled from the seed";
     "swarm-spread" = swarm::swarm_spread, "the swarm, with more nodes than replicas in every seed";
     "edge-nodes" = placement::edge_nodes, "all kinds of clients use nodes without replicas, while leaders change and nodes fail";
+    "edge-tailing" = |_| placement::edge_tailing(), "live readers of mostly idle streams on edge nodes must receive every append";
     "replicas-move" = placement::replicas_move,
         "replicas are moved, nodes added and the number of voters changed under load, while nodes fail and rosters are stale";
     "zone-loss" = |_| placement::zone_loss(), "one of three zones loses power; the others must serve after an election";

@@ -92,6 +92,28 @@ pub(super) fn edge_nodes(source: &RngSource) -> Scenario {
     }
 }
 
+/// An append may arrive between two WAIT requests, which a slow network makes likely. Streams are quiet, so no later one hides its loss.
+pub(super) fn edge_tailing() -> Scenario {
+    let placement = Placement {
+        edges: 2,
+        ..Placement::default()
+    };
+    let mut scenario = Scenario {
+        shape: spread(5, 2, placement),
+        clients: vec![
+            appenders(4).thinking(millis(1500)..millis(6000)),
+            tailers(8).thinking(millis(1)..millis(100)),
+        ],
+        fault_phase: millis(1000),
+        recovery_phase: millis(30_000),
+        ..Scenario::new("edge-tailing")
+    };
+    scenario.net.link.latency = millis(40);
+    scenario.net.link.jitter = millis(5);
+    scenario.shape.config.http.long_poll_timeout = millis(4000);
+    scenario
+}
+
 /// Orders that move replicas.
 pub(super) fn moves() -> [Fault; 8] {
     faults([
