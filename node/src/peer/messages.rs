@@ -130,8 +130,9 @@ mod tests {
             .map(|message| format!("{message:?}={:02x}", message.kind()));
         assert_eq!(
             kinds.collect::<Vec<_>>().join(" "),
-            "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Health=48 \
-             Scrub=49 ConfirmQuorum=4a SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0"
+            "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Announce=44 \
+             Health=48 Scrub=49 ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d SnapshotPiece=81 SnapshotOffer=82 Repair=83 \
+             Forward=c0 Query=c1 Wait=c2"
         );
     }
 
