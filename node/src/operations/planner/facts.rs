@@ -10,7 +10,7 @@ use crate::ids::{GroupId, MemberId, NodeId};
 use crate::operations::wanted::placed_members;
 
 /// How long the planner waits for an unreachable node that would be the best target of a move. Longer than a restart takes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A move leaves this part of a disk free,
 const HEADROOM_PART: u64 = 5;
@@ -83,7 +83,7 @@ impl Facts {
 
     /// Whether a node is lost, or has been unreachable for so long that no move waits for it.
     pub(super) fn is_overdue(&self, roster: &Roster, node: NodeId) -> bool {
-        self.is_lost(roster, node) || self.away.get(&node).is_some_and(|away| *away >= PATIENCE)
+        self.is_lost(roster, node) || self.away.get(&node).is_some_and(|away| *away >= TARGET_TIMEOUT)
     }
 
     /// Whether the disk of a node can take a replica of a group.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Facts,
-    facts::{PATIENCE, is_settled},
+    facts::{TARGET_TIMEOUT, is_settled},
     plan, plan_at,
     round::Pace,
 };
@@ -30,7 +30,10 @@ pub(in crate::operations) fn is_at_rest(roster: &Roster, facts: &Facts) -> bool 
 pub(in crate::operations) fn forecast(roster: &Roster, facts: &Facts) -> (Roster, Facts) {
     let mut roster = roster.clone();
     let mut facts = facts.clone();
-    facts.away.values_mut().for_each(|away| *away = PATIENCE.max(*away));
+    facts
+        .away
+        .values_mut()
+        .for_each(|away| *away = TARGET_TIMEOUT.max(*away));
     // Otherwise the above would make nodes lost.
     facts.repair_after = None;
     facts.groups.iter_mut().for_each(|group| group.has_leader = true);

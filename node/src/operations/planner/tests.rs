@@ -7,7 +7,7 @@ use net::rng::{RngSource, RngStream};
 use rand::RngExt;
 use storage::disk::Space;
 
-use super::{Facts, GroupFacts, assess, facts::PATIENCE, is_at_rest, outlook::follow, plan, shortfalls};
+use super::{Facts, GroupFacts, assess, facts::TARGET_TIMEOUT, is_at_rest, outlook::follow, plan, shortfalls};
 use crate::cluster::roster::{
     Applicant, MoveReason, OperationState, Order, Roster,
     tests::{applicant, roster},
@@ -247,7 +247,7 @@ fn random_orders_and_failures_end_in_an_even_cluster() {
                 },
                 5 | 6 => {
                     model.facts.away.clear();
-                    model.lose(node, [Duration::ZERO, PATIENCE, REPAIR_AFTER][other as usize % 3]);
+                    model.lose(node, [Duration::ZERO, TARGET_TIMEOUT, REPAIR_AFTER][other as usize % 3]);
                     model.steps(2);
                     continue;
                 }
@@ -367,7 +367,7 @@ fn a_move_whose_target_is_lost_is_undone_and_its_operation_cancelled() {
     let mut model = Model::new(6, 8, 0, 1);
     let ((order, to), before) = (model.some_move(), model.voters(0));
     let (operation, _) = model.order(&order).unwrap();
-    model.lose(to, PATIENCE);
+    model.lose(to, TARGET_TIMEOUT);
     model.steps(10);
     assert!(model.roster.open().is_some());
     model.lose(to, REPAIR_AFTER);

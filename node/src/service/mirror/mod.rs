@@ -37,7 +37,7 @@ use crate::{ids::GroupId, replication::Sighting, stream::StreamName};
 const HOLD: Duration = Duration::from_secs(10);
 
 /// How long a replica waits to apply the minimum of a request, and how often it checks that it still receives entries.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STALE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The mirrors of a node, and its responses to those of other nodes.
 pub(crate) struct Mirrors {

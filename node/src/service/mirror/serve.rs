@@ -9,7 +9,7 @@ use bytes::Bytes;
 use net::rt::{self, Instant};
 
 use super::{
-    HOLD, Mirrors, PATIENCE,
+    HOLD, Mirrors, STALE_TIMEOUT,
     wire::{Malformed, PrefixNews, Request, Run, StreamNews, Subject},
 };
 use crate::{
@@ -82,18 +82,18 @@ impl Mirrors {
         if groups.view(group).applied_next() >= minimum {
             return Ok(());
         }
-        match rt::timeout(PATIENCE, groups.wait_applied(group, minimum - 1)).await {
+        match rt::timeout(STALE_TIMEOUT, groups.wait_applied(group, minimum - 1)).await {
             Ok(Ok(())) => Ok(()),
             _ => Err(Rejection::Stale),
         }
     }
 
-    /// Waits for a notification, for at most [`PATIENCE`]. Fails if none came and none may come.
+    /// Waits for a notification, for at most [`STALE_TIMEOUT`]. Fails if none came and none may come.
     async fn hold(&self, group: GroupId, notified: impl Future<Output = ()>) -> Result<(), Rejection> {
         if self.tails.is_over() {
             return Err(Rejection::ShuttingDown);
         }
-        match rt::timeout(PATIENCE, notified).await {
+        match rt::timeout(STALE_TIMEOUT, notified).await {
             Err(rt::Elapsed) if self.leaders.is_group_stale(group) => Err(Rejection::Stale),
             _ => Ok(()),
         }

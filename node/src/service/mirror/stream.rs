@@ -8,7 +8,7 @@ use std::{
 use net::rt::{self, Either};
 
 use super::{
-    Mirrors, PATIENCE,
+    Mirrors, STALE_TIMEOUT,
     upstream::Upstream,
     wire::{Request, StreamNews, Subject},
 };
@@ -112,7 +112,7 @@ impl Mirrors {
             }
             let applied = groups.wait_applied(group, floor - 1);
             if let Either::Left(Err(_)) = rt::race(applied, groups.tenure_changed(group, tenure)).await {
-                rt::sleep(PATIENCE).await;
+                rt::sleep(STALE_TIMEOUT).await;
             }
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use net::rt::{self, Instant};
 
 use super::{
-    HOLD, Mirrors, PATIENCE,
+    HOLD, Mirrors, STALE_TIMEOUT,
     wire::{Malformed, Request},
 };
 use crate::{
@@ -77,7 +77,7 @@ impl<'a> Upstream<'a> {
         let replicas = self.mirrors.views.of(self.group).candidates();
         let at = self.failures.checked_rem(replicas.len()).ok_or(CallError::NoReplica)?;
         let leaders = &self.mirrors.leaders;
-        let timeout = PATIENCE + HOLD + leaders.config.raft.rpc_deadline;
+        let timeout = STALE_TIMEOUT + HOLD + leaders.config.raft.rpc_deadline;
         let payload = request.encode();
         let call = leaders
             .peers
