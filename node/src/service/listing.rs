@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     replication::GroupView,
-    stream::{REGISTRY_GROUP, StreamRow},
+    stream::{REGISTRY_GROUP, StreamName, StreamRow},
 };
 
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<StreamPage>(), Handler::of::<BucketPage>()];
@@ -99,10 +99,12 @@ impl Buckets {
         let page = BucketPage {
             prefix: listing.prefix,
             after: listing.after,
-            limit: listing.limit + 1,
+            // One to detect a further page, and one for the reserved bucket.
+            limit: listing.limit + 2,
             only: listing.only,
         };
         let mut names = views[REGISTRY_GROUP.index()].query(page).await?;
+        names.retain(|name| !StreamName::is_reserved_bucket(name));
         let has_more = names.len() > listing.limit;
         names.truncate(listing.limit);
         let mut totals = vec![0; names.len()];

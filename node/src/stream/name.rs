@@ -130,6 +130,11 @@ impl StreamName {
         self.bucket() == RESERVED
     }
 
+    /// Whether this is the bucket of the reserved streams.
+    pub(crate) fn is_reserved_bucket(bucket: &str) -> bool {
+        bucket == RESERVED
+    }
+
     /// The bucket.
     #[must_use]
     pub fn bucket(&self) -> &str {

@@ -256,6 +256,9 @@ async fn check_buckets(cluster: &TestCluster) {
     assert_eq!(agreed_json(cluster, "/rooms").await["streams"], GROUPS);
     let buckets = agreed_json(cluster, "/cluster/buckets?prefix=r").await;
     assert_eq!(buckets["buckets"], json!([{ "bucket_id": "rooms", "streams": GROUPS }]));
+    // The roster is stored in `__ds`.
+    let reserved = agreed_json(cluster, "/cluster/buckets?prefix=__").await;
+    assert_eq!(reserved["buckets"], json!([]));
 
     let names: Vec<_> = paths.iter().map(|path| &path["rooms/".len()..]).collect();
     for (query, expected) in [
