@@ -199,6 +199,9 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
         coverage.requests_during_faults += 1;
         coverage.guaranteed_during_faults += u64::from(is_guaranteed);
         cluster.exempt_if(has_failed && !is_guaranteed, Exemption::FailureDuringFaults);
+        if let Some(exemption) = liveness.placement_exemption(event) {
+            cluster.exempt(exemption);
+        }
     }
     coverage
 }

@@ -27,7 +27,7 @@ use jepsen::workload::LONG;
 use net::serve::ClientOptions;
 use node::config::{ColdBackend, WriteRouting};
 use node::stream::{StreamName, group_of};
-use sim::cluster::{Health, Shape};
+use sim::cluster::{Exemption, Health, Shape};
 use sim::fault::Fault;
 
 use self::impairments::{Impairments, Kind, NETWORK_SETTLING, caught_up_ns, overlap};
@@ -107,13 +107,31 @@ impl Liveness {
         self.outages.iter().map(|outages| outages.failovers.len() as u64).sum()
     }
 
+    /// The exemption that is specific to spread clusters, if a request has needed one.
+    pub(crate) fn placement_exemption(&self, event: &Event) -> Option<Exemption> {
+        let node = self.node_of(event);
+        if self.shape.begins_spare(node) {
+            return Some(Exemption::RequestToSpareNode);
+        }
+        let period = event.invoked.ns..event.returned?.ns;
+        let Guarantee::ResponseBy(by_ns) = self.guarantee(event) else {
+            return None;
+        };
+        let detour = self.detour(event, node, &period);
+        (detour > 0 && period.end > by_ns - detour).then_some(Exemption::ReadDetour)
+    }
+
+    fn node_of(&self, event: &Event) -> u32 {
+        self.only_node.unwrap_or(event.node as u32 + 1)
+    }
+
     /// What a request is entitled to.
     pub(crate) fn guarantee(&self, event: &Event) -> Guarantee {
         let Some(returned) = event.returned else {
             return Guarantee::None;
         };
         let period = event.invoked.ns..returned.ns;
-        let node = self.only_node.unwrap_or(event.node as u32 + 1);
+        let node = self.node_of(event);
         if self.shape.begins_spare(node) {
             // Another node has served it.
             return Guarantee::None;

@@ -71,6 +71,10 @@ exemptions! {
         "A procedure is not carried out if it does not apply to the cluster, or other faults have used up its redundancy.",
     FailureDuringFaults "failure-during-faults"
         "A request may fail if a fault impairs its node, its leader, a quorum or the object store that it needs, until that has settled.",
+    RequestToSpareNode "request-to-spare-node"
+        "A request for a node that joins later may be served by any other, so it has no guarantee of availability.",
+    ReadDetour "read-detour"
+        "A node without a replica reads from its own zone first. Each impaired node there may delay a read by raft.rpc_deadline.",
     LagUnderLoad "lag-under-load"
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
     SlowOperation "convergence-during-operation"

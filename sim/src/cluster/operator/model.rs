@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node::admin_api::{OperationList, Order, Role};
 use node::identity::{Profile, UniqueId};
-use node::ids::{MemberId, NodeId};
+use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
 use node::stream::LOG_FORMAT_PLACEMENT;
 use serde::Deserialize;
@@ -46,8 +46,8 @@ pub(in crate::cluster) struct Connectivity {
     /// The term and the leader of each group.
     pub(super) leaders: Vec<(u64, Option<MemberId>)>,
     pub(super) log_format: u8,
-    /// Whether some group has a voter that is no peer any more.
-    pub(super) has_former_voters: bool,
+    /// The groups with a voter that is no peer any more.
+    pub(super) with_former_voters: BTreeSet<GroupId>,
 }
 
 /// The state in which a node decides on a request.
@@ -178,7 +178,7 @@ impl Model<'_> {
             (Infeasible::GroupUnavailable(group), _) => {
                 connectivity.voters[group.index()].as_ref().is_none_or(|voters| {
                     // A voter may be an earlier directory of a node that is reachable.
-                    lacks_quorum(voters) || voters.is_empty() || connectivity.has_former_voters
+                    lacks_quorum(voters) || voters.is_empty() || connectivity.with_former_voters.contains(group)
                 })
             }
             (Infeasible::PlacementUnsupported, _) => connectivity.log_format < LOG_FORMAT_PLACEMENT,
@@ -252,7 +252,7 @@ mod tests {
             voters: vec![Some([1, 2, 3].map(NodeId).into())],
             leaders: Vec::new(),
             log_format: LOG_FORMAT_MEMBERSHIP_CHANGES,
-            has_former_voters: false,
+            with_former_voters: BTreeSet::new(),
         };
         (roster, connectivity)
     }

@@ -9,7 +9,7 @@ use net::rt::Instant;
 use node::Node;
 use node::admin_api::{Order, Role};
 use node::identity::Profile;
-use node::ids::{MemberId, NodeId};
+use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
 use node::peer::PeerState;
 use node::service::{Query, ReadError};
@@ -51,12 +51,9 @@ pub(in crate::cluster) fn connectivity(node: &Node) -> Connectivity {
     });
     let is_known =
         |voter: MemberId| voter == node.member_id() || status.peers.iter().any(|peer| peer.member_id == voter);
+    let has_former_voter = |group: &GroupId| !known_voters(node, *group).into_iter().all(is_known);
     Connectivity {
-        has_former_voters: !node
-            .groups()
-            .ids()
-            .flat_map(|group| known_voters(node, group))
-            .all(is_known),
+        with_former_voters: node.groups().ids().filter(has_former_voter).collect(),
         reachable: connected.map(|peer| peer.member_id).chain([node.member_id()]).collect(),
         voters: voters.collect(),
         leaders: status
