@@ -295,10 +295,7 @@ impl Follower {
             Position::new(&row, Identity::of(&view, name, &row), row.earliest, keep_alive)
         });
         let (identity, from) = (position.identity, position.next);
-        if from > row.tail {
-            // The start was resolved on a replica that is ahead of the mirror, whose next change enqueues the stream.
-            return Ok(None);
-        }
+        debug_assert!(from <= row.tail, "a follower stands at {from:?}, beyond the tail");
         if from < row.earliest {
             position.report(row.earliest, Progress::Behind);
             self.ready.push(key);
