@@ -349,7 +349,7 @@ pub(super) fn read_failed(error: ReadError) -> ApiError {
         ReadError::IncarnationMismatch { current } => incarnation_mismatch(current),
         ReadError::UpgradeUnfinished => upgrade_unfinished(),
         ReadError::Unavailable { because } => ErrorCode::NoLeader.with_message(format!(
-            "linearizable read failed ({because}); retry later, or use consistency=local to read possibly stale data"
+            "read failed ({because}); retry later. With consistency=local, one reachable replica is enough, but its data may be stale"
         )),
         ReadError::Broken(broken) if broken.may_pass => {
             ErrorCode::ColdUnreachable.with_message(format!("object store unreachable ({broken}); retry later"))
