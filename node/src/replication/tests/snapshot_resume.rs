@@ -56,11 +56,15 @@ async fn receive_half(three: &mut Three, stopped: usize) -> u64 {
     three.groups[stopped] = three.nodes[stopped].start().await;
     let groups = &three.groups[stopped];
     until("half of it is received", || received(groups) > all / 2).await;
+    // The progress that a move reports.
+    let incoming = groups.status()[0].incoming_bytes;
+    assert!((all / 3..all).contains(&incoming), "{incoming} of {all}");
     received(groups)
 }
 
 async fn check_complete(groups: &Groups) {
     until("the snapshot is installed", || groups.status()[0].snapshots == 1).await;
+    until("no bytes are incoming", || groups.status()[0].incoming_bytes == 0).await;
     let expected = (0..APPENDS).flat_map(body).collect::<Vec<_>>();
     assert!(content(groups, GroupId(0), "a").await.unwrap() == expected);
     let view = groups.view(GroupId(0));
