@@ -75,13 +75,16 @@ impl Cluster {
         }
     }
 
-    /// The machine itself if it is deployed, or else one that is.
+    /// The machine itself if it is deployed, or else one that is, and that will not stay down.
     pub(super) fn or_deployed(&self, id: u32) -> u32 {
         if !self.machine(id).state().is_spare {
             return id;
         }
-        let deployed = self.deployed();
-        deployed[id as usize % deployed.len()]
+        let (mut deployed, stopped) = (self.deployed(), self.permanently_stopped());
+        let first = id as usize % deployed.len();
+        deployed.rotate_left(first);
+        let can_serve = |id: &&u32| !self.machine(**id).state().removed && !stopped.contains(id);
+        *deployed.iter().find(can_serve).unwrap_or(&deployed[0])
     }
 
     /// Whether groups are backed up to the S3 bucket.
