@@ -34,6 +34,14 @@ impl Answer {
         self.body
     }
 
+    /// The value of a header, by its name in lower case.
+    fn header(&self, name: &str) -> Option<String> {
+        let head = String::from_utf8_lossy(&self.head);
+        let mut fields = head.lines().filter_map(|line| line.split_once(':'));
+        let (_, value) = fields.find(|(field, _)| field.eq_ignore_ascii_case(name))?;
+        Some(value.trim().to_owned())
+    }
+
     /// Parses bytes from the connection.
     pub(crate) fn take(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() && !self.ended() {
@@ -80,10 +88,15 @@ impl Answer {
     }
 
     fn after_head(&self) -> State {
-        let head = String::from_utf8_lossy(&self.head).to_lowercase();
-        assert!(head.starts_with("http/1.1 200"), "{head}");
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length:"));
-        match length.map(|length| length.trim().parse().expect("a length")) {
+        assert!(
+            self.head.starts_with(b"HTTP/1.1 200"),
+            "{}",
+            String::from_utf8_lossy(&self.head)
+        );
+        match self
+            .header("content-length")
+            .map(|length| length.parse().expect("a length"))
+        {
             Some(0) => State::Ended,
             Some(left) => State::Bytes { left, chunked: false },
             None => State::Size(Vec::new()),
@@ -95,10 +108,10 @@ impl Answer {
 pub(crate) async fn read_all(authority: &str, name: &str, whole: usize) {
     let mut stream = net::rt::TcpStream::connect(authority).await.expect("a connection");
     let mut buffer = vec![0_u8; 1 << 20];
-    let (mut taken, mut from) = (0, 0);
+    let (mut taken, mut from) = (0, "-1".to_owned());
     // A response ends after `http.max_read` bytes, and the next one continues.
     while taken < whole {
-        let request = format!("GET /v1/stream/{name}?offset={from:020} HTTP/1.1\r\nHost: {authority}\r\n\r\n");
+        let request = format!("GET /v1/stream/{name}?offset={from} HTTP/1.1\r\nHost: {authority}\r\n\r\n");
         stream.write_all(request.as_bytes()).await.expect("a request");
         let mut answer = Answer::default();
         while !answer.ended() {
@@ -107,6 +120,6 @@ pub(crate) async fn read_all(authority: &str, name: &str, whole: usize) {
             answer.take(&buffer[..read]);
         }
         taken += answer.body();
-        from = taken;
+        from = answer.header("stream-next-offset").expect("the next offset");
     }
 }

@@ -58,6 +58,10 @@ pub(crate) fn stream_name(at: usize) -> String {
     format!("bench-{at}")
 }
 
+fn stream_url(authority: &str, at: usize) -> String {
+    format!("http://{authority}/v1/stream/{}", stream_name(at))
+}
+
 /// A client with one connection.
 pub(crate) fn connection() -> Client {
     Client::new(ClientOptions {
@@ -118,16 +122,29 @@ impl Load {
         }
     }
 
-    async fn append_up_to(&self, authorities: &[String], limit: &Arc<AtomicU64>) -> Run {
-        let Self { streams, keeps, .. } = *self;
-        let url =
-            move |authority: &str, at: usize| format!("http://{authority}/v1/stream/{}", stream_name(at % streams));
+    /// Creates the streams that get the appends, unless they exist.
+    pub(crate) async fn create_streams(&self, authorities: &[String]) {
+        let keeps = self.keeps;
         let put = move |authority: &str, at| match keeps {
-            Some(bytes) => Request::put(url(authority, at)).header("stream-retention-bytes", bytes),
-            None => Request::put(url(authority, at)),
+            Some(bytes) => Request::put(stream_url(authority, at)).header("stream-retention-bytes", bytes),
+            None => Request::put(stream_url(authority, at)),
         };
-        Self { body: 0, ..*self }.each(authorities, streams, put).await;
-        let post = move |authority: &str, at| Request::post(url(authority, at));
+        Self { body: 0, ..*self }.each(authorities, self.streams, put).await;
+    }
+
+    /// As [`Load::append`], after [`Load::create_streams`].
+    pub(crate) async fn append_to_existing(&self, authorities: &[String]) -> Run {
+        self.post(authorities, &Arc::new(AtomicU64::new(u64::MAX))).await
+    }
+
+    async fn append_up_to(&self, authorities: &[String], limit: &Arc<AtomicU64>) -> Run {
+        self.create_streams(authorities).await;
+        self.post(authorities, limit).await
+    }
+
+    async fn post(&self, authorities: &[String], limit: &Arc<AtomicU64>) -> Run {
+        let streams = self.streams;
+        let post = move |authority: &str, at| Request::post(stream_url(authority, at % streams));
         self.run(authorities, limit, post).await
     }
 

@@ -4,10 +4,11 @@
 //! the same load, and reports every figure as a ratio to it.
 //!
 //! - `cargo bench -p holdfast -- append-three hot-three` runs only these.
-//! - `PEER=durable-streams-server` in the environment also measures that server, in turns: `append-one`, `append-three`,
-//!   `hot-three`, `fan-out`.
+//! - `PEER=durable-streams-server` in the environment also measures that server, in turns: `compare`, `token-streaming`,
+//!   `append-one`, `append-three`, `hot-three`, `fan-out`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
-//! - `BASELINE=PATH` names a build of `holdfast` that `subscribed-appends` and `placement-cpu` are also compared with.
+//! - `BASELINE=PATH` names a build of `holdfast` that `compare`, `token-streaming`, `subscribed-appends` and `placement-cpu` also
+//!   measure.
 
 // A benchmark belongs to no node: it uses the clock, files and processes of the machine.
 #![expect(
@@ -16,7 +17,9 @@
 )]
 
 mod answer;
+mod chart;
 mod cold;
+mod compare;
 #[path = "../../src/cli/bench/generator.rs"]
 mod generator;
 mod live;
@@ -31,7 +34,9 @@ mod reads;
 mod replace;
 mod scaling;
 mod sink;
+mod subscriber;
 mod subscriptions;
+mod tokens;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -50,11 +55,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 28] = [
+const ALL: [&str; 30] = [
     "null",
     "append-one",
     "append-three",
     "hot-three",
+    "compare",
+    "token-streaming",
     "idle",
     "restart",
     "replace",
@@ -93,6 +100,8 @@ fn main() {
                 "append-one" => append(name, 1, &spread).await,
                 "append-three" => append(name, 3, &spread).await,
                 "hot-three" => append(name, 3, &hot).await,
+                "compare" => compare::compare().await,
+                "token-streaming" => tokens::token_streaming(1000).await,
                 "idle" => idle().await,
                 "restart" => restart(100_000).await,
                 "replace" => replace::replace(1024, &spread).await,
@@ -130,6 +139,11 @@ fn report(name: &str, sentence: &str, figures: serde_json::Value) {
     let _ = std::io::stdout().flush();
 }
 
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
 fn start_one(folder: &Path) -> Server {
     processes::start(folder, "data", 1, "").remove(0)
 }
@@ -139,10 +153,6 @@ async fn null_server(load: &Load) {
     let run = load.append(&[authority]).await;
     report("null", &run.sentence(), run.figures(None));
 }
-
-/// Goals: CPU time of all servers for an append in µs, on a machine where Electric's server takes [`PEER_US`].
-const GOALS_US: [(&str, f64); 2] = [("append-one", 80.0), ("append-three", 300.0)];
-const PEER_US: f64 = 23.0;
 
 /// Appends to `nodes` nodes. If there is another server, it gets the same load before and after: the speed of a machine changes
 /// within minutes, but the ratio hardly does.
@@ -157,18 +167,14 @@ async fn append(name: &str, nodes: usize, load: &Load) {
     let cost = append_to(name, processes::start(folder.path(), "data", nodes, ""), load).await;
     if let (Some(before), Some(after)) = (before, peer().await) {
         let times = cost / f64::midpoint(before, after);
-        let mut sentence = format!("{times:.1} times the CPU an append of the other server");
-        if let Some((_, goal_us)) = GOALS_US.into_iter().find(|(goal, _)| *goal == name) {
-            let most = goal_us / PEER_US;
-            sentence += &format!("; at most {most:.1}: {goal_us} µs where Electric's takes {PEER_US}");
-        }
+        let sentence = format!("{times:.1} times the CPU an append of the other server");
         report(name, &sentence, json!({ "times_the_cpu_of_peer": times }));
     }
 }
 
 /// Appends to these servers, then to one that does nothing. Returns the CPU time for an append in µs.
 async fn append_to(name: &str, servers: Vec<Server>, load: &Load) -> f64 {
-    let authorities: Vec<String> = servers.iter().map(|s| s.authority.clone()).collect();
+    let authorities = processes::authorities(&servers);
     // Warms up before the measurement.
     Load {
         span: Duration::from_secs(3),

@@ -15,8 +15,8 @@ use serde_json::json;
 
 use crate::live::FanOut;
 use crate::load::Load;
-use crate::processes::{Usage, cpu_us, join, start, start_baseline};
-use crate::{KIB, report};
+use crate::processes::{Usage, authorities, cpu_us, join, kill, start, start_baseline};
+use crate::{KIB, median, report};
 
 const GROUPS: &str = "cluster.groups = 16";
 
@@ -262,18 +262,4 @@ fn allocated_bytes(path: &Path) -> u64 {
     let own = fs::metadata(path).map_or(0, |metadata| metadata.blocks() * 512);
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     own + entries.map(|entry| allocated_bytes(&entry.path())).sum::<u64>()
-}
-
-fn authorities(servers: &[Server]) -> Vec<String> {
-    servers.iter().map(|server| server.authority.clone()).collect()
-}
-
-/// A graceful shutdown of one node after the other would take longer than the measurement.
-fn kill(mut servers: Vec<Server>) {
-    servers.iter_mut().for_each(Server::kill);
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }

@@ -56,6 +56,16 @@ pub(crate) fn cpu_us(servers: &[Server]) -> u64 {
     servers.iter().map(Server::cpu_us).sum()
 }
 
+/// The addresses of several servers.
+pub(crate) fn authorities(servers: &[Server]) -> Vec<String> {
+    servers.iter().map(|server| server.authority.clone()).collect()
+}
+
+/// Kills servers: a graceful shutdown of one node after the other would take longer than a measurement.
+pub(crate) fn kill(mut servers: Vec<Server>) {
+    servers.iter_mut().for_each(Server::kill);
+}
+
 /// User and system time of a process in µs, with a resolution of 10 ms.
 pub(crate) fn cpu_us_of(process: &str) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();

@@ -1,0 +1,60 @@
+//! An SSE reader that measures the latency of messages, each of which carries the time at which it was sent.
+
+use std::time::{Duration, Instant};
+
+use net::rt::TcpStream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+/// Precedes the time in a message, and occurs nowhere else in a response.
+const MARK: u8 = b'@';
+
+/// A line of `bytes` bytes that was sent so long after the benchmark's clock started.
+pub(crate) fn message(sent: Duration, bytes: usize) -> String {
+    format!("{}{:<width$}\n", char::from(MARK), sent.as_micros(), width = bytes - 2)
+}
+
+/// A connection that follows a stream.
+pub(crate) struct Subscriber {
+    connection: TcpStream,
+    buffer: Vec<u8>,
+}
+
+impl Subscriber {
+    /// Follows a stream from its tail, and waits until the response has begun.
+    pub(crate) async fn connect(authority: &str, stream: &str) -> Self {
+        let mut connection = TcpStream::connect(authority).await.expect("a connection");
+        let request = format!("GET /v1/stream/{stream}?offset=now&live=sse HTTP/1.1\r\nHost: {authority}\r\n\r\n");
+        connection.write_all(request.as_bytes()).await.expect("a request");
+        let mut buffer = vec![0_u8; 8 << 10];
+        let read = connection.read(&mut buffer).await.expect("a response");
+        let head = String::from_utf8_lossy(&buffer[..read]);
+        assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+        Self { connection, buffer }
+    }
+
+    /// Reads until so many messages have arrived or the response ends, and returns their latencies. It must be fast, because its own
+    /// time counts as the server's.
+    pub(crate) async fn receive(mut self, clock: Instant, messages: u64) -> (Vec<Duration>, Self) {
+        let mut latencies = Vec::with_capacity(messages as usize);
+        // The digits so far, while the time of a message is being read.
+        let mut sent_us: Option<u64> = None;
+        while (latencies.len() as u64) < messages {
+            let read = self.connection.read(&mut self.buffer).await.expect("bytes");
+            if read == 0 {
+                break;
+            }
+            for &byte in &self.buffer[..read] {
+                sent_us = match (sent_us, byte) {
+                    (None, MARK) => Some(0),
+                    (None, _) => None,
+                    (Some(us), b'0'..=b'9') => Some(us * 10 + u64::from(byte - b'0')),
+                    (Some(us), _) => {
+                        latencies.push(clock.elapsed().saturating_sub(Duration::from_micros(us)));
+                        None
+                    }
+                };
+            }
+        }
+        (latencies, self)
+    }
+}

@@ -1,0 +1,166 @@
+//! Token streaming: many streams, each with one writer of short messages and one SSE reader, which is on another node of a cluster.
+//!
+//! The rate rises in steps until the latency is too high. A message's latency counts from the time at which it was due, so a writer
+//! that falls behind cannot hide a slow server.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use harness::Server;
+use http::Request;
+use net::rt;
+use net::serve::Client;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::generator::Measurements;
+use crate::load::{connection, send};
+use crate::processes::{cpu_us, kill, peer, start, start_baseline};
+use crate::report;
+use crate::subscriber::{Subscriber, message};
+
+const MESSAGE_BYTES: usize = 50;
+const P99_MAX: Duration = Duration::from_millis(50);
+
+/// The duration of one step.
+const STEP: Duration = Duration::from_secs(3);
+
+/// Messages of each writer in the first step. Each step has a quarter more.
+const MESSAGES_MIN: u64 = 6;
+
+/// The search ends after so many consecutive steps above [`P99_MAX`]: a single one may be a pause of the machine.
+const MISSES_MAX: u32 = 2;
+
+/// The result of one step.
+#[derive(Serialize)]
+struct Step {
+    per_second: f64,
+    p50_us: u64,
+    p99_us: u64,
+    cpu_us_per_message: f64,
+}
+
+/// Finds the highest rate of one node, of three, and of the other servers.
+pub(crate) async fn token_streaming(streams: usize) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    search("3 nodes", start(folder, "three", 3, ""), streams).await;
+    if let Some(servers) = start_baseline(folder, 3, "") {
+        search("3 nodes of the baseline", servers, streams).await;
+    }
+    search("1 node", start(folder, "one", 1, ""), streams).await;
+    if let Some(server) = peer(folder) {
+        search("the other server", vec![server], streams).await;
+    }
+}
+
+async fn search(label: &str, servers: Vec<Server>, streams: usize) {
+    let writers: Vec<Writer> = (0..streams).map(|number| Writer::new(&servers, number)).collect();
+    join_all(writers.iter().map(Writer::create)).await;
+    let (mut steps, mut best, mut misses) = (Vec::new(), None, 0);
+    let mut messages = MESSAGES_MIN;
+    while misses < MISSES_MAX {
+        let step = run(&servers, &writers, messages).await;
+        if Duration::from_micros(step.p99_us) < P99_MAX {
+            (best, misses) = (Some(steps.len()), 0);
+        } else {
+            misses += 1;
+        }
+        steps.push(step);
+        messages += messages.div_ceil(4);
+    }
+    let sentence = match best.map(|best| &steps[best]) {
+        Some(step) => format!(
+            "{label}: {:.0} messages/s · p50 {:.1} ms · p99 {:.1} ms · {:.0} µs CPU a message",
+            step.per_second,
+            step.p50_us as f64 / 1e3,
+            step.p99_us as f64 / 1e3,
+            step.cpu_us_per_message
+        ),
+        None => format!(
+            "{label}: p99 above {P99_MAX:?} even at {:.0} messages/s",
+            steps[0].per_second
+        ),
+    };
+    report(
+        "token-streaming",
+        &sentence,
+        json!({ "servers": label, "steps": steps }),
+    );
+    kill(servers);
+}
+
+/// One step, in which each writer sends so many messages.
+async fn run(servers: &[Server], writers: &[Writer], messages: u64) -> Step {
+    let reader = |number: usize| {
+        Subscriber::connect(
+            &servers[(number + 1) % servers.len()].authority,
+            &writers[number].stream,
+        )
+    };
+    let subscribers = join_all((0..writers.len()).map(reader)).await;
+    let (clock, cpu_before) = (Instant::now(), cpu_us(servers));
+    let receive = |subscriber: Subscriber| rt::spawn("subscriber", subscriber.receive(clock, messages));
+    let readers: Vec<_> = subscribers.into_iter().map(receive).collect();
+    let interval = STEP.div_f64(messages as f64);
+    let write = |(number, writer): (usize, &Writer)| {
+        // The writers take turns within each interval.
+        let first = interval.mul_f64(number as f64 / writers.len() as f64);
+        let due = (0..messages).map(move |message| first + interval.mul_f64(message as f64));
+        rt::spawn("writer", writer.clone().write(clock, due))
+    };
+    for written in join_all(writers.iter().enumerate().map(write)).await {
+        written.expect("no writer panics");
+    }
+    let received = rt::timeout(Duration::from_secs(30), join_all(readers)).await;
+    let cpu = cpu_us(servers) - cpu_before;
+    let mut measured = Measurements::<Infallible>::new();
+    for received in received.expect("every message is delivered") {
+        let (latencies, _subscriber) = received.expect("no reader panics");
+        assert_eq!(latencies.len() as u64, messages, "a response ended early");
+        latencies.into_iter().for_each(|latency| measured.record(latency, 0));
+    }
+    Step {
+        per_second: measured.count() as f64 / STEP.as_secs_f64(),
+        p50_us: measured.latency_us(50.0),
+        p99_us: measured.latency_us(99.0),
+        cpu_us_per_message: cpu as f64 / measured.count() as f64,
+    }
+}
+
+/// The writer of one stream, with a connection of its own.
+#[derive(Clone)]
+struct Writer {
+    client: Client,
+    stream: String,
+    url: String,
+}
+
+impl Writer {
+    fn new(servers: &[Server], number: usize) -> Self {
+        let stream = format!("tokens-{number}");
+        let url = format!("{}/v1/stream/{stream}", servers[number % servers.len()].url());
+        let client = connection();
+        Self { client, stream, url }
+    }
+
+    async fn create(&self) {
+        self.send(Request::put(&self.url), String::new()).await;
+    }
+
+    /// Sends a message at each of these times, or as soon as the previous one is acknowledged.
+    async fn write(self, clock: Instant, due: impl Iterator<Item = Duration>) {
+        for due in due {
+            rt::sleep(due.saturating_sub(clock.elapsed())).await;
+            self.send(Request::post(&self.url), message(due, MESSAGE_BYTES)).await;
+        }
+    }
+
+    async fn send(&self, request: http::request::Builder, body: String) {
+        let request = request.header("content-type", "text/plain");
+        let sent = send(&self.client, request, Bytes::from(body)).await;
+        sent.expect("every write succeeds");
+    }
+}
