@@ -19,7 +19,9 @@ pub use backoff::Backoff;
 pub(crate) use forward::forward_writes;
 pub use mutex::{Mutex, MutexGuard};
 pub use race::{Either, Race, race};
-pub use task::{JoinError, JoinHandle, blocking, dedicated, may_others_run, offload, spawn, yield_now};
+pub use task::{
+    JoinError, JoinHandle, blocking, dedicated, may_others_run, offload, spawn, yield_now, yield_until_idle,
+};
 pub use tcp::{TcpListener, TcpStream};
 pub use time::{Elapsed, Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
 pub use tokio_backend::{block_on, block_on_and_shut_down};

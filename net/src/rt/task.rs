@@ -79,6 +79,15 @@ pub fn may_others_run() -> bool {
     engine::with(|engine| engine.is_none_or(|engine| engine.may_others_run()))
 }
 
+/// Lets the other tasks run, and those that they wake. In production this ends when the thread has no ready task left, or after some
+/// dozens of tasks. In a simulation it is one yield.
+pub async fn yield_until_idle() {
+    match engine::current() {
+        Some(_) => yield_now().await,
+        None => tokio_backend::yield_until_idle().await,
+    }
+}
+
 /// Lets other tasks run once.
 pub async fn yield_now() {
     let mut yielded = false;

@@ -87,6 +87,11 @@ pub(super) fn spawn<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHan
     tokio::spawn(future)
 }
 
+/// tokio defers the wake-up until the worker next polls its I/O driver.
+pub(super) async fn yield_until_idle() {
+    tokio::task::yield_now().await;
+}
+
 pub(super) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     tokio::task::spawn_blocking(work)
 }

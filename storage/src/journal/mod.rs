@@ -6,6 +6,7 @@
 //! | `format` | the format of a segment |
 //! | `queue` | records that aren't durable yet, and positions of new ones |
 //! | `commit` | one write and one sync for the whole queue |
+//! | `plug` | appends that are collected before the commit loop is woken |
 //! | `scan`, `verify`, `recover` | start: verification and repair |
 //! | `corruption`, `salvage` | corrupt bytes, and how a scan continues after them |
 //! | `scrub`, `rewrite` | verification of an open journal; repair in place |
@@ -25,6 +26,7 @@ mod error;
 mod format;
 mod free_space;
 pub mod inspect;
+mod plug;
 mod queue;
 mod read;
 mod record;
@@ -42,6 +44,7 @@ use std::{
     io,
     num::NonZeroUsize,
     pin::pin,
+    sync::atomic::AtomicBool,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -54,6 +57,7 @@ pub use self::{
     commit::CommitLoop,
     corruption::{CorruptRecord, Corruption, CorruptionKind, Extent, Scanned},
     error::JournalError,
+    plug::Plug,
     record::{MAX_PAYLOAD, Position, Record, RecordKind, RecordLocation, RecoveredRecord},
     rewrite::with_padding,
     scrub::Scrubbed,
@@ -176,6 +180,8 @@ struct Shared {
     space: FreeSpace,
     /// There may be something to write, or the journal closes.
     work: Notify,
+    /// Whether a [`Plug`] is held.
+    is_plugged: AtomicBool,
     /// The queue has become shorter.
     queue_shrank: Notify,
     /// The journal is closed or poisoned.
@@ -340,6 +346,18 @@ impl Journal {
         done: impl FnOnce(Result<(), JournalError>) + Send + 'static,
     ) -> Vec<RecordLocation> {
         self.shared().append(records, Some(Box::new(done)))
+    }
+
+    /// Like [`Journal::append`], but an idle commit loop is not woken yet, so that other appends can join the batch. Also returns the
+    /// [`Plug`] that wakes it, unless an earlier one is still held.
+    pub fn append_plugged(
+        &self,
+        records: Vec<Record>,
+        done: impl FnOnce(Result<(), JournalError>) + Send + 'static,
+    ) -> (Vec<RecordLocation>, Option<Plug>) {
+        let (locations, _is_due) = self.shared().enqueue(records, Some(Box::new(done)));
+        // After the records are queued: a plug that is still held then is released later.
+        (locations, Plug::new(self))
     }
 
     /// Like [`Journal::append`] without a callback. The records are written with the next batch that has one, or when half of
@@ -524,6 +542,7 @@ impl Shared {
             options,
             space,
             work: Notify::new(),
+            is_plugged: AtomicBool::new(false),
             queue_shrank: Notify::new(),
             ended: Notify::new(),
             slow_sync: Notify::new(),
@@ -552,12 +571,21 @@ impl Shared {
     }
 
     fn append(&self, records: Vec<Record>, done: Option<Callback>) -> Vec<RecordLocation> {
+        let (locations, is_due) = self.enqueue(records, done);
+        if is_due {
+            self.work.notify_one();
+        }
+        locations
+    }
+
+    /// Returns the locations of the records, and whether a batch should be written now.
+    fn enqueue(&self, records: Vec<Record>, done: Option<Callback>) -> (Vec<RecordLocation>, bool) {
         let count = records.len();
         let refuse = |done: Option<Callback>, error| {
             if let Some(done) = done {
                 done(Err(error));
             }
-            vec![RecordLocation::NOWHERE; count]
+            (vec![RecordLocation::NOWHERE; count], false)
         };
         let max = MAX_PAYLOAD;
         if let Some(bytes) = records.iter().map(Record::payload_len).find(|&len| len > max) {
@@ -577,12 +605,7 @@ impl Shared {
         if let Some(done) = done {
             state.add_waiter(done, now);
         }
-        let is_due = state.is_due(&self.options);
-        drop(state);
-        if is_due {
-            self.work.notify_one();
-        }
-        locations
+        (locations, state.is_due(&self.options))
     }
 
     /// Removes the first `count` items of the queue, which are durable, and returns the callbacks to call.

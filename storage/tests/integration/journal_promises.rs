@@ -593,3 +593,27 @@ fn the_wait_for_a_hanging_sync_is_measured() {
         1
     );
 }
+
+#[test]
+fn plugged_appends_wait_for_the_plug_and_share_one_sync() {
+    let (mut driven, _) = open(memory());
+    for _ in 0..2 {
+        driven.drive();
+        let before = driven.journal.totals().syncs;
+        let durable = Arc::new(AtomicU64::new(0));
+        let mut plugs = Vec::new();
+        for group in 0..3 {
+            let durable = durable.clone();
+            let done = move |result: Result<(), JournalError>| {
+                durable.fetch_add(u64::from(result.is_ok()), Ordering::Relaxed);
+            };
+            plugs.extend(driven.journal.append_plugged(vec![entry(group, 1, "x")], done).1);
+            driven.drive();
+        }
+        assert_eq!((plugs.len(), durable.load(Ordering::Relaxed)), (1, 0));
+        drop(plugs);
+        driven.drive();
+        assert_eq!(durable.load(Ordering::Relaxed), 3);
+        assert_eq!(driven.journal.totals().syncs, before + 1);
+    }
+}

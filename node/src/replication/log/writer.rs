@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
+use net::rt;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use storage::journal::{JournalError, RecordKind, RecordLocation};
 
@@ -86,7 +87,14 @@ impl RaftLogStorage<Types> for GroupLog {
             synced.changed.notify_waiters();
             callback.io_completed(result.map_err(io::Error::other));
         };
-        let locations = self.shared.journal.append(records, done);
+        let (locations, plug) = self.shared.journal.append_plugged(records, done);
+        // All groups that are ready now share one sync.
+        if let Some(plug) = plug.filter(|_| rt::may_others_run()) {
+            drop(rt::spawn("journal: plug", async move {
+                rt::yield_until_idle().await;
+                drop(plug);
+            }));
+        }
         for (location, cached) in locations.into_iter().skip(skip).zip(cached) {
             if location == RecordLocation::NOWHERE {
                 return Err(io::Error::other("the journal is closed"));
