@@ -345,6 +345,9 @@ fn config(settings: &Settings) -> Config {
         quorum_loss_probe_interval: Some(3 * ms(raft.election_max)),
         // A leader that lost its unsynced tail would write other entries under the same log ids.
         enable_leader_restore: Some(false),
+        // A follower loses its last acknowledged batch if that is corrupted during a power loss. Otherwise the leader would never send
+        // those entries again, and would go on counting the follower as having them.
+        allow_log_reversion: Some(true),
         ..Config::default()
     }
 }

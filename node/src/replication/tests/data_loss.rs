@@ -1,6 +1,7 @@
 //! Lost folders: the index is rebuilt from a complete log, and only from that. A lost journal cannot be rebuilt.
 
 use super::one_node::{maintain_until, single_node};
+use super::three_nodes::Three;
 use super::*;
 use crate::ids::GroupId;
 
@@ -74,4 +75,48 @@ fn a_member_does_not_start_without_its_journal() {
             assert!(matches!(refused, StartError::JournalLost), "{refused:?}");
         }
     });
+}
+
+/// Corruption in the last batch before a power loss looks like a torn write, so the follower discards entries that it has acknowledged.
+#[test]
+fn a_follower_that_lost_its_last_entries_is_sent_them_again() {
+    run(async {
+        let mut three = Three::start().await;
+        three.store(create("a", b"one,")).await;
+        three.same_everywhere().await;
+        let follower = (three.leader(GroupId(0)).await + 1) % 3;
+        three.nodes[follower].stop(three.groups[follower].clone(), true).await;
+        let earlier = copy_of_journal(&three.nodes[follower].disk).await;
+
+        three.groups[follower] = three.nodes[follower].start().await;
+        three.store(append("a", b"two")).await;
+        three.same_everywhere().await;
+        three.nodes[follower].stop(three.groups[follower].clone(), true).await;
+        three.nodes[follower].disk = earlier;
+        three.nodes[follower].index.empty();
+
+        three.groups[follower] = three.nodes[follower].start().await;
+        three.same_everywhere().await;
+        assert_eq!(
+            content(&three.groups[follower], GroupId(0), "a").await.unwrap(),
+            b"one,two"
+        );
+        three.shutdown().await;
+    });
+}
+
+async fn copy_of_journal(disk: &MemoryDisk) -> MemoryDisk {
+    let copy = MemoryDisk::new();
+    for name in disk.list("journal").await.unwrap() {
+        let path = format!("journal/{name}");
+        let file = disk.open(&path).await.unwrap();
+        let bytes = file.read_at(0, file.len().await.unwrap() as usize).await.unwrap();
+        copy.create(&path)
+            .await
+            .unwrap()
+            .write_at(0, vec![bytes])
+            .await
+            .unwrap();
+    }
+    copy
 }
