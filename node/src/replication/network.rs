@@ -1,7 +1,8 @@
 //! The network as openraft calls it.
 
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use futures_util::stream::{BoxStream, Stream, StreamExt};
@@ -13,14 +14,12 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use crate::ids::MemberId;
 use crate::peer::Message;
 use crate::replication::{
-    adapter::{
-        shapes::Shaped,
-        types::{Member, Types, Vote},
-    },
+    adapter::types::{Member, Types, Vote},
     applier::{GroupSnapshot, RaftSnapshot},
     log::codec::next_index,
     transport::{
         client::{Network, PeerClient},
+        piggyback::Piggybacked,
         pipeline::{Pipeline, ReplicationResult},
         transmission_time,
         wire::{self, AppendRequest, AppendResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse},
@@ -62,11 +61,8 @@ impl RaftNetworkV2<Types> for PeerClient {
         } else {
             self.deadline(&option)
         };
-        let parts = wire::encode_append(&request);
-        let answer = self
-            .call(Message::AppendEntries, RPCTypes::AppendEntries, parts, deadline)
-            .await;
-        answer.map(|Shaped(answer)| answer)
+        let appended = self.append(wire::encode_append(&request), deadline).await?;
+        Ok(appended.response)
     }
 
     fn stream_append<'s, S>(
@@ -79,15 +75,18 @@ impl RaftNetworkV2<Types> for PeerClient {
     {
         // A request waits as long as those before it, with or without entries.
         let deadline = self.deadline(&option);
-        let client = self.clone();
+        let may_delay = Arc::new(AtomicBool::new(false));
+        let input = Piggybacked::new(input, self.network.log.shared.news.clone(), may_delay.clone());
+        let shared = Arc::new((self.clone(), may_delay));
         let send = move |request: AppendRequest, bytes_before| {
+            let client = &shared.0;
             // A request without entries needs nothing of the log: a follower that waits for a snapshot still hears the leader.
             let is_sent = request.entries.is_empty()
                 || next_index(request.prev_log_id) >= client.network.first_sent.load(Ordering::Relaxed);
             // openraft sends no entries if it cannot read them. Only after an error does it pause, and purge what it was sending.
             let is_unreadable =
                 request.entries.is_empty() && client.network.log.take_unreadable(next_index(request.prev_log_id));
-            let (client, parts) = (client.clone(), wire::encode_append(&request));
+            let (shared, parts) = (shared.clone(), wire::encode_append(&request));
             let deadline = deadline + transmission_time(bytes_before);
             async move {
                 if is_unreadable {
@@ -98,10 +97,10 @@ impl RaftNetworkV2<Types> for PeerClient {
                     let error = io::Error::other("the follower's next entries are purged; it needs a Raft snapshot");
                     return Err(RPCError::Unreachable(Unreachable::new(&error)));
                 }
-                let answer = client
-                    .call(Message::AppendEntries, RPCTypes::AppendEntries, parts, deadline)
-                    .await;
-                answer.map(|Shaped(answer)| answer)
+                let (client, may_delay) = &*shared;
+                let appended = client.append(parts, deadline).await?;
+                may_delay.store(appended.may_delay_commits, Ordering::Relaxed);
+                Ok(appended.response)
             }
         };
         let pipeline = Pipeline::new(input, self.network.window, send);

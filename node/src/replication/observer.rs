@@ -13,6 +13,11 @@ pub trait Observer: Send + Sync + 'static {
 
     /// A snapshot has replaced all rows of a group: any stream may have changed.
     fn replaced(&self, group: GroupId);
+
+    /// Whether a reader may be waiting for an append to a stream of a group.
+    fn has_waiters(&self, _group: GroupId) -> bool {
+        false
+    }
 }
 
 /// For groups that serve no readers.

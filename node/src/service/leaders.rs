@@ -122,7 +122,7 @@ impl Leaders {
     /// Waits until this node can answer a read, and returns the leader's time. For a `local` read that is 0 at once, except on a new
     /// member that has yet to catch up.
     pub(super) async fn prepare_read(&self, group: GroupId, local: bool, deadline: Instant) -> Result<u64, ReadError> {
-        if local && self.groups.serves_local_reads(group) {
+        if local && self.groups.admits_local_read(group) {
             return Ok(0);
         }
         self.barrier(group, deadline).await

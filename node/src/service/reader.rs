@@ -318,7 +318,7 @@ impl Reader {
     ) -> Result<(View, Arc<StreamRow>, u64), ReadError> {
         let group = group_of(stream, self.leaders.groups.count());
         let view = self.views.of(group);
-        let local = local && self.leaders.groups.serves_local_reads(group);
+        let local = local && self.leaders.groups.admits_local_read(group);
         loop {
             let leaders_ms = match local {
                 true => 0,

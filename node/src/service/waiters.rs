@@ -49,6 +49,8 @@ pub(crate) struct Waiters {
     prefixes: Prefixes,
     waiters: AtomicUsize,
     waiters_max: usize,
+    /// The waiters of clients' streams, by group modulo [`SHARDS`].
+    by_group: Vec<AtomicUsize>,
     /// Bytes of shared events, over all streams.
     shared_bytes: Arc<AtomicUsize>,
     /// The node is shutting down: no reader waits any more.
@@ -91,6 +93,7 @@ impl Waiters {
             prefixes: Prefixes::default(),
             waiters: AtomicUsize::new(0),
             waiters_max,
+            by_group: (0..SHARDS).map(|_| AtomicUsize::new(0)).collect(),
             shared_bytes: Arc::default(),
             over: AtomicBool::new(false),
         }
@@ -117,6 +120,8 @@ impl Waiters {
     /// already.
     pub(crate) fn wait(self: &Arc<Self>, group: GroupId, stream: &StreamName) -> Result<Waiter, TooMany> {
         self.admit()?;
+        self.of_group(group)
+            .fetch_add(usize::from(!stream.is_reserved()), Ordering::Relaxed);
         let mut shard = self.shard(stream);
         let watched = shard.entry(stream.clone()).or_insert_with(|| Watched {
             topic: Arc::new(Topic::new(stream.clone(), group, self.shared_bytes.clone())),
@@ -147,6 +152,10 @@ impl Waiters {
             tails: self.clone(),
             watch: self.prefixes.add(bucket, prefix, capacity),
         })
+    }
+
+    fn of_group(&self, group: GroupId) -> &AtomicUsize {
+        &self.by_group[group.index() % self.by_group.len()]
     }
 
     fn admit(&self) -> Result<(), TooMany> {
@@ -199,6 +208,8 @@ impl Waiters {
 
     fn leave(&self, topic: &Topic, slot: usize) {
         topic.leave(slot);
+        self.of_group(topic.group)
+            .fetch_sub(usize::from(!topic.stream.is_reserved()), Ordering::Relaxed);
         let mut shard = self.shard(&topic.stream);
         if let Some(watched) = shard.get_mut(&topic.stream) {
             watched.waiters -= 1;
@@ -220,6 +231,10 @@ impl Observer for Waiters {
 
     fn created(&self, stream: &StreamName) {
         self.prefixes.created(stream);
+    }
+
+    fn has_waiters(&self, group: GroupId) -> bool {
+        self.of_group(group).load(Ordering::Relaxed) > 0
     }
 
     fn replaced(&self, group: GroupId) {

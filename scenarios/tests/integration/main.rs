@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one binary: each further one would be compiled and linked separately.
 #![cfg(feature = "sim")]
 
+mod commit_delay;
 mod corpus;
 mod crash_points;
 mod damage;

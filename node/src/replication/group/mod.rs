@@ -46,7 +46,7 @@ use crate::replication::{
 };
 use residence::Residence;
 use stalled::StalledFollowers;
-use timing::{LastHeard, Timeouts};
+use timing::{LatestInstant, Timeouts};
 use waiting_reads::ReadIndexBatcher;
 
 /// Proposals of one group that may be under way.
@@ -105,7 +105,10 @@ pub(crate) struct Group {
     /// No vote is given before this time: one may have been promised to a leader before the restart.
     pub(crate) votes_from: rt::Instant,
     pub(crate) timeouts: Timeouts,
-    pub(crate) last_heard: LastHeard,
+    /// When a leader, or a candidate that got this node's vote, was last heard.
+    pub(crate) last_heard: LatestInstant,
+    /// When this replica last had a live or a local reader.
+    pub(crate) last_read: LatestInstant,
     /// The member that is to lead if it can; `u64::MAX` for none.
     pub(crate) preferred_leader: AtomicU64,
     /// Where the log ended when this node, as the leader, last looked at the members; `u64::MAX`: it did not lead.
@@ -191,7 +194,8 @@ impl Group {
             lease: raft_settings.lease,
             votes_from: rt::Instant::now() + silence,
             timeouts: Timeouts::new(raft_settings),
-            last_heard: LastHeard::new(),
+            last_heard: LatestInstant::new(),
+            last_read: LatestInstant::new(),
             preferred_leader: AtomicU64::new(u64::MAX),
             log_end_before: AtomicU64::new(u64::MAX),
             has_caught_up: AtomicBool::new(!settings.was_member || has_applied),

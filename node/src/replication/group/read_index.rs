@@ -84,6 +84,8 @@ impl Group {
                 "the read index {answer:?} omits entries below {applied_next}"
             );
             if answer.is_ok() {
+                // The reads may be on followers, and may go on to wait for the entries that are not committed yet.
+                self.machine.log.shared.news.announce_commits();
                 let term = self.raft.metrics().borrow_watched().current_term;
                 self.batcher().confirmed = Some((term, asked));
             }

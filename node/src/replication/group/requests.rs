@@ -1,5 +1,7 @@
 //! Responses to the Raft messages of other nodes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use net::rt;
 use serde::Serialize;
@@ -10,8 +12,11 @@ use crate::replication::{
     adapter::shapes::Shaped,
     error::RequestError,
     log::codec::body_len,
-    transport::wire::{self, AppendResponse, TransferRequest, VoteRequest, decode},
+    transport::wire::{self, AppendResponse, Appended, TransferRequest, VoteRequest, decode},
 };
+
+/// Long-pollers and local readers are not always present. For so long after the last one, commits reach the replica without delay.
+const READERS_RETURN_WITHIN: Duration = Duration::from_secs(10);
 
 impl Group {
     /// Responds to a Raft message. After an error, nothing was done.
@@ -35,7 +40,11 @@ impl Group {
                 if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
                     self.last_heard.note(arrived);
                 }
-                answer(appended.map(Shaped).map_err(|error| self.raft_failed(error)))
+                let appended = Appended {
+                    response: appended.map_err(|error| self.raft_failed(error))?,
+                    may_delay_commits: !self.has_had_readers(arrived),
+                };
+                Ok(appended.encode())
             }
             Message::Vote | Message::PreVote => {
                 let (Shaped(request), _) = decode::<Shaped<VoteRequest>>("RequestVote", &payload)?;
@@ -75,6 +84,14 @@ impl Group {
             }
             other => Err(RequestError::NotRaft(other)),
         }
+    }
+
+    /// Whether this replica has recently had readers that do not ask the leader for a read index.
+    fn has_had_readers(&self, now: rt::Instant) -> bool {
+        if self.machine.observer.has_waiters(self.number) {
+            self.last_read.note(now);
+        }
+        self.last_read.get().is_some_and(|at| now < at + READERS_RETURN_WITHIN)
     }
 }
 

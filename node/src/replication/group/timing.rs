@@ -34,15 +34,15 @@ impl Timeouts {
     }
 }
 
-/// When a leader, or a candidate that got this node's vote, was last heard.
+/// The latest time at which something happened.
 #[derive(Debug)]
-pub(crate) struct LastHeard {
+pub(crate) struct LatestInstant {
     start: Instant,
     /// Microseconds since the start, plus one; 0: never.
     after_us: AtomicU64,
 }
 
-impl LastHeard {
+impl LatestInstant {
     pub(crate) fn new() -> Self {
         Self {
             start: Instant::now(),

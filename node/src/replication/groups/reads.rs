@@ -27,6 +27,12 @@ impl Groups {
         !self.is_local(group) || self.group(group).has_caught_up.load(Ordering::Relaxed)
     }
 
+    /// As [`Groups::serves_local_reads`], for a local read that begins. Its replica is kept current for the next ones.
+    pub(crate) fn admits_local_read(&self, group: GroupId) -> bool {
+        self.group(group).last_read.note(Instant::now());
+        self.serves_local_reads(group)
+    }
+
     /// Notes that this node has applied what was committed a moment ago.
     pub fn note_caught_up(&self, group: GroupId) {
         self.group(group).has_caught_up.store(true, Ordering::Relaxed);

@@ -178,7 +178,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{config, replication::group::timing::LastHeard};
+    use crate::{config, replication::group::timing::LatestInstant};
 
     fn timer() -> ElectionTimer {
         ElectionTimer::new(Timeouts::new(&config::Raft::default()))
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn last_heard_never_goes_back() {
-        let last = LastHeard::new();
+        let last = LatestInstant::new();
         assert_eq!(last.get(), None);
         let now = Instant::now();
         last.note(now + ms(5));

@@ -6,11 +6,13 @@
 //! | `reader`, `writer` | what openraft calls to read entries, and to append, truncate and purge them |
 //! | `recovery` | finds the logs in the journal after a restart |
 //! | `codec` | the format of entries and votes |
+//! | `news` | what followers must be told at once |
 //! | `resumable` | bytes of unfinished Raft snapshots in the journal, which are not sent again |
 //!
 //! Records of one group are appended in the order of openraft's calls, so a crash always leaves a prefix of them.
 
 pub(super) mod codec;
+pub(super) mod news;
 pub(super) mod reader;
 pub(super) mod recovery;
 pub(super) mod resumable;
@@ -30,6 +32,7 @@ use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 use crate::replication::suspects::Suspects;
 use codec::next_index;
+use news::LogNews;
 use state::{GroupLogState, Slot};
 
 /// The log of one group. Clones are the same log.
@@ -47,6 +50,7 @@ pub(crate) struct Shared {
     cache_bytes: usize,
     state: Mutex<GroupLogState>,
     synced: Arc<Synced>,
+    pub(crate) news: Arc<LogNews>,
     /// The index is durable up to the entry before this one. Only these may be purged.
     flushed_next: AtomicU64,
     /// The first of the entries that could last not be read for a follower; `u64::MAX`: none.
@@ -70,6 +74,7 @@ impl GroupLog {
             cache_bytes,
             state: Mutex::new(state),
             synced: Arc::default(),
+            news: Arc::default(),
             flushed_next: AtomicU64::new(0),
             unreadable: AtomicU64::new(u64::MAX),
         };

@@ -117,6 +117,7 @@ impl RaftLogStorage<Types> for GroupLog {
             };
             state.push(slot, cached, self.shared.cache_bytes);
         }
+        self.shared.news.appended(state.end());
         Ok(())
     }
 

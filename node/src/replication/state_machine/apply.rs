@@ -34,6 +34,7 @@ impl StateMachine {
         let rows = self.rows(state);
         let (mut changes, mut changed) = (Changes::new(rows), BTreeMap::new());
         let mut results = Vec::with_capacity(entries.len());
+        let mut has_only_appends = true;
         for entry in entries {
             let id = entry.log_id;
             let expected = next_index(state.position.applied);
@@ -43,6 +44,7 @@ impl StateMachine {
                 )));
             }
             let before_ms = state.position.last_now_ms;
+            has_only_appends &= matches!(entry.payload, Payload::Normal(_));
             let (outcome, tag) = match &entry.payload {
                 Payload::Blank => (None, 0),
                 Payload::Membership(membership) => {
@@ -54,6 +56,7 @@ impl StateMachine {
                 Payload::Normal(envelope) => {
                     state.unflushed_bytes += envelope.body.len();
                     let command = Command::decode_up_to(self.limits.log_format, &envelope.meta, envelope.body.clone())?;
+                    has_only_appends &= matches!(command.op, Op::Append(_)) && !command.stream.is_reserved();
                     if matches!(command.op, Op::Tiered(_) | Op::EvictProducer(_)) {
                         // These read rows that entries of this very batch may have changed.
                         changed.extend(self.write(state, std::mem::replace(&mut changes, Changes::new(rows)))?);
@@ -77,6 +80,10 @@ impl StateMachine {
         self.publish_applied(state);
         drop(guard);
         self.applied_more.notify_waiters();
+        // Followers report the readers of streams, but not those who wait for anything else.
+        if !has_only_appends {
+            self.log.shared.news.announce_commits();
+        }
         if is_maintenance_due {
             self.maintenance_due.notify_one();
         }

@@ -12,7 +12,12 @@ use openraft::errors::{NetworkError, RPCError, Timeout, Unreachable};
 use openraft::network::RPCOption;
 use serde::de::DeserializeOwned;
 
-use super::{Transport, pipeline::Window, transmission_time, wire};
+use super::{
+    Transport,
+    pipeline::Window,
+    transmission_time,
+    wire::{self, Appended},
+};
 use crate::ids::{GroupId, MemberId};
 use crate::peer::{Message, PeerError, PeerErrorKind};
 use crate::replication::{
@@ -62,6 +67,22 @@ impl PeerClient {
         parts: Vec<Bytes>,
         deadline: Duration,
     ) -> Result<A, RPCError<Types>> {
+        decode_answer(&self.call_raw(message, action, parts, deadline).await?)
+    }
+
+    /// Sends an encoded AppendEntries.
+    pub(crate) async fn append(&self, parts: Vec<Bytes>, deadline: Duration) -> Result<Appended, RPCError<Types>> {
+        let called = self.call_raw(Message::AppendEntries, RPCTypes::AppendEntries, parts, deadline);
+        Appended::decode(&called.await?).map_err(|error| RPCError::Network(NetworkError::new(&error)))
+    }
+
+    async fn call_raw(
+        &self,
+        message: Message,
+        action: RPCTypes,
+        parts: Vec<Bytes>,
+        deadline: Duration,
+    ) -> Result<Bytes, RPCError<Types>> {
         // A request that is too long for its deadline would be too late each time, and its group would make no progress.
         let timeout = deadline + transmission_time(parts.iter().map(Bytes::len).sum());
         let Network { transport, group, .. } = &self.network;
@@ -71,7 +92,7 @@ impl PeerClient {
             transport.request(self.target, message, *group, parts, timeout)
         };
         match called.await {
-            Ok(answer) => decode_answer(&answer),
+            Ok(answer) => Ok(answer),
             Err(PeerError {
                 sent: true,
                 kind: PeerErrorKind::Deadline,

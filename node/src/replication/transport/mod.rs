@@ -5,10 +5,12 @@
 //! | `wire`, `runs` | payloads and their encoding; how Raft snapshots describe bytes |
 //! | `client` | the calls of one group to one peer |
 //! | `pipeline` | several AppendEntries under way to one follower |
+//! | `piggyback` | commits that wait for the next entries |
 //!
 //! How a snapshot is sent is in `snapshot::send`.
 
 pub(super) mod client;
+pub(super) mod piggyback;
 pub(super) mod pipeline;
 pub(super) mod runs;
 pub(super) mod wire;

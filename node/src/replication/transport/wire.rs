@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::peer::detach_short;
 use crate::replication::{
     adapter::{
-        shapes,
+        shapes::{self, Shaped},
         types::{LogId, Types, Vote},
     },
     log::codec::{damaged, decode_entry, encode_entry, entry_len, put_varint, strip_version, take_varint},
@@ -212,6 +212,33 @@ pub(crate) fn decode_append(payload: &Bytes) -> Result<AppendRequest, BadFormat>
         entries,
         leader_commit: head.commit,
     })
+}
+
+/// The response to AppendEntries.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Appended {
+    pub(crate) response: AppendResponse,
+    /// Whether the follower can wait for commits until the next entries. This is a trailing byte, which earlier versions neither send
+    /// nor read.
+    pub(crate) may_delay_commits: bool,
+}
+
+impl Appended {
+    pub(crate) fn encode(self) -> Vec<Bytes> {
+        encode_answer(&(Shaped(self.response), self.may_delay_commits))
+    }
+
+    /// # Errors
+    /// When it is of an unknown version or malformed.
+    pub(crate) fn decode(payload: &[u8]) -> Result<Self, BadFormat> {
+        const WHAT: &str = "AppendEntries response";
+        let taken = postcard::take_from_bytes(strip_version(WHAT, VERSION, payload)?);
+        let (Shaped(response), rest) = taken.map_err(|error| damaged(WHAT, error))?;
+        Ok(Self {
+            response,
+            may_delay_commits: rest.first() == Some(&1),
+        })
+    }
 }
 
 /// Encodes a request: a head, then a tail.
