@@ -346,7 +346,7 @@ settings! {
         tail: u64 = 64 * MIB, Size(0..=256 * GIB);
         /// Number of streams whose metadata is cached, about 400 bytes each. Other metadata is read from the index.
         streams: u64 = 20_000, Number(16..=100_000_000);
-        /// Size of each disk read for a reader. It also bounds the memory that a slow reader holds.
+        /// Size of each disk read for a reader. A slow reader holds at most two of them in memory.
         read_piece: u64 = 256 * KIB, Size(4 * KIB..=16 * MIB);
     }
 

@@ -1,7 +1,7 @@
 //! Response bodies: one buffer, pieces that are fetched while the client drains them, or events.
 //!
-//! The next piece is fetched when hyper asks for it, which is when the one before has gone to the socket's buffer. So a slow
-//! client costs one piece of memory, whatever the length of the response. If the stream is deleted or trimmed meanwhile, or
+//! hyper asks for the next piece when the one before has gone to the socket's buffer, and at most one more is fetched ahead. So a slow
+//! client costs two pieces of memory, whatever the length of the response. If the stream is deleted or trimmed meanwhile, or
 //! a byte turns out damaged, the body ends in an error and hyper cuts the connection: the client sees that `Content-Length`
 //! was not reached, never bytes that are not the stream's.
 
@@ -44,7 +44,7 @@ impl ResponseBody {
         if stored == 0 {
             return Self::Full(Bytes::from_static(if json { b"[]" } else { b"" }));
         }
-        let pieces = stream::try_unfold((reading, true), move |(mut reading, first)| async move {
+        let pieces = stream::try_unfold((reading.pipelined(), true), move |(mut reading, first)| async move {
             if reading.left() == 0 {
                 return Ok(None);
             }

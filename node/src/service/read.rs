@@ -1,6 +1,7 @@
 //! The bytes of a planned read, fetched in pieces as fast as they are taken.
 
 mod onward;
+mod pipelined;
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -328,8 +329,11 @@ impl Reading {
 
     /// About one piece of the bytes from `at` on, at most up to `to`: at least one byte.
     pub(crate) async fn fetch(&self, at: Offset, to: Offset) -> Result<Vec<Bytes>, Broken> {
-        let to = Offset(at.0.saturating_add(self.piece)).min(to);
-        self.chain.read(at, to).await
+        self.chain.read(at, self.piece_end(at, to)).await
+    }
+
+    fn piece_end(&self, at: Offset, to: Offset) -> Offset {
+        Offset(at.0.saturating_add(self.piece)).min(to)
     }
 }
 

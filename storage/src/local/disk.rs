@@ -6,7 +6,6 @@
 use std::{
     fs,
     io::{self, IoSlice},
-    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -15,6 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use rustix::buffer::spare_capacity;
 use rustix::fs::{FallocateFlags, FlockOperation};
 
 use crate::{
@@ -261,17 +261,17 @@ impl LocalFile {
             let rest = self.file.metadata()?.len().saturating_sub(offset);
             room = len.min(usize::try_from(rest).unwrap_or(usize::MAX));
         }
-        let mut buffer = vec![0; room];
-        let mut have = 0;
-        while have < buffer.len() {
-            match self.file.read_at(&mut buffer[have..], offset + have as u64) {
+        // Not initialised, which would take a fifth of the time of a read from the page cache.
+        let mut buffer = Vec::with_capacity(room);
+        while buffer.len() < room {
+            let at = offset + buffer.len() as u64;
+            match rustix::io::pread(&self.file, spare_capacity(&mut buffer), at) {
                 Ok(0) => break,
-                Ok(read) => have += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
             }
         }
-        buffer.truncate(have);
+        buffer.truncate(room);
         Ok(buffer.into())
     }
 
