@@ -7,8 +7,8 @@ use node::config::{CacheScope, ReadConsistency};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
-    cluster::three,
     server::{Server, TEXT, code, header, with_config, with_server, within},
+    three_nodes::three,
 };
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];

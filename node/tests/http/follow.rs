@@ -9,8 +9,8 @@ use net::rt;
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{end, three},
     server::{Server, TEXT, header, with_config, with_server, within},
+    three_nodes::{end, three},
 };
 use client::{Follower, rejection, until_released};
 

@@ -1,8 +1,8 @@
 //! Forks of streams, within a group and across groups.
 
 use crate::{
-    cluster::{end, three, until_status},
     server::{Server, TEXT, code, header, with_server, within},
+    three_nodes::{end, three, until_status},
 };
 
 /// Creates a fork, and returns the status with the error code or the next offset.

@@ -6,8 +6,8 @@ use net::rt;
 use node::{replication::Leader, server::Environment};
 use storage::{disk::Disk, memory::MemoryDisk};
 
-use crate::cluster::{end, three_in, until_status};
 use crate::server::{Server, TEXT, code, environment, within};
+use crate::three_nodes::{end, three_in, until_status};
 
 const DISK: u64 = 32 << 20;
 

@@ -6,9 +6,9 @@ use node::config::Config;
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{end, three},
     live::{Event, Events},
     server::{Server, TEXT, code, header, with_config, with_server, within},
+    three_nodes::{end, three},
 };
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];

@@ -13,8 +13,8 @@ use node::config::Config;
 use serde_json::Value;
 
 use crate::{
-    cluster::{end, three},
     server::{Server, TEXT, code, header, with_config, with_server, within},
+    three_nodes::{end, three},
 };
 
 const SHORT: Duration = Duration::from_millis(300);

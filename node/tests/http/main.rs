@@ -58,6 +58,7 @@ mod server;
 mod snapshots;
 mod stalled_readers;
 mod subscriptions;
+mod three_nodes;
 mod unusual_data;
 mod webhook_keys;
 mod write_options;

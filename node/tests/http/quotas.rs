@@ -23,8 +23,8 @@ use storage::{
 };
 
 use crate::access::{WRITER, ask, jwt, ruled, with_rules, with_rules_in};
-use crate::cluster::{end, three_in};
 use crate::server::{Server, TEXT, within};
+use crate::three_nodes::{end, three_in};
 
 /// A limit so small that each write waits for the one before, and counts.
 const TEN_BYTES: &str = "[[bucket]]\nname = \"chat\"\nstored = \"10B\"\n";

@@ -4,9 +4,9 @@ use futures_util::future::join_all;
 use node::webhook::{Jwks, Rotation};
 
 use crate::{
-    cluster::{end, three},
     expiry::with_clock,
     server::{Server, within},
+    three_nodes::{end, three},
 };
 
 const MINUTE_MS: u64 = 60_000;

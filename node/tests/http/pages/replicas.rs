@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{end, three},
     server::{TEXT, code, header, within},
+    three_nodes::{end, three},
 };
 
 #[test]

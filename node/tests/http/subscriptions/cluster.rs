@@ -15,9 +15,9 @@ use super::{
     webhooks::{DONE, webhook},
 };
 use crate::{
-    cluster::{end, three, until_status},
     placement::fixture::{GROUPS, TestCluster, assign_role, stream_in},
     server::{Server, TEXT, within},
+    three_nodes::{end, three, until_status},
 };
 
 /// Runs six wakes, and sends each step of a wake to another node.

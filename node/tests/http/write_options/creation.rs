@@ -5,8 +5,8 @@ use futures_util::future::join_all;
 use super::{CREATE, FOREIGN, INCARNATION, JSON_MODE, LD, summary};
 use crate::{
     access::with_rules,
-    cluster::{end, three},
     server::{TEXT, header, with_server, within},
+    three_nodes::{end, three},
 };
 
 #[test]

@@ -2,8 +2,8 @@
 
 use super::{FOREIGN, INCARNATION, summary, token};
 use crate::{
-    cluster::{end, three},
     server::{TEXT, header, with_server, within},
+    three_nodes::{end, three},
 };
 
 #[test]

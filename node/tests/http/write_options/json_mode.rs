@@ -2,9 +2,9 @@
 
 use super::{JSON_MODE, LD, summary};
 use crate::{
-    cluster::{end, three},
     pages::fixture::with_fixture,
     server::{TEXT, header, with_server, within},
+    three_nodes::{end, three},
 };
 
 #[test]

@@ -9,10 +9,10 @@ use net::rt;
 
 use super::summary;
 use crate::{
-    cluster::{end, three},
     expiry::with_clock,
     pages::fixture::with_fixture,
     server::{TEXT, header, with_server, within},
+    three_nodes::{end, three},
 };
 
 const AGE: &str = "stream-retention-age";
