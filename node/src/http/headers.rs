@@ -1,6 +1,10 @@
 //! Header names of the protocol, and the parsing and formatting of header values.
 
-use std::{fmt::Display, time::Duration};
+use std::{
+    fmt::Display,
+    io::{self, Write as _},
+    time::Duration,
+};
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
@@ -138,7 +142,13 @@ pub(super) fn incarnation(headers: &HeaderMap) -> Result<Option<IncarnationToken
 
 /// A header value from visible ASCII. (Content types are checked in requests.)
 pub(super) fn value(text: impl Display) -> HeaderValue {
-    HeaderValue::try_from(text.to_string()).unwrap_or(HeaderValue::from_static("application/octet-stream"))
+    // Offsets and tags are formatted on the stack: a `String` would be allocated up to three times.
+    let mut short = io::Cursor::new([0; 96]);
+    let value = match write!(short, "{text}") {
+        Ok(()) => HeaderValue::from_bytes(&short.get_ref()[..short.position() as usize]),
+        Err(_) => HeaderValue::try_from(text.to_string()),
+    };
+    value.unwrap_or(HeaderValue::from_static("application/octet-stream"))
 }
 
 /// A `Retry-After` value: whole seconds, rounded up, and at least 1.

@@ -10,6 +10,7 @@
 use std::str;
 
 use bytes::{Buf, Bytes};
+use smallvec::SmallVec;
 
 use crate::ids::GroupId;
 use crate::stream::subscription::SubscriptionRow;
@@ -77,7 +78,7 @@ macro_rules! key_layout {
             /// The stored form.
             #[must_use]
             pub fn encode(&self) -> Bytes {
-                let mut key = Vec::with_capacity(32);
+                let mut key = KeyBuffer::new();
                 match *self {
                     $( Self::$key $({ $field })? => {
                         key.push($tag);
@@ -89,7 +90,7 @@ macro_rules! key_layout {
                         $( $($wrapper)? ($row_field).put(&mut key); )*
                     } )*
                 }
-                key.into()
+                Bytes::copy_from_slice(&key)
             }
 
             fn read(key: &'a [u8]) -> Option<Self> {
@@ -117,10 +118,10 @@ macro_rules! key_layout {
                 #[doc = concat!("All [`Key::", stringify!($row), "`] of a generation, in their order.")]
                 #[must_use]
                 pub fn $range(group: GroupId, generation: u64) -> Self {
-                    let mut prefix = Vec::with_capacity(32);
+                    let mut prefix = KeyBuffer::new();
                     put_row_prefix(&mut prefix, group, generation);
                     prefix.push($row_tag);
-                    Self::of_prefix(prefix.into())
+                    Self::of_prefix(Bytes::copy_from_slice(&prefix))
                 }
             )? )*
         }
@@ -223,9 +224,12 @@ impl<'a> Key<'a> {
     }
 }
 
+/// A key that is being encoded. Most fit on the stack.
+type KeyBuffer = SmallVec<[u8; 128]>;
+
 /// A field of a key, and how it is stored.
 trait KeyField<'a>: Sized {
-    fn put(self, key: &mut Vec<u8>);
+    fn put(self, key: &mut KeyBuffer);
 
     /// Takes the field from the beginning of `rest`.
     fn take(rest: &mut &'a [u8]) -> Option<Self>;
@@ -235,8 +239,8 @@ trait KeyField<'a>: Sized {
 struct Terminated<'a>(&'a str);
 
 impl<'a> KeyField<'a> for Terminated<'a> {
-    fn put(self, key: &mut Vec<u8>) {
-        key.extend(self.0.as_bytes());
+    fn put(self, key: &mut KeyBuffer) {
+        key.extend_from_slice(self.0.as_bytes());
         key.push(0);
     }
 
@@ -249,8 +253,8 @@ impl<'a> KeyField<'a> for Terminated<'a> {
 }
 
 impl<'a> KeyField<'a> for &'a str {
-    fn put(self, key: &mut Vec<u8>) {
-        key.extend(self.as_bytes());
+    fn put(self, key: &mut KeyBuffer) {
+        key.extend_from_slice(self.as_bytes());
     }
 
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
@@ -259,8 +263,8 @@ impl<'a> KeyField<'a> for &'a str {
 }
 
 impl<'a> KeyField<'a> for &'a [u8] {
-    fn put(self, key: &mut Vec<u8>) {
-        key.extend(self);
+    fn put(self, key: &mut KeyBuffer) {
+        key.extend_from_slice(self);
     }
 
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
@@ -269,7 +273,7 @@ impl<'a> KeyField<'a> for &'a [u8] {
 }
 
 impl KeyField<'_> for u8 {
-    fn put(self, key: &mut Vec<u8>) {
+    fn put(self, key: &mut KeyBuffer) {
         key.push(self);
     }
 
@@ -279,8 +283,8 @@ impl KeyField<'_> for u8 {
 }
 
 impl KeyField<'_> for GroupId {
-    fn put(self, key: &mut Vec<u8>) {
-        key.extend(self.0.to_be_bytes());
+    fn put(self, key: &mut KeyBuffer) {
+        key.extend_from_slice(&self.0.to_be_bytes());
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
@@ -289,8 +293,8 @@ impl KeyField<'_> for GroupId {
 }
 
 impl KeyField<'_> for u64 {
-    fn put(self, key: &mut Vec<u8>) {
-        key.extend(self.to_be_bytes());
+    fn put(self, key: &mut KeyBuffer) {
+        key.extend_from_slice(&self.to_be_bytes());
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
@@ -299,7 +303,7 @@ impl KeyField<'_> for u64 {
 }
 
 impl KeyField<'_> for bool {
-    fn put(self, key: &mut Vec<u8>) {
+    fn put(self, key: &mut KeyBuffer) {
         key.push(self.into());
     }
 
@@ -313,7 +317,7 @@ impl KeyField<'_> for bool {
 }
 
 impl KeyField<'_> for Offset {
-    fn put(self, key: &mut Vec<u8>) {
+    fn put(self, key: &mut KeyBuffer) {
         self.0.put(key);
     }
 
@@ -323,7 +327,7 @@ impl KeyField<'_> for Offset {
 }
 
 impl KeyField<'_> for Token {
-    fn put(self, key: &mut Vec<u8>) {
+    fn put(self, key: &mut KeyBuffer) {
         self.group.put(key);
         self.index.put(key);
     }
@@ -335,7 +339,7 @@ impl KeyField<'_> for Token {
 }
 
 impl KeyField<'_> for ObjectId {
-    fn put(self, key: &mut Vec<u8>) {
+    fn put(self, key: &mut KeyBuffer) {
         self.term.put(key);
         self.sequence.put(key);
     }
@@ -346,7 +350,7 @@ impl KeyField<'_> for ObjectId {
     }
 }
 
-fn put_row_prefix(key: &mut Vec<u8>, group: GroupId, generation: u64) {
+fn put_row_prefix(key: &mut KeyBuffer, group: GroupId, generation: u64) {
     key.push(ROWS);
     group.put(key);
     generation.put(key);
@@ -371,17 +375,17 @@ impl KeyRange {
     /// All rows of all generations of a group.
     #[must_use]
     pub fn group(group: GroupId) -> Self {
-        let mut prefix = vec![ROWS];
+        let mut prefix = KeyBuffer::from_slice(&[ROWS]);
         group.put(&mut prefix);
-        Self::of_prefix(prefix.into())
+        Self::of_prefix(Bytes::copy_from_slice(&prefix))
     }
 
     /// All rows of a generation of a group.
     #[must_use]
     pub fn generation(group: GroupId, generation: u64) -> Self {
-        let mut prefix = Vec::new();
+        let mut prefix = KeyBuffer::new();
         put_row_prefix(&mut prefix, group, generation);
-        Self::of_prefix(prefix.into())
+        Self::of_prefix(Bytes::copy_from_slice(&prefix))
     }
 
     /// All producers of a stream.

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use compact_str::CompactString;
 use serde::{Deserialize, Serialize};
 
 use super::limits::{NAME_BYTES_MAX, NAME_IN_BUCKET_BYTES_MAX};
@@ -18,8 +19,9 @@ const RESERVED: &str = "__ds";
 /// A bucket and a name in it. Neither contains a NUL, and neither is empty, except in [`StreamName::of_bucket`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StreamName {
-    bucket: String,
-    name: String,
+    // Every write clones its name several times, and short ones need no allocation.
+    bucket: CompactString,
+    name: CompactString,
 }
 
 /// Why a path is no stream name.
@@ -151,7 +153,7 @@ impl StreamName {
     #[must_use]
     pub fn path(&self) -> String {
         match self.has_implicit_bucket() {
-            true => self.name.clone(),
+            true => self.name.to_string(),
             false => self.to_string(),
         }
     }
@@ -170,8 +172,8 @@ impl StreamName {
     #[must_use]
     pub fn from_parts(bucket: &str, name: &str) -> Self {
         Self {
-            bucket: bucket.to_owned(),
-            name: name.to_owned(),
+            bucket: bucket.into(),
+            name: name.into(),
         }
     }
 }

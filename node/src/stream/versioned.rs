@@ -44,10 +44,12 @@ pub enum BadFormat {
 
 /// The version byte, then the value.
 pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    // Most values are shorter; a vector that starts empty would be allocated five times.
-    let mut bytes = Vec::with_capacity(64);
-    bytes.push(version);
-    postcard::to_extend(value, bytes).expect("plain data in memory always serialises")
+    // Most values fit. Their vector has no spare capacity, so it becomes `Bytes` without a second allocation.
+    let mut short = [version; 256];
+    match postcard::to_slice(value, &mut short[1..]).map(|encoded| encoded.len()) {
+        Ok(len) => short[..=len].to_vec(),
+        Err(_) => postcard::to_extend(value, vec![version]).expect("plain data in memory always serialises"),
+    }
 }
 
 /// The value after a version byte, which must be `version`. Bytes after the value are an error.

@@ -3,6 +3,7 @@
 //!
 //! | file | measures |
 //! |---|---|
+//! | `allocations` | allocations per append, against a budget |
 //! | `stalled_readers` | many stalled readers |
 //! | `disconnects` | a hundred thousand readers that disconnect |
 //! | `snapshot` | a snapshot larger than the limit for request bodies |
@@ -11,12 +12,17 @@
     reason = "the test has real files, and reads the memory of this process"
 )]
 
+mod allocations;
 mod disconnects;
+#[path = "../../../storage/tests/ports/mod.rs"]
+mod ports;
 #[path = "../http/server.rs"]
 #[expect(dead_code, reason = "half of what the tests of HTTP need")]
 mod server;
 mod snapshot;
 mod stalled_readers;
+#[path = "../http/three_nodes.rs"]
+mod three_nodes;
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -40,29 +40,45 @@ pub(crate) fn strip_version<'a>(what: &'static str, known: u8, bytes: &'a [u8]) 
 
 /// An entry in one or two pieces: everything but the body, and the body if there is one.
 pub(crate) fn encode_entry(entry: &Entry) -> Vec<Bytes> {
-    let owned;
-    let (kind, meta, body): (u8, &[u8], Bytes) = match &entry.payload {
-        Payload::Blank => (BLANK, &[], Bytes::new()),
-        Payload::Normal(envelope) => (COMMAND, &envelope.meta, envelope.body.clone()),
-        Payload::Membership(membership) => {
-            owned = postcard::to_stdvec(&membership.shape()).expect("plain data in memory always serialises");
-            (MEMBERSHIP, &owned, Bytes::new())
-        }
-    };
-    let mut head = BytesMut::with_capacity(2 + 4 * 10 + meta.len());
-    head.put_u8(ENTRY_VERSION);
-    head.put_u8(kind);
-    put_varint(&mut head, entry.log_id.leader_id.term);
-    put_varint(&mut head, entry.log_id.index);
-    put_varint(&mut head, meta.len() as u64);
-    put_varint(&mut head, body.len() as u64);
-    head.put_slice(meta);
-    let mut pieces = Vec::with_capacity(2);
-    pieces.push(head.freeze());
-    if !body.is_empty() {
-        pieces.push(body);
+    EntryEncoder::new(1).encode(entry).collect()
+}
+
+/// Encodes a batch of entries, whose heads share one allocation.
+pub(crate) struct EntryEncoder(BytesMut);
+
+impl EntryEncoder {
+    /// The usual length of everything but the body.
+    const HEAD_BYTES: usize = 128;
+
+    /// For about so many entries.
+    pub(crate) fn new(entries: usize) -> Self {
+        Self(BytesMut::with_capacity(entries * Self::HEAD_BYTES))
     }
-    pieces
+
+    /// As [`encode_entry`].
+    pub(crate) fn encode(&mut self, entry: &Entry) -> impl Iterator<Item = Bytes> + use<> {
+        let owned;
+        let (kind, meta, body): (u8, &[u8], Bytes) = match &entry.payload {
+            Payload::Blank => (BLANK, &[], Bytes::new()),
+            Payload::Normal(envelope) => (COMMAND, &envelope.meta, envelope.body.clone()),
+            Payload::Membership(membership) => {
+                owned = postcard::to_stdvec(&membership.shape()).expect("plain data in memory always serialises");
+                (MEMBERSHIP, &owned, Bytes::new())
+            }
+        };
+        let head = &mut self.0;
+        head.reserve(2 + 4 * 10 + meta.len());
+        head.put_u8(ENTRY_VERSION);
+        head.put_u8(kind);
+        put_varint(head, entry.log_id.leader_id.term);
+        put_varint(head, entry.log_id.index);
+        put_varint(head, meta.len() as u64);
+        put_varint(head, body.len() as u64);
+        head.put_slice(meta);
+        [head.split().freeze(), body]
+            .into_iter()
+            .filter(|piece| !piece.is_empty())
+    }
 }
 
 /// Reads what [`encode_entry`] wrote, in one piece. Meta and body are slices of it.

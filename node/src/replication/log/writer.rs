@@ -8,7 +8,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use storage::journal::{JournalError, RecordKind, RecordLocation};
 
 use super::GroupLog;
-use super::codec::{body_len, encode_entry, encode_vote, entry_len, next_index};
+use super::codec::{EntryEncoder, body_len, encode_vote, entry_len, next_index};
 use super::reader::LogReader;
 use super::state::{CachedEntry, Slot};
 use crate::replication::adapter::types::{Entry, LogId, Types, Vote, log_id};
@@ -59,13 +59,15 @@ impl RaftLogStorage<Types> for GroupLog {
     {
         self.shared.journal.ready().await;
         let mut state = self.state();
-        let mut records = Vec::new();
+        let entries = entries.into_iter();
+        let count = entries.size_hint().0;
+        let mut records = Vec::with_capacity(1 + count);
         // Each time: a restarted node detects by it a leader that contradicts what was acknowledged.
         records.extend(self.committed_record(&mut state));
         let skip = records.len();
-        let mut cached = Vec::new();
+        let (mut cached, mut encoder) = (Vec::with_capacity(count), EntryEncoder::new(count));
         for entry in entries {
-            let pieces = encode_entry(&entry);
+            let pieces: Vec<_> = encoder.encode(&entry).collect();
             let len = entry_len(&pieces);
             records.push(self.record(RecordKind::Entry, entry.log_id, pieces));
             cached.push(CachedEntry { entry, len });

@@ -6,9 +6,10 @@
 //! ```
 //! The tail holds what must not be copied: encoded entries, or bytes of a snapshot.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use crate::peer::detach_short;
 use crate::replication::{
@@ -16,7 +17,7 @@ use crate::replication::{
         shapes::{self, Shaped},
         types::{LogId, Types, Vote},
     },
-    log::codec::{damaged, decode_entry, encode_entry, entry_len, put_varint, strip_version, take_varint},
+    log::codec::{EntryEncoder, damaged, decode_entry, entry_len, strip_version, take_varint},
     state_machine::position::AppliedPosition,
     transport::runs::{ColdRun, Run, with_times},
 };
@@ -25,8 +26,8 @@ use crate::stream::{BadFormat, ObjectId, versioned};
 /// Version byte of all requests and answers.
 const VERSION: u8 = 1;
 
-/// Most heads are shorter than this: a vector that starts empty would be allocated three times.
-const SHORT: usize = 64;
+/// Heads up to this length are encoded on the stack.
+const SHORT: usize = 256;
 
 /// AppendEntries of openraft.
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
@@ -174,12 +175,14 @@ pub(crate) enum OfferReply {
 
 /// Encodes AppendEntries. The bodies are shared, not copied.
 pub(crate) fn encode_append(request: &AppendRequest) -> Vec<Bytes> {
-    let mut tail = Vec::with_capacity(2 * request.entries.len());
+    // The head is inserted at the front.
+    let mut tail = Vec::with_capacity(1 + 2 * request.entries.len());
+    let mut encoder = EntryEncoder::new(request.entries.len());
     let mut lens = Vec::with_capacity(request.entries.len());
     for entry in &request.entries {
-        let pieces = encode_entry(entry);
-        lens.push(entry_len(&pieces) as u32);
-        tail.extend(pieces);
+        let first = tail.len();
+        tail.extend(encoder.encode(entry));
+        lens.push(entry_len(&tail[first..]) as u32);
     }
     let head = AppendHead {
         vote: request.vote,
@@ -242,16 +245,12 @@ impl Appended {
 }
 
 /// Encodes a request: a head, then a tail.
-pub(crate) fn encode(head: &impl Serialize, tail: Vec<Bytes>) -> Vec<Bytes> {
-    let head = postcard::to_extend(head, Vec::with_capacity(SHORT)).expect("plain data in memory always serialises");
-    let mut first = BytesMut::with_capacity(head.len() + 11);
-    first.put_u8(VERSION);
-    put_varint(&mut first, head.len() as u64);
-    first.put_slice(&head);
-    let mut parts = Vec::with_capacity(1 + tail.len());
-    parts.push(first.freeze());
-    parts.extend(tail);
-    parts
+pub(crate) fn encode(head: &impl Serialize, mut tail: Vec<Bytes>) -> Vec<Bytes> {
+    let head: SmallVec<[u8; SHORT]> =
+        postcard::to_extend(head, SmallVec::new()).expect("plain data in memory always serialises");
+    // postcard prefixes bytes with their length as a varint.
+    tail.insert(0, versioned::encode(VERSION, &&head[..]).into());
+    tail
 }
 
 /// Reads what [`encode`] wrote.

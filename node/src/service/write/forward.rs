@@ -3,7 +3,7 @@
 //! The request is `u32 length of meta | meta | body`, big-endian. The response is one status byte, which for [`DONE`] is followed by
 //! the encoded outcome, and for [`DONE_WITH_TOKEN`] by an incarnation token and the outcome. A node that does not lead the group rejects the request as not executed.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use net::rt::Instant;
 
 use super::attempt::AttemptError;
@@ -45,10 +45,8 @@ pub(super) async fn send(
 
 fn encode_request(command: &Command) -> Vec<Bytes> {
     let (meta, body) = command.encode();
-    let mut head = BytesMut::with_capacity(4 + meta.len());
-    head.put_u32(u32::try_from(meta.len()).expect("a command without its body is small"));
-    head.extend_from_slice(&meta);
-    vec![head.freeze(), body]
+    let len = u32::try_from(meta.len()).expect("a command without its body is small");
+    vec![[&len.to_be_bytes()[..], &meta].concat().into(), body]
 }
 
 /// Decodes a forwarded command.
@@ -77,7 +75,7 @@ pub(super) fn encode_response(
         Ok(outcome) => {
             let token = outcome.position().and_then(|position| position.token);
             let (status, encoded) = match token.filter(|_| log_format >= LOG_FORMAT_HISTORY) {
-                Some(token) => (&[DONE_WITH_TOKEN], prefixed(token, &outcome)),
+                Some(token) => (&[DONE_WITH_TOKEN], [&token.to_bytes()[..], &outcome.encode()].concat()),
                 None => (&[DONE], outcome.encode()),
             };
             return Ok(vec![Bytes::from_static(status), encoded.into()]);
@@ -89,13 +87,6 @@ pub(super) fn encode_response(
         Err(error) => return Err(NotExecuted(error.to_string())),
     };
     Ok(vec![Bytes::copy_from_slice(&[status])])
-}
-
-/// The encoded outcome has spare capacity, so this allocates no more than [`Outcome::encode`].
-fn prefixed(token: IncarnationToken, outcome: &Outcome) -> Vec<u8> {
-    let mut encoded = outcome.encode();
-    encoded.splice(..0, token.to_bytes());
-    encoded
 }
 
 fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Result<Outcome, AttemptError> {

@@ -1,0 +1,88 @@
+//! Allocations per append. Unlike CPU time, their number does not depend on the machine.
+//!
+//! One connection sends one append at a time, so nothing is batched. The client allocates nothing. The disk and the index are in memory,
+//! and their allocations count.
+
+use std::alloc::System;
+use std::sync::PoisonError;
+
+use net::rt::TcpStream;
+use node::config::{Config, Raft};
+use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::RUNNING;
+use crate::server::{Server, with_server, within};
+use crate::three_nodes::{end, three};
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+/// The budgets, a few percent above what `--nocapture` prints. Lower them when a change saves allocations.
+const ONE_NODE_MAX: usize = 1;
+const THREE_NODES_MAX: usize = 1;
+
+const APPENDS: usize = 100;
+
+/// The round with the fewest allocations counts: background tasks allocate by time, not by append.
+const ROUNDS: usize = 8;
+
+#[test]
+fn an_append_to_one_node_stays_within_its_budget() {
+    let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let allocations = with_server(async |server: &Server| {
+        server.create("s").await;
+        allocations_per_append(server).await
+    });
+    println!("one node: {allocations} allocations per append");
+    assert!((1..=ONE_NODE_MAX).contains(&allocations), "{allocations}");
+}
+
+#[test]
+fn an_append_to_three_nodes_stays_within_its_budget() {
+    let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let allocations = within(async {
+        let servers = three(|config: &mut Config| config.raft = Raft::default()).await;
+        servers[0].create("s").await;
+        // The append is forwarded to the leader by two of the nodes.
+        let mut most = 0;
+        for server in &servers {
+            most = most.max(allocations_per_append(server).await);
+        }
+        end(servers).await;
+        most
+    });
+    println!("three nodes: {allocations} allocations per append");
+    assert!((1..=THREE_NODES_MAX).contains(&allocations), "{allocations}");
+}
+
+async fn allocations_per_append(server: &Server) -> usize {
+    let head = "POST /v1/stream/s HTTP/1.1\r\nHost: test\r\nContent-Type: text/plain\r\nContent-Length: 1024\r\n\r\n";
+    let request = head.to_owned() + &"x".repeat(1024);
+    let mut connection = server.connect().await;
+    let mut fewest = usize::MAX;
+    for _ in 0..ROUNDS {
+        let region = Region::new(ALLOCATOR);
+        for _ in 0..APPENDS {
+            append(&mut connection, request.as_bytes()).await;
+        }
+        let change = region.change();
+        fewest = fewest.min(change.allocations + change.reallocations);
+    }
+    fewest / APPENDS
+}
+
+async fn append(connection: &mut TcpStream, request: &[u8]) {
+    connection.write_all(request).await.expect("a request");
+    let (mut response, mut len) = ([0; 1024], 0);
+    while !response[..len].ends_with(b"\r\n\r\n") {
+        let read = connection.read(&mut response[len..]).await.expect("a response");
+        assert_ne!(read, 0, "the connection was closed");
+        len += read;
+    }
+    assert!(
+        response.starts_with(b"HTTP/1.1 204"),
+        "{}",
+        String::from_utf8_lossy(&response[..len])
+    );
+}
