@@ -51,9 +51,10 @@ fn check(history: &History) -> Verdict {
     Verdict::Holds
 }
 
-/// Whether a read was live and at the tail. One that returned records and ended before the tail was catching up.
+/// Whether a read was live and at the tail. One that returned data, if only a part of a record, and ended before the tail was
+/// catching up.
 pub(super) fn has_waited(read: &Read, seen: &Seen) -> bool {
-    read.live.is_some() && (seen.up_to_date || seen.tags.is_empty())
+    read.live.is_some() && (seen.up_to_date || seen.tags.is_empty() && seen.bytes == 0)
 }
 
 /// An acknowledged append, the tail behind it, and whether it closes the stream.
@@ -99,7 +100,12 @@ mod tests {
 
     #[test]
     fn a_read_that_ends_while_it_catches_up_did_not_wait() {
-        for (tags, up_to_date, is_valid) in [(vec![1], false, true), (vec![1], true, false), (vec![], false, false)] {
+        for (tags, bytes, up_to_date, is_valid) in [
+            (vec![1], 8, false, true),
+            (vec![1], 8, true, false),
+            (vec![], 4, false, true),
+            (vec![], 0, false, false),
+        ] {
             let mut run = HistoryBuilder::new();
             run.create().stored(1).begin_recovery().pass(2000);
             let catching_up = run.begin(waiting(0));
@@ -107,6 +113,7 @@ mod tests {
             let seen = Seen {
                 next: offset(1),
                 tags: tags.into_iter().map(tag).collect(),
+                bytes,
                 up_to_date,
                 ..Seen::default()
             };
