@@ -114,8 +114,12 @@ impl Liveness {
             return Some(Exemption::RequestToSpareNode);
         }
         let period = event.invoked.ns..event.returned?.ns;
-        let Guarantee::ResponseBy(by_ns) = self.guarantee(event) else {
-            return None;
+        let by_ns = match self.guarantee(event) {
+            Guarantee::ResponseBy(by_ns) => by_ns,
+            Guarantee::Response if self.may_wait_for_count(event, &period) => {
+                return (period.end > period.start + self.timing.response()).then_some(Exemption::QuotaCount);
+            }
+            _ => return None,
         };
         let detour = self.detour(event, node, &period);
         (detour > 0 && period.end > by_ns - detour).then_some(Exemption::ReadDetour)
@@ -195,7 +199,7 @@ impl Liveness {
                 let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
                 read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG)
             }
-            Op::Append(append) => !self.may_be_uploaded(append),
+            Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
             _ => true,
         };
         match (by_ns < period.start + nanos(DEADLINE), from_ns > period.start) {
@@ -204,6 +208,14 @@ impl Liveness {
             (false, true) => Guarantee::None,
             _ => Guarantee::Response,
         }
+    }
+
+    /// Whether an append may have to count its quota in a group whose replica is on an impaired node.
+    fn may_wait_for_count(&self, event: &Event, period: &Range<u64>) -> bool {
+        matches!(event.op, Op::Append(_))
+            && self.shape.is_spread()
+            && self.shape.config.access.has_rules()
+            && self.impairments.during(period.clone()).next().is_some()
     }
 
     /// A node without a replica reads from one in its zone first. Each impaired one may cost it `raft.rpc_deadline`.

@@ -73,6 +73,8 @@ exemptions! {
         "A request may fail if a fault impairs its node, its leader, a quorum or the object store that it needs, until that has settled.",
     RequestToSpareNode "request-to-spare-node"
         "A request for a node that joins later may be served by any other, so it has no guarantee of availability.",
+    QuotaCount "quota-count"
+        "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"
         "A node without a replica reads from its own zone first. Each impaired node there may delay a read by raft.rpc_deadline.",
     LagUnderLoad "lag-under-load"

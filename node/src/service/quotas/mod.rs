@@ -109,7 +109,7 @@ pub(crate) enum NoRoom {
 }
 
 /// What a count must include.
-#[derive(PartialEq)]
+#[derive(Clone, Copy, PartialEq)]
 enum Including {
     Applied,
     Committed,
@@ -254,7 +254,7 @@ impl Quotas {
         let query = Count::of(quota);
         let mut counting = Vec::new();
         for group in groups.ids() {
-            counting.push(self.count_group(group, query.clone(), by_group.get(&group).copied()));
+            counting.push(self.count_group(group, query.clone(), by_group.get(&group).copied(), including));
         }
         let mut took = Duration::ZERO;
         for (group, counted) in groups.ids().zip(join_all(counting).await) {
@@ -278,9 +278,12 @@ impl Quotas {
         group: GroupId,
         query: Count,
         last: Option<Amount>,
+        including: Including,
     ) -> Result<(Amount, Duration), NoRoom> {
         let mut view = self.reader.views.of(group);
-        if last.is_some() && self.leaders.is_out_of_reach(group) {
+        // No limit depends on a periodic count, so a replica that has just become unreachable must not hold up the write.
+        let may_keep_last = including == Including::Applied || self.leaders.is_out_of_reach(group);
+        if last.is_some() && may_keep_last {
             view = view.until(Instant::now() + CATCH_UP);
         }
         match view.query(query).await.map_err(ReadError::from) {
