@@ -19,8 +19,8 @@ use crate::three_nodes::{end, three};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The budgets, a few percent above what `--nocapture` prints. Lower them when a change saves allocations.
-const ONE_NODE_MAX: usize = 1;
-const THREE_NODES_MAX: usize = 1;
+const ONE_NODE_MAX: usize = 108;
+const THREE_NODES_MAX: usize = 290;
 
 const APPENDS: usize = 100;
 
