@@ -91,8 +91,12 @@ impl Outages {
     fn begin(&self, group: GroupId, outage: Outage) {
         let mut outages = self.by_group();
         match outages.get_mut(&group) {
-            // What went wrong last says most.
-            Some(earlier) => earlier.because = outage.because,
+            Some(known) => {
+                // An attempt that fails late may have begun before the one that was noted first.
+                known.since = known.since.min(outage.since);
+                // What went wrong last says most.
+                known.because = outage.because;
+            }
             None => drop(outages.insert(group, outage)),
         }
         self.count.store(outages.len(), Ordering::Relaxed);
@@ -305,5 +309,23 @@ async fn probe_groups(leaders: &Leaders) {
         let connected = leaders.connected();
         join_all(leaders.groups.ids().map(|group| leaders.probe(group, &connected))).await;
         leaders.groups.ticks().wait(PROBE_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_begins_with_the_earliest_attempt_that_failed() {
+        let (outages, group) = (Outages::default(), GroupId(0));
+        for (since_ns, because) in [(20, "probe"), (10, "write"), (30, "read")] {
+            outages.begin(group, Outage::new(Instant::from_nanos(since_ns), because));
+        }
+        let outage = outages.of(group).unwrap();
+        assert_eq!(
+            (outage.since, outage.because.as_str()),
+            (Instant::from_nanos(10), "read")
+        );
     }
 }
