@@ -15,7 +15,6 @@ mod outages;
 mod tests;
 mod timing;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use jepsen::checker::availability_during_faults::{self, Guarantee};
@@ -114,15 +113,11 @@ impl Liveness {
             return Some(Exemption::RequestToSpareNode);
         }
         let period = event.invoked.ns..event.returned?.ns;
-        let by_ns = match self.guarantee(event) {
-            Guarantee::ResponseBy(by_ns) => by_ns,
-            Guarantee::Response if self.may_wait_for_count(event, &period) => {
-                return (period.end > period.start + self.timing.response()).then_some(Exemption::QuotaCount);
-            }
-            _ => return None,
-        };
-        let detour = self.detour(event, node, &period);
-        (detour > 0 && period.end > by_ns - detour).then_some(Exemption::ReadDetour)
+        let is_late = period.end > period.start + self.timing.response();
+        if is_late && self.may_wait_for_count(event, &period) {
+            return Some(Exemption::QuotaCount);
+        }
+        (is_late && self.may_ask_impaired_replica(event, node, &period)).then_some(Exemption::ReadDetour)
     }
 
     fn node_of(&self, event: &Event) -> u32 {
@@ -178,6 +173,9 @@ impl Liveness {
         if group.periods.iter().any(|outage| self.affects(outage, node, period)) {
             return Guarantee::None;
         }
+        if self.may_ask_impaired_replica(event, node, period) {
+            return Guarantee::None;
+        }
         let mut from_ns = period.start;
         for failover in &group.failovers {
             // Once the followers know that the leader's process has ended, requests wait for the election, unless they are redirected.
@@ -193,7 +191,7 @@ impl Liveness {
             }
             from_ns = from_ns.max(end);
         }
-        let by_ns = from_ns.saturating_add(self.timing.response() + self.detour(event, node, period));
+        let by_ns = from_ns.saturating_add(self.timing.response());
         let is_small = match &event.op {
             Op::Read(read) => {
                 let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
@@ -218,15 +216,15 @@ impl Liveness {
             && self.impairments.during(period.clone()).next().is_some()
     }
 
-    /// A node without a replica reads from one in its zone first. Each impaired one may cost it `raft.rpc_deadline`.
-    fn detour(&self, event: &Event, node: u32, period: &Range<u64>) -> u64 {
+    /// A node without a replica reads from one in its zone first. One that is slow or silent delays every query of a read.
+    fn may_ask_impaired_replica(&self, event: &Event, node: u32, period: &Range<u64>) -> bool {
         let zone = self.shape.zone_of(node);
-        if zone.is_none() || !self.shape.is_spread() || matches!(event.op, Op::Append(_)) {
-            return 0;
-        }
-        let impaired = self.impairments.during(period.clone()).map(|it| it.node);
-        let neighbours: BTreeSet<u32> = impaired.filter(|other| self.shape.zone_of(*other) == zone).collect();
-        nanos(self.shape.config.raft.rpc_deadline) * neighbours.len() as u64
+        let refuses = |kind| matches!(kind, Kind::Stopped | Kind::Crashed) && self.timing.refuses_connections;
+        let mut impaired = self.impairments.during(period.clone());
+        zone.is_some()
+            && self.shape.is_spread()
+            && !matches!(event.op, Op::Append(_))
+            && impaired.any(|it| self.shape.zone_of(it.node) == zone && !refuses(it.kind))
     }
 
     /// Whether an outage, which lasts for each node until it has caught up, overlaps a request to this node.

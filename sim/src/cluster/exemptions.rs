@@ -76,7 +76,7 @@ exemptions! {
     QuotaCount "quota-count"
         "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"
-        "A node without a replica reads from its own zone first. Each impaired node there may delay a read by raft.rpc_deadline.",
+        "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, or make it time out.",
     LagUnderLoad "lag-under-load"
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
     SlowOperation "convergence-during-operation"
