@@ -1,4 +1,4 @@
-//! Followers learn of a commit with the next entries, unless somebody waits for it. All times are simulated.
+//! Followers learn of a commit with the next entries, unless a request waits for it. All times are simulated.
 
 use std::sync::Arc;
 use std::time::Duration;

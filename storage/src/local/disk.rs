@@ -261,7 +261,7 @@ impl LocalFile {
             let rest = self.file.metadata()?.len().saturating_sub(offset);
             room = len.min(usize::try_from(rest).unwrap_or(usize::MAX));
         }
-        // Not initialised, which would take a fifth of the time of a read from the page cache.
+        // Not zeroed first, because the read overwrites it.
         let mut buffer = Vec::with_capacity(room);
         while buffer.len() < room {
             let at = offset + buffer.len() as u64;

@@ -1,4 +1,4 @@
-//! What the leader has to tell its followers at once: new entries, and commits that somebody waits for. See `transport::piggyback`.
+//! What the leader has to tell its followers at once: new entries, and commits that a request waits for. See `transport::piggyback`.
 
 use std::sync::PoisonError;
 use std::task::Waker;

@@ -6,7 +6,7 @@
 //!
 //! - the log has new entries;
 //! - the follower has not permitted the delay in its last response: it has readers, or runs an earlier version;
-//! - [somebody waits](LogNews::announce_commits) for a commit: a read index was requested, or a command other than an append applied;
+//! - [a request may wait](LogNews::announce_commits) for a commit: a read index was requested, or a command other than an append applied;
 //! - or [`COMMIT_DELAY_MAX`] has passed since the last entries.
 
 use std::pin::Pin;
@@ -28,7 +28,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
 pub(crate) struct Piggybacked<S> {
     requests: S,
     news: Arc<LogNews>,
-    /// Set by whoever reads the follower's responses.
+    /// Updated from each response of the follower.
     may_delay: Arc<AtomicBool>,
     /// One past the last entry that was sent, and one past the last commit.
     sent: u64,
