@@ -375,6 +375,10 @@ impl Link {
         }
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        self.state().phase == PeerState::Connected
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.state().phase == PeerState::Closed
     }

@@ -170,6 +170,11 @@ impl Peers {
         self.connections().links.len()
     }
 
+    /// Whether the connection to a node is established.
+    pub(crate) fn is_connected(&self, id: MemberId) -> bool {
+        self.link(id).is_ok_and(|link| link.is_connected())
+    }
+
     /// When an attempt to connect to a node was last refused by its operating system, so that its process must have
     /// ended.
     pub fn refused_at(&self, id: MemberId) -> Option<Instant> {

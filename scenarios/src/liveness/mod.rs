@@ -173,9 +173,6 @@ impl Liveness {
         if group.periods.iter().any(|outage| self.affects(outage, node, period)) {
             return Guarantee::None;
         }
-        if self.may_ask_impaired_replica(event, node, period) {
-            return Guarantee::None;
-        }
         let mut from_ns = period.start;
         for failover in &group.failovers {
             // Once the followers know that the leader's process has ended, requests wait for the election, unless they are redirected.
@@ -201,14 +198,17 @@ impl Liveness {
             _ => true,
         };
         match (by_ns < period.start + nanos(DEADLINE), from_ns > period.start) {
-            (true, _) if is_small => Guarantee::ResponseBy(by_ns),
+            (true, _) if is_small && !self.may_ask_impaired_replica(event, node, period) => {
+                Guarantee::ResponseBy(by_ns)
+            }
             // The client may time out during the election.
             (false, true) => Guarantee::None,
             _ => Guarantee::Response,
         }
     }
 
-    /// Whether an append may have to count its quota in a group whose replica is on an impaired node.
+    /// Whether an append may have to count its quota in a group whose replica is on an impaired node. All simulated access rules
+    /// have a quota for these streams.
     fn may_wait_for_count(&self, event: &Event, period: &Range<u64>) -> bool {
         matches!(event.op, Op::Append(_))
             && self.shape.is_spread()
@@ -216,7 +216,7 @@ impl Liveness {
             && self.impairments.during(period.clone()).next().is_some()
     }
 
-    /// A node without a replica reads from one in its zone first. One that is slow or silent delays every query of a read.
+    /// A node without a replica reads from one in its zone first. One that is slow or silent delays queries until they are hedged.
     fn may_ask_impaired_replica(&self, event: &Event, node: u32, period: &Range<u64>) -> bool {
         let zone = self.shape.zone_of(node);
         let refuses = |kind| matches!(kind, Kind::Stopped | Kind::Crashed) && self.timing.refuses_connections;

@@ -10,5 +10,6 @@ mod directed;
 mod elections;
 mod key_rotation;
 mod members;
+mod silent_replicas;
 mod sweep;
 mod tail_cost;

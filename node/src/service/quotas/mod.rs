@@ -62,8 +62,18 @@ struct UsedQuota {
     /// Writes are admitted in the order of their arrival.
     turn: tokio::sync::Mutex<()>,
     /// The last count of each group. Held during a count, so that none replaces a later one.
-    counting: tokio::sync::Mutex<BTreeMap<GroupId, Amount>>,
+    counting: tokio::sync::Mutex<BTreeMap<GroupId, GroupCount>>,
     write_ended: Notify,
+}
+
+/// The last count of one group.
+#[derive(Clone, Copy)]
+struct GroupCount {
+    amount: Amount,
+    /// How long the replica was busy with it; zero if an earlier count was kept.
+    busy: Duration,
+    /// How long the next count waits for a remote replica.
+    timeout: Duration,
 }
 
 impl UsedQuota {
@@ -109,7 +119,7 @@ pub(crate) enum NoRoom {
 }
 
 /// What a count must include.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(PartialEq)]
 enum Including {
     Applied,
     Committed,
@@ -239,7 +249,7 @@ impl Quotas {
         &self,
         quota: &Quota,
         used: &UsedQuota,
-        by_group: &mut BTreeMap<GroupId, Amount>,
+        by_group: &mut BTreeMap<GroupId, GroupCount>,
         including: Including,
     ) -> Result<(), NoRoom> {
         let (leaders, groups) = (&self.leaders, &self.leaders.groups);
@@ -254,15 +264,15 @@ impl Quotas {
         let query = Count::of(quota);
         let mut counting = Vec::new();
         for group in groups.ids() {
-            counting.push(self.count_group(group, query.clone(), by_group.get(&group).copied(), including));
+            counting.push(self.count_group(group, query.clone(), by_group.get(&group).copied()));
         }
-        let mut took = Duration::ZERO;
         for (group, counted) in groups.ids().zip(join_all(counting).await) {
-            let (amount, busy) = counted?;
-            by_group.insert(group, amount);
-            took += busy;
+            by_group.insert(group, counted?);
         }
-        let counted = by_group.values().fold(Amount::default(), |all, amount| all + *amount);
+        let counted = by_group
+            .values()
+            .fold(Amount::default(), |all, count| all + count.amount);
+        let took: Duration = by_group.values().map(|count| count.busy).sum();
         let due = Instant::now() + COUNT_EVERY.max(took * PAUSE_FACTOR);
         debug_assert!(
             used.counting.try_lock().is_err(),
@@ -272,24 +282,27 @@ impl Quotas {
         Ok(())
     }
 
-    /// The count of one group, and how long its replica was busy. If none responds, the `last` count stands.
-    async fn count_group(
-        &self,
-        group: GroupId,
-        query: Count,
-        last: Option<Amount>,
-        including: Including,
-    ) -> Result<(Amount, Duration), NoRoom> {
+    /// Counts one group. If no replica responds in time, the `last` count stands: writes to other groups are waiting.
+    async fn count_group(&self, group: GroupId, query: Count, last: Option<GroupCount>) -> Result<GroupCount, NoRoom> {
         let mut view = self.reader.views.of(group);
-        // No limit depends on a periodic count, so a replica that has just become unreachable must not hold up the write.
-        let may_keep_last = including == Including::Applied || self.leaders.is_out_of_reach(group);
-        if last.is_some() && may_keep_last {
-            view = view.until(Instant::now() + CATCH_UP);
+        let timeout = last.filter(|_| !self.leaders.is_out_of_reach(group));
+        let timeout = timeout.map_or(CATCH_UP, |last| last.timeout);
+        if last.is_some() {
+            view = view.until(Instant::now() + timeout);
         }
         match view.query(query).await.map_err(ReadError::from) {
-            Ok(counted) => Ok(counted),
+            Ok((amount, busy)) => Ok(GroupCount {
+                amount,
+                busy,
+                timeout: CATCH_UP + 2 * busy,
+            }),
             Err(ReadError::Broken(broken)) => Err(NoRoom::Uncounted(broken)),
-            Err(error) => last.map(|last| (last, Duration::ZERO)).ok_or(NoRoom::Lookup(error)),
+            Err(error) => Ok(GroupCount {
+                amount: last.ok_or(NoRoom::Lookup(error))?.amount,
+                busy: Duration::ZERO,
+                // The group may have outgrown the timeout, and would never be counted again.
+                timeout: timeout + CATCH_UP,
+            }),
         }
     }
 

@@ -11,11 +11,13 @@
 //! | `rows`, `chunks` | the queries for streams, buckets and members; for bytes and their layout |
 //! | `lease` | retention guards on a remote replica |
 //! | `remote` | selects a remote replica, and calls it |
+//! | `hedge` | calls the next replica while one is slow to respond |
 //! | `query` | [`Query`], which other modules implement, and its [`Handler`] |
 //! | `wire` | the payloads of [`Message::Query`](crate::peer::Message::Query) |
 
 mod chunks;
 mod handle;
+mod hedge;
 mod lease;
 mod query;
 mod remote;

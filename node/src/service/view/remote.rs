@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, Weak},
     time::Duration,
 };
 
@@ -10,7 +10,10 @@ use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
-use super::wire::{self, Malformed};
+use super::{
+    hedge::Hedged,
+    wire::{self, Malformed},
+};
 use crate::{
     cluster::ClusterMembership,
     ids::{GroupId, MemberId},
@@ -20,13 +23,16 @@ use crate::{
     stream::History,
 };
 
-/// Lookups in flight for one group. Like the next bound, it keeps readers from crowding out forwarded writes.
+/// Lookups in flight to one replica. Like the next bound, it keeps readers from crowding out forwarded writes.
 const LOOKUPS_MAX: usize = 128;
 
-/// Scans and reads of bytes in flight for one group.
+/// Scans and reads of bytes in flight to one replica.
 const SLOW_CALLS_MAX: usize = 32;
 
-/// How long a replica that has failed a call is asked last.
+/// How long a lookup waits for one replica before it also asks the next. Scans and reads of bytes wait twice as long.
+const HEDGE_AFTER: Duration = Duration::from_millis(100);
+
+/// How long a replica that has failed a call, or was overtaken by another, is asked last.
 const AVOID_FOR: Duration = Duration::from_secs(3);
 
 /// How long a query waits for this node's replica to apply the floor.
@@ -63,8 +69,8 @@ pub(super) struct Replicas {
     pub(super) leaders: Arc<Leaders>,
     membership: ClusterMembership,
     calls: Coalescer<(MemberId, Bytes), Result<Bytes, CallError>>,
-    lookups: Semaphore,
-    slow_calls: Semaphore,
+    /// By replica, and by whether the calls are slow. Calls to a silent replica must not hold the permits for the others.
+    permits: Mutex<BTreeMap<(MemberId, bool), Weak<Semaphore>>>,
     learned: Mutex<Learned>,
 }
 
@@ -85,7 +91,8 @@ struct Candidate {
     is_leader: bool,
 }
 
-/// Replicas in this node's zone come first, then the leader, which never has to catch up. Those that have just failed come last.
+/// Replicas in this node's zone come first, then the leader, which never has to catch up. Those that have just failed, or are
+/// not connected, come last.
 fn in_order(mut candidates: Vec<Candidate>) -> Vec<MemberId> {
     candidates.sort_by_key(|candidate| (candidate.is_avoided, !candidate.is_in_zone, !candidate.is_leader));
     candidates.into_iter().map(|candidate| candidate.member).collect()
@@ -99,8 +106,7 @@ impl Replicas {
             leaders,
             membership,
             calls: Coalescer::default(),
-            lookups: Semaphore::new(LOOKUPS_MAX),
-            slow_calls: Semaphore::new(SLOW_CALLS_MAX),
+            permits: Mutex::default(),
             learned: Mutex::default(),
         }
     }
@@ -149,7 +155,8 @@ impl Replicas {
         let zone = &self.leaders.config.server.zone;
         let candidate = |member| Candidate {
             member,
-            is_avoided: avoided.get(&member).is_some_and(|until| Instant::now() < *until),
+            is_avoided: avoided.get(&member).is_some_and(|until| Instant::now() < *until)
+                || !self.leaders.peers.is_connected(member),
             is_in_zone: zone.is_some() && self.membership.zone_of(member) == *zone,
             is_leader: Some(member) == leader,
         };
@@ -187,7 +194,7 @@ impl Replicas {
         self.local_tenure().is_some()
     }
 
-    /// Asks one replica after another until one responds. `None`: this node's own replica can answer by now.
+    /// Asks the replicas, with hedging, until one responds. `None`: this node's own replica can answer by now.
     ///
     /// # Errors
     /// If the query fails, or no replica responds in time.
@@ -201,16 +208,21 @@ impl Replicas {
         if self.catch_up_locally(deadline).await {
             return Ok(None);
         }
+        let delay = if outgoing.is_slow { 2 * HEDGE_AFTER } else { HEDGE_AFTER };
         let mut backoff = Leaders::backoff(deadline);
         let mut because = "no replica is known".to_owned();
         loop {
             let mut damage = None;
-            for member in self.candidates() {
-                if Instant::now() >= deadline {
-                    break;
-                }
-                match self.ask(member, outgoing, deadline).await {
-                    Ok(output) => return Ok(Some((member, output))),
+            let mut calls = Hedged::new(self.candidates(), delay, |member| self.ask(member, outgoing, deadline));
+            while Instant::now() < deadline
+                && let Some(ended) = calls.next().await
+            {
+                let member = ended.target;
+                match ended.output {
+                    Ok(output) => {
+                        ended.overtaken.into_iter().for_each(|slower| self.avoid(slower));
+                        return Ok(Some((member, output)));
+                    }
                     Err(CallError::Broken(broken)) if broken.is_of_one_replica() => damage = Some(broken),
                     Err(CallError::Broken(broken)) => return Err(broken),
                     Err(error) => {
@@ -265,12 +277,20 @@ impl Replicas {
         asked.unwrap_or(Err(CallError::Timeout))
     }
 
+    /// The bound on calls of one kind to a replica. It exists while such calls do.
+    fn permits(&self, member: MemberId, is_slow: bool) -> Arc<Semaphore> {
+        let mut all = self.permits.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(&(member, is_slow)).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let permits = Arc::new(Semaphore::new(if is_slow { SLOW_CALLS_MAX } else { LOOKUPS_MAX }));
+            all.retain(|_, other| other.strong_count() > 0);
+            all.insert((member, is_slow), Arc::downgrade(&permits));
+            permits
+        })
+    }
+
     async fn call(&self, member: MemberId, outgoing: &Outgoing, timeout: Duration) -> Result<Bytes, CallError> {
         let (groups, peers) = (&self.leaders.groups, &self.leaders.peers);
-        let permits = match outgoing.is_slow {
-            true => &self.slow_calls,
-            false => &self.lookups,
-        };
+        let permits = self.permits(member, outgoing.is_slow);
         // The semaphores are never closed.
         let _permit = permits.acquire().await;
         // Readers may have seen all that a former replica on this node has applied.
