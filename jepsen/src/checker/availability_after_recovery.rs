@@ -147,7 +147,7 @@ fn is_brief(call: &Event) -> bool {
     lasted.is_some_and(|ns| ns < GRACE_NS)
 }
 
-/// Whether this is a read of a stream that may have been deleted or trimmed meanwhile.
+/// Whether this is a read of a stream that may have been deleted or trimmed, or may have expired, meanwhile.
 pub(super) fn lost_its_stream(read: &Event, history: &History) -> bool {
     let removes = |other: &Event| {
         other.stream == read.stream && matches!(other.op, Op::Delete | Op::Trim { .. }) && !other.is_refused()
@@ -156,15 +156,62 @@ pub(super) fn lost_its_stream(read: &Event, history: &History) -> bool {
     if let Some(call) = read.of_sole_user() {
         return matches!(call.action, Action::Read { .. }) && may_lose_data(read, history);
     }
-    matches!(read.op, Op::Read(_)) && history.all_events().any(|other| removes(other) && meanwhile(other))
+    matches!(read.op, Op::Read(_))
+        && (history.all_events().any(|other| removes(other) && meanwhile(other)) || may_have_expired(read, history))
+}
+
+/// Whether the clocks have spanned the whole TTL of a stream during a read, or have reached its expiry time.
+fn may_have_expired(read: &Event, history: &History) -> bool {
+    let shown = read.returned.and_then(|at| history.shown_ms(read.invoked.ns..=at.ns));
+    let Some((earliest_ms, latest_ms)) = shown else {
+        return false;
+    };
+    history.all_events().any(|other| match &other.op {
+        Op::Create(create) if other.stream == read.stream && !other.is_refused() && !read.precedes(other) => {
+            let by_ttl = create
+                .ttl_s
+                .is_some_and(|ttl_s| latest_ms - earliest_ms >= i64::from(ttl_s) * 1000);
+            by_ttl
+                || create
+                    .expires_ms
+                    .is_some_and(|at_ms| (earliest_ms..=latest_ms).contains(&at_ms.cast_signed()))
+        }
+        _ => false,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checker::history_builder::{HistoryBuilder, append, producing, seen};
-    use crate::history::{NewStream, Policy};
+    use crate::history::{Create, NewStream, Policy, Track};
     use crate::single_client::tests as model;
+
+    #[test]
+    fn a_read_loses_its_stream_if_a_clock_jumps_past_the_expiry() {
+        const JUMP_NS: u64 = 100_000_000;
+        for (ttl_s, expires_ms, jump_ms, is_lost) in [
+            (Some(2), None, 3000, true),
+            (Some(2), None, 1000, false),
+            (None, Some(2000), 3000, true),
+            (None, Some(2000), 1000, false),
+            (None, None, 3000, false),
+        ] {
+            let mut run = HistoryBuilder::new();
+            run.clocks(vec![Track(vec![(JUMP_NS, 0), (JUMP_NS, jump_ms)])]);
+            let create = Create {
+                ttl_s,
+                expires_ms,
+                ..Create::default()
+            };
+            let read = run
+                .call(Op::Create(create), Ending::Unknown("timed out".into()))
+                .begin_read();
+            run.pass(200).end(read, Ending::Unknown("the connection broke".into()));
+            let history = run.history();
+            assert_eq!(lost_its_stream(&history.events[1], &history), is_lost);
+        }
+    }
 
     #[test]
     fn failures_in_the_fault_phase_are_valid() {

@@ -6,6 +6,7 @@ use futures_util::future::join;
 use http::StatusCode;
 use rand::RngExt;
 use serde_json::Value;
+use sim::cluster::Exemption;
 
 use super::client::{Call, Client, DEADLINE, EventStream};
 use super::records::{FORKS, LEN_MIN, PERMANENT, RECREATED, ROOMS};
@@ -129,7 +130,14 @@ impl Client {
             return Err(events.head.violation(format!("unexpected {block:?}")).into());
         };
         let response = events.head.about_incarnation("", "");
-        subscription.receive(&mut self.observations(), &response, id.clone(), &items)?;
+        let cluster = &self.cluster;
+        let may_lag = || {
+            cluster.exempt_if(
+                cluster.shape().is_spread() && !cluster.is_healed(),
+                Exemption::MirrorDelay,
+            )
+        };
+        subscription.receive(&mut self.observations(), &response, id.clone(), &items, may_lag)?;
         Ok(true)
     }
 }

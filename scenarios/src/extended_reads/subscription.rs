@@ -103,13 +103,15 @@ impl Subscription {
         behind.cloned().collect()
     }
 
-    /// Checks an event. `response` has no stream and no token.
+    /// Checks an event. `response` has no stream and no token. `may_lag` is asked whether a stream that was overtaken too often is
+    /// exempt.
     pub(super) fn receive(
         &mut self,
         observations: &mut Observations,
         response: &Source,
         id: String,
         items: &[Value],
+        may_lag: impl Fn() -> bool,
     ) -> Result<(), Failure> {
         // When the newest record of each group was sent.
         let mut newest = BTreeMap::new();
@@ -133,7 +135,7 @@ impl Subscription {
             }
         }
         self.last_id = Some(id);
-        self.check_backlogs(observations, response, &newest)
+        self.check_backlogs(observations, response, &newest, may_lag)
     }
 
     fn end(&mut self, observations: &mut Observations, source: &Source) -> Result<(), Failure> {
@@ -206,6 +208,7 @@ impl Subscription {
         observations: &Observations,
         response: &Source,
         newest: &BTreeMap<u32, u64>,
+        may_lag: impl Fn() -> bool,
     ) -> Result<(), Failure> {
         for stream in self.undelivered(observations, response.epoch) {
             let sent_ns = newest.get(&self.group(&stream)).copied().unwrap_or(0);
@@ -218,6 +221,10 @@ impl Subscription {
                 backlog.overtaken += 1;
             }
             if backlog.overtaken > OVERTAKEN_MAX {
+                if may_lag() {
+                    backlog.overtaken = 0;
+                    continue;
+                }
                 let token = observations.token(&stream, response.epoch).unwrap_or_default();
                 let source = Source {
                     token: token.to_owned(),
@@ -292,7 +299,9 @@ mod tests {
         fn accepts(&mut self, item: Value) -> bool {
             let response = self.response();
             let observations = &mut self.observations;
-            let received = self.subscription.receive(observations, &response, "id".into(), &[item]);
+            let received = self
+                .subscription
+                .receive(observations, &response, "id".into(), &[item], || false);
             received.is_ok()
         }
 

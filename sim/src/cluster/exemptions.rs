@@ -76,7 +76,9 @@ exemptions! {
     QuotaCount "quota-count"
         "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"
-        "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, or make it time out.",
+        "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, which must still succeed.",
+    MirrorDelay "mirror-delay"
+        "A node without a replica waits for each stream separately. During faults, one stream of a group may fall behind the others.",
     LagUnderLoad "lag-under-load"
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
     SlowOperation "convergence-during-operation"

@@ -199,7 +199,7 @@ impl Cluster {
                 | Infeasible::GroupUnavailable(_)
                 | Infeasible::NoQuorumOfVoters(_)
                 | Infeasible::NoSuccessor(_),
-            ) if new.placement.is_some() || matches!(order, Order::Move { .. }) => {
+            ) if new.placement.is_some() || creates_placement(order, new) => {
                 models.any(|model| model.justifies(order, reason))
                     || self.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults)
             }
@@ -219,9 +219,9 @@ impl Cluster {
         self.state().injected_faults.iter().any(fills)
     }
 
-    /// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
-    /// a while ago.
-    fn undisturbed_incarnations(&self) -> Option<Vec<u64>> {
+    /// Whether all faults were healed so long ago that they have no effect.
+    #[must_use]
+    pub fn is_healed(&self) -> bool {
         let mut unhealed: BTreeSet<String> = BTreeSet::new();
         let mut disturbed_ns = 0;
         for (at_ns, fault) in self.injected_faults() {
@@ -237,7 +237,12 @@ impl Cluster {
                 disturbed_ns = at_ns;
             }
         }
-        let is_healed = unhealed.is_empty() && Duration::from_nanos(self.engine().now_ns() - disturbed_ns) > AFTERMATH;
+        unhealed.is_empty() && Duration::from_nanos(self.engine().now_ns() - disturbed_ns) > AFTERMATH
+    }
+
+    /// The incarnation of each machine, if all nodes are intact and running members, no operation is open, and all faults were healed
+    /// a while ago.
+    fn undisturbed_incarnations(&self) -> Option<Vec<u64>> {
         let is_intact = {
             let state = self.state();
             state.damaged.is_subset(&state.rejoining) && state.corruption.machines.is_empty() && !state.has_forgotten
@@ -247,7 +252,7 @@ impl Cluster {
             node.is_some_and(|node| node.status().membership.bootstrapped)
         };
         let is_idle = self.deployed().into_iter().all(serves) && self.open_operation().is_none();
-        (is_healed && is_intact && is_idle).then(|| self.0.machines.iter().map(Machine::incarnation).collect())
+        (self.is_healed() && is_intact && is_idle).then(|| self.0.machines.iter().map(Machine::incarnation).collect())
     }
 
     /// Whether a node runs, and is connected to exactly these nodes, itself among them.
@@ -257,6 +262,15 @@ impl Cluster {
             let reachable = connectivity(&node).reachable.into_iter();
             reachable.map(MemberId::node).collect::<BTreeSet<_>>() == expected
         })
+    }
+}
+
+/// Whether an order gives a roster its first placement, and is therefore assessed by the planner.
+fn creates_placement(order: &Order, roster: &Roster) -> bool {
+    match *order {
+        Order::Move { .. } => true,
+        Order::Set { voters } => voters < roster.nodes.len(),
+        _ => false,
     }
 }
 
