@@ -1,10 +1,12 @@
 //! Contract of the backends of `rt` and of wall clocks, as test bodies. They run on tokio here, and in the simulator by
 //! `sim/tests/integration/rt_contract.rs`, so that a simulation allows nothing that production doesn't.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::io::ErrorKind;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use net::clock::Clock;
@@ -19,6 +21,7 @@ fn millis(ms: u64) -> Duration {
 pub(crate) async fn all(address: String, clock: Arc<dyn Clock>) {
     tasks_return_results_run_on_when_detached_and_can_be_aborted().await;
     a_dedicated_task_is_dropped_when_it_is_aborted().await;
+    yielding_until_idle_lets_others_run_and_ends_beside_a_busy_task().await;
     blocking_work_returns_its_result().await;
     sleeps_can_be_reset_and_timeouts_fire().await;
     a_race_returns_the_ready_future_and_drops_the_other().await;
@@ -40,6 +43,25 @@ async fn tasks_return_results_run_on_when_detached_and_can_be_aborted() {
     assert!(!endless.is_finished());
     endless.abort();
     assert!(!endless.await.expect_err("aborted").is_panic());
+}
+
+async fn yielding_until_idle_lets_others_run_and_ends_beside_a_busy_task() {
+    let has_yielded = Arc::new(AtomicBool::new(false));
+    let awaited = has_yielded.clone();
+    let busy = rt::spawn("busy", async move {
+        while !awaited.load(Ordering::Acquire) {
+            rt::yield_now().await;
+        }
+    });
+    let yielding = rt::spawn("yielding", async move {
+        let mut idle = pin!(rt::yield_until_idle());
+        assert!(poll_fn(|cx| Poll::Ready(idle.as_mut().poll(cx))).await.is_pending());
+        idle.await;
+        rt::yield_until_idle().await;
+        has_yielded.store(true, Ordering::Release);
+    });
+    assert_eq!(yielding.await, Ok(()));
+    assert_eq!(busy.await, Ok(()));
 }
 
 struct OnDrop(Arc<AtomicBool>);
