@@ -1,7 +1,8 @@
 //! Tail cache: the newest bytes of all streams of a node, for tailing readers.
 //!
 //! Bounded by bytes, first in, first out: each append adds an entry, and a queue costs it less than an order by use. Entries share their
-//! bytes with the log's cache and with the readers.
+//! bytes with the log's cache and with the readers. A group that nothing reads bypasses the cache, so that its buffers are freed while
+//! they are still in the CPU's caches, and do not evict the bytes of other groups.
 
 use crate::ids::GroupId;
 use std::collections::VecDeque;
@@ -13,6 +14,9 @@ use rustc_hash::FxHashMap;
 
 /// Bytes that an entry takes besides its content.
 const OVERHEAD: usize = 128;
+
+/// A group bypasses the cache once it has added this much, or the size of the cache, since it last had a reader.
+const UNREAD_BYTES_MAX: usize = 1 << 20;
 
 /// Group and incarnation.
 type StreamKey = (GroupId, u64);
@@ -38,6 +42,8 @@ struct Inner {
     /// Stream, offset and size of each entry, oldest first. An entry that is put again keeps its position.
     order: VecDeque<(StreamKey, u64, usize)>,
     bytes: usize,
+    /// What each group has added since it last had a reader.
+    unread: FxHashMap<GroupId, usize>,
 }
 
 impl TailCache {
@@ -46,6 +52,26 @@ impl TailCache {
         Self {
             bytes_max,
             inner: Mutex::default(),
+        }
+    }
+
+    /// Adds the appends that a group has applied, as incarnation, offset and bytes, unless the group has no readers.
+    pub(crate) fn put_applied(&self, group: GroupId, has_waiters: bool, appends: Vec<(u64, u64, Bytes)>) {
+        if appends.is_empty() {
+            return;
+        }
+        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let unread = inner.unread.entry(group).or_default();
+        if has_waiters {
+            *unread = 0;
+        } else if *unread < UNREAD_BYTES_MAX.min(self.bytes_max) {
+            *unread += appends.iter().map(|(.., bytes)| bytes.len() + OVERHEAD).sum::<usize>();
+        } else {
+            return;
+        }
+        drop(inner);
+        for (incarnation, offset, bytes) in appends {
+            self.put(group, incarnation, offset, bytes);
         }
     }
 
@@ -92,7 +118,8 @@ impl TailCache {
 
     /// The bytes from `offset` to the end of their entry, if there is one.
     pub fn get(&self, group: GroupId, incarnation: u64, offset: u64) -> Option<Bytes> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        inner.unread.insert(group, 0);
         let entry = inner.find((group, incarnation), offset)?;
         Some(entry.bytes.slice((offset - entry.offset) as usize..))
     }
@@ -129,8 +156,10 @@ impl Inner {
         };
         self.bytes -= size;
         if let Some(entries) = self.streams.get_mut(&stream) {
-            // Nearly always the first.
-            if let Ok(at) = entries.binary_search_by_key(&offset, |entry| entry.offset) {
+            // Nearly always the first, and a search would touch cold memory.
+            if entries.front().is_some_and(|first| first.offset == offset) {
+                entries.pop_front();
+            } else if let Ok(at) = entries.binary_search_by_key(&offset, |entry| entry.offset) {
                 entries.remove(at);
             }
             if entries.is_empty() {
@@ -187,6 +216,27 @@ mod tests {
         let times = [0, 2, 4].map(|offset| cache.time(GroupId(1), 1, offset));
         assert_eq!(times, [None, Some((4, 5)), None]);
         assert_eq!(cache.bytes(), 5 + 2 * OVERHEAD);
+    }
+
+    #[test]
+    fn a_group_is_cached_only_while_it_has_readers() {
+        let cache = TailCache::new(100 * UNREAD_BYTES_MAX);
+        let mut incarnation = 0;
+        let mut is_cached = |group, has_waiters| {
+            let before = cache.bytes();
+            incarnation += 1;
+            let appends = vec![(incarnation, 0, vec![0; UNREAD_BYTES_MAX].into())];
+            cache.put_applied(GroupId(group), has_waiters, appends);
+            cache.bytes() > before
+        };
+        assert!(is_cached(1, false));
+        assert!(!is_cached(1, false));
+        assert!(is_cached(2, false), "another group");
+        assert_eq!(cache.get(GroupId(1), 2, 0), None);
+        assert!(is_cached(1, false), "after a miss");
+        assert!(!is_cached(1, false));
+        assert!(is_cached(1, true), "with a waiting reader");
+        assert!(is_cached(1, false), "between two long-polls");
     }
 
     #[test]

@@ -360,9 +360,8 @@ impl StateMachine {
         if has_subscription_writes {
             self.subscription_writes.raise();
         }
-        for (incarnation, offset, bytes) in changes.recent {
-            self.tail.put(self.group, incarnation, offset, bytes);
-        }
+        let has_waiters = self.observer.has_waiters(self.group);
+        self.tail.put_applied(self.group, has_waiters, changes.recent);
         changes.streams.retain(|_, changed| {
             changed.row.take_if(|row| row.is_tombstone);
             changed.before != position(changed.row.as_deref())
