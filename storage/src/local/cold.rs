@@ -10,7 +10,6 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
     ops::Range,
-    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{
         Mutex, PoisonError,
@@ -24,7 +23,10 @@ use crate::{
     cold::{ColdStore, check_key},
     disk::Fut,
     error::ColdError,
-    local::folders::{create_durably, entries},
+    local::{
+        folders::{create_durably, entries},
+        read::read_up_to,
+    },
 };
 
 /// The suffix of an object's file name.
@@ -122,9 +124,7 @@ impl ColdStore for LocalColdStore {
                 let file = File::open(&path)?;
                 let end = range.end.min(file.metadata()?.len());
                 let len = usize::try_from(end.saturating_sub(range.start)).map_err(io::Error::other)?;
-                let mut bytes = vec![0; len];
-                file.read_exact_at(&mut bytes, range.start)?;
-                Ok(Bytes::from(bytes))
+                read_up_to(&file, range.start, len)
             };
             read().map_err(|error: io::Error| match is_missing(&error) {
                 true => ColdError::NotFound,

@@ -14,20 +14,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use rustix::buffer::spare_capacity;
 use rustix::fs::{FallocateFlags, FlockOperation};
 
 use crate::{
     disk::{Disk, File, Fut, Space},
-    local::folders::{create_durably, entries},
+    local::{
+        folders::{create_durably, entries},
+        read::read_up_to,
+    },
 };
 
 /// The file that is locked while a process uses the directory.
 const LOCK: &str = "LOCK";
 /// The most pieces of one `pwritev` on every system.
 const PIECES_MAX: usize = 1024;
-/// Reads up to this length allocate their buffer without reading the length of the file.
-const SMALL_READ: usize = 64 << 10;
 /// How many bytes are filled with zeros at once, and the length of one piece of them.
 const FILL: u64 = 1 << 20;
 const ZEROS: usize = 64 << 10;
@@ -254,27 +254,6 @@ impl LocalFile {
         Ok(())
     }
 
-    fn read_up_to(&self, offset: u64, len: usize) -> io::Result<Bytes> {
-        let mut room = len;
-        if len > SMALL_READ {
-            // The buffer isn't larger than the rest of the file.
-            let rest = self.file.metadata()?.len().saturating_sub(offset);
-            room = len.min(usize::try_from(rest).unwrap_or(usize::MAX));
-        }
-        // Not zeroed first, because the read overwrites it.
-        let mut buffer = Vec::with_capacity(room);
-        while buffer.len() < room {
-            let at = offset + buffer.len() as u64;
-            match rustix::io::pread(&self.file, spare_capacity(&mut buffer), at) {
-                Ok(0) => break,
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        buffer.truncate(room);
-        Ok(buffer.into())
-    }
-
     fn resize(&self, len: u64) -> io::Result<()> {
         let now = self.file.metadata()?.len();
         self.preallocated.store(0, Ordering::Relaxed);
@@ -303,7 +282,7 @@ impl File for LocalFile {
     }
 
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
-        Box::pin(async move { self.read_up_to(offset, len) })
+        Box::pin(async move { read_up_to(&self.file, offset, len) })
     }
 
     fn sync(&self) -> Fut<'_, io::Result<()>> {

@@ -3,6 +3,7 @@
 mod cold;
 mod disk;
 mod folders;
+mod read;
 
 pub use self::{
     cold::LocalColdStore,

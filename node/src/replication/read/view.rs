@@ -15,7 +15,7 @@ use crate::replication::{
     read::{chunks::OnCorruption, error::ReadError},
     state_machine::{StateMachine, rows::next_key},
 };
-use crate::stream::{BlobRow, BucketRow, Offset, ProducerState, StreamName, StreamRow};
+use crate::stream::{BlobRow, BucketRow, Offset, PIECE_BYTES, ProducerState, StreamName, StreamRow};
 
 /// Chunks looked up at once.
 const CHUNKS: usize = 64;
@@ -419,8 +419,13 @@ impl GroupView {
     /// The chunks that hold these bytes, without a gap: their generation, the offset at which the first begins, and they.
     fn find(&self, incarnation: u64, from: u64, to: u64) -> Result<(u64, u64, Vec<Chunk>), ReadError> {
         let rows = self.machine.rows(&self.machine.state());
-        let range = rows.chunks_from(incarnation, Offset(from));
-        let mut found = rows.chunks(range, CHUNKS).take(CHUNKS);
+        // Rows are keyed by their end. Without this bound, a read of one long chunk would scan a whole page of them.
+        let far = rows.chunks_from(incarnation, Offset(to.saturating_add(PIECE_BYTES as u64)));
+        let near = KeyRange {
+            to: far.from.clone(),
+            ..rows.chunks_from(incarnation, Offset(from))
+        };
+        let mut found = rows.chunks(near, CHUNKS).chain(rows.chunks(far, 1)).take(CHUNKS);
         let (mut start, mut chunks, mut at) = (from, Vec::new(), from);
         while at < to
             && at - from < READ_BYTES
