@@ -12,10 +12,10 @@ use super::error::RosterError;
 use crate::ids::GroupId;
 use crate::{
     cluster::roster::Roster,
-    service::{Query, ReadError, Service, WriteError, buckets::Missing},
+    service::{ReadError, Service, WriteError, buckets::Missing},
     stream::{
-        Append, Command, Create, Lifetime, Offset, Op, Outcome, ReadPosition, Refusal, Retention, StreamName,
-        StreamRow, Trim, group_of,
+        Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, StreamRow, Trim,
+        group_of,
     },
 };
 
@@ -103,7 +103,8 @@ impl RosterStore {
     /// The same, but none if none is stored, or only one from before this node was added.
     pub(super) async fn stored(&self, local: bool, deadline: Instant) -> Result<Option<Roster>, RosterError> {
         let (first, membership) = (self.first()?, &self.service.membership);
-        let Some(line) = self.last_line(local, deadline).await? else {
+        let line = self.service.reader.last_line(&self.stream, local, deadline).await;
+        let Some(line) = line.map_err(unreadable)? else {
             return Ok(None);
         };
         let stored: Roster = serde_json::from_slice(&line).map_err(unreadable)?;
@@ -125,21 +126,6 @@ impl RosterStore {
             }
         }
         Ok(first)
-    }
-
-    async fn last_line(&self, local: bool, deadline: Instant) -> Result<Option<Vec<u8>>, RosterError> {
-        let query = Query::new(self.stream.clone(), ReadPosition::Start, local, deadline);
-        let mut reading = match self.service.reader.read(query).await {
-            Ok(reading) => reading,
-            Err(ReadError::NotFound) => return Ok(None),
-            Err(error) => return Err(unreadable(error)),
-        };
-        let mut text = Vec::new();
-        while reading.left() > 0 {
-            text.extend(reading.next().await.map_err(unreadable)?);
-        }
-        let mut lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        Ok(lines.next_back().map(<[u8]>::to_vec))
     }
 
     /// Stores the next version of a roster. `false`: another change came first.

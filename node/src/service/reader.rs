@@ -165,6 +165,32 @@ impl Reader {
         Box::pin(async move { self.begin(&query, &Unframed).await })
     }
 
+    /// The last line of an internal stream, each of whose versions trims the earlier ones. `None` if it has none, or does not exist.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub(crate) async fn last_line(
+        self: &Arc<Self>,
+        stream: &StreamName,
+        local: bool,
+        deadline: Instant,
+    ) -> Result<Option<Vec<u8>>, ReadError> {
+        retrying(|| async move {
+            let query = Query::new(stream.clone(), ReadPosition::Start, local, deadline);
+            let mut reading = match self.read(query).await {
+                Err(ReadError::NotFound) => return Ok(None),
+                reading => reading?,
+            };
+            let mut text = Vec::new();
+            while reading.left() > 0 {
+                text.extend(reading.next().await?);
+            }
+            let last = text.split(|byte| *byte == b'\n').rfind(|line| !line.is_empty());
+            Ok(last.map(<[u8]>::to_vec))
+        })
+        .await
+    }
+
     /// Plans a read, limits it by `framing`, and prefetches its first data if that may be in the object store or on another node:
     /// once a response has begun, an error can only abort it.
     ///

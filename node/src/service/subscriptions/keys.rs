@@ -15,14 +15,12 @@ use tokio::sync::Mutex;
 use crate::{
     config::WriteRouting,
     service::{
-        Query, ReadError, WriteError,
+        WriteError,
         buckets::{Buckets, Missing},
         reader::Reader,
         write::Writer,
     },
-    stream::{
-        Append, Command, Create, Lifetime, Offset, Op, Outcome, ReadPosition, Refusal, Retention, StreamName, Trim,
-    },
+    stream::{Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, Trim},
     webhook::{Jwks, KeyRing, Rotation},
 };
 
@@ -162,28 +160,12 @@ impl Keys {
     }
 
     async fn read(&self, deadline: Instant) -> Result<Option<KeyRing>, KeysError> {
-        let read = match self.read_stream(deadline).await {
-            // A rotation has trimmed the stream during the read.
-            Err(ReadError::Broken(broken)) if broken.gone => self.read_stream(deadline).await,
-            read => read,
-        };
-        let text = match read {
-            Err(ReadError::NotFound) => return Ok(None),
-            read => read.map_err(unavailable)?,
-        };
-        let last = text.split(|byte| *byte == b'\n').rfind(|line| !line.is_empty());
-        last.map(|line| KeyRing::from_line(line).ok_or(KeysError::Corrupt))
-            .transpose()
-    }
-
-    async fn read_stream(&self, deadline: Instant) -> Result<Vec<u8>, ReadError> {
-        let query = Query::new(StreamName::webhook_keys(), ReadPosition::Start, false, deadline);
-        let mut reading = self.reader.read(query).await?;
-        let mut text = Vec::new();
-        while reading.left() > 0 {
-            text.extend(reading.next().await?);
-        }
-        Ok(text)
+        let line = self
+            .reader
+            .last_line(&StreamName::webhook_keys(), false, deadline)
+            .await;
+        let parse = |line: Vec<u8>| KeyRing::from_line(&line).ok_or(KeysError::Corrupt);
+        line.map_err(unavailable)?.map(parse).transpose()
     }
 
     /// Stores the next version. `false`: another change came first.
