@@ -55,6 +55,15 @@ struct Selected {
     reported: Option<Progress>,
 }
 
+/// Where a follower starts in a stream.
+#[derive(Default)]
+struct Resolved {
+    /// A row that reaches the position. `None`: the stream is looked up again.
+    row: Option<Arc<StreamRow>>,
+    /// `None`: the stream is read from its beginning.
+    position: Option<Position>,
+}
+
 impl Start {
     /// The start in the stream at `index` of the selection, whose current incarnation has this token.
     fn of(&self, index: usize, current: Option<IncarnationToken>) -> (StartOffset, Option<Progress>) {
@@ -144,15 +153,10 @@ impl Follower {
             for selected in batch {
                 resolving.push(follower.resolve(selected, window, deadline));
             }
-            let positions = join_all(resolving).await;
-            for (Selected { stream, found, .. }, position) in batch.iter().zip(positions) {
-                let position = position.map_err(|error| FollowError::Stream(stream.clone(), error))?;
-                let (position, row) = position.unzip();
-                follower.add(
-                    stream,
-                    row.or_else(|| found.as_ref().map(|(row, _)| row.clone())),
-                    position,
-                )?;
+            for (Selected { stream, .. }, resolved) in batch.iter().zip(join_all(resolving).await) {
+                let Resolved { row, position } =
+                    resolved.map_err(|error| FollowError::Stream(stream.clone(), error))?;
+                follower.add(stream, row, position)?;
             }
         }
         Ok(follower)
@@ -262,19 +266,18 @@ impl Follower {
         }
     }
 
-    /// The first position in a stream, and a row that reaches it; `None` if it is read from its beginning.
-    async fn resolve(
-        &self,
-        selected: &Selected,
-        window: Window,
-        deadline: Instant,
-    ) -> Result<Option<(Position, Arc<StreamRow>)>, ReadError> {
+    /// Resolves the start in a stream.
+    async fn resolve(&self, selected: &Selected, window: Window, deadline: Instant) -> Result<Resolved, ReadError> {
         let (stream, (read_from, expected)) = (&selected.stream, selected.from);
         let Some((row, identity)) = &selected.found else {
-            return Ok(None);
+            return Ok(Resolved::default());
+        };
+        let beginning = || Resolved {
+            row: Some(row.clone()),
+            position: None,
         };
         if expected.is_some_and(|expected| expected != identity.token) {
-            return Ok(None);
+            return Ok(beginning());
         }
         let query = Query {
             window,
@@ -282,7 +285,7 @@ impl Follower {
         };
         let mut newest = row.clone();
         let next = match read_from {
-            ReadPosition::Start if !query.selects_start() => return Ok(None),
+            ReadPosition::Start if !query.selects_start() => return Ok(beginning()),
             ReadPosition::Now => row.tail,
             // A trimmed offset is reported in an event.
             ReadPosition::At(offset) if offset <= row.earliest || offset == row.tail => offset,
@@ -295,7 +298,8 @@ impl Follower {
                 // The stream was deleted or trimmed meanwhile. The first update reports that.
                 Err(error) => match (is_overtaken(&error, selected, row).await, read_from) {
                     (true, ReadPosition::At(offset)) => offset,
-                    (true, _) => return Ok(None),
+                    // With the outdated row, a node without the replica would send cached data from before the window.
+                    (true, _) => return Ok(Resolved::default()),
                     (false, _) => return Err(error),
                 },
             },
@@ -304,7 +308,10 @@ impl Follower {
         let keep_alive = renews.then(|| self.reader.keep_alive(stream, row.lifetime)).flatten();
         let mut position = Position::new(row, *identity, next, keep_alive);
         (position.reported, position.is_known) = (selected.reported, expected.is_some());
-        Ok(Some((position, newest)))
+        Ok(Resolved {
+            row: Some(newest),
+            position: Some(position),
+        })
     }
 
     /// An empty reading at the start of a query, validated as for a read of one stream.
