@@ -40,6 +40,8 @@ exemptions! {
         "A request may fail in the first 3 s of the recovery phase, for example on a stale connection.",
     AbortedRead "aborted-read"
         "The server aborts a read if the data is deleted while it is being sent.",
+    LongTransfer "long-transfer"
+        "A live read gets a new record only after the earlier ones, which can take long if they have 64 KiB or more.",
     MissingPredecessor "missing-predecessor"
         "An append waits for its predecessor again at each new leader, which can exceed the client's timeout.",
     AmbiguousDuplicate "ambiguous-duplicate"

@@ -4,6 +4,8 @@
 //! because it could have ended right after it began. This property requires that in the recovery phase a live read which ended some time
 //! after an append was acknowledged has returned it, and so with the end of the stream.
 
+use crate::context::Context;
+use crate::exemption::Exemption;
 use crate::history::{Event, History, Read, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
@@ -18,7 +20,14 @@ pub const NEWS_NS: u64 = 1_500_000_000;
 /// How long after the beginning of the recovery phase a node may be catching up.
 const GRACE_NS: u64 = 1_000_000_000;
 
+/// So many bytes may take longer than [`NEWS_NS`] to transfer.
+const LONG_TRANSFER_BYTES: u64 = 64 << 10;
+
 fn check(history: &History) -> Verdict {
+    check_in(history, &Context::default())
+}
+
+pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     let Some(first) = history.first_of_recovery() else {
         return Verdict::Holds;
     };
@@ -39,6 +48,11 @@ fn check(history: &History) -> Verdict {
                 is_old && (*end > &*seen.next || (*closes && !seen.closed))
             });
             if let Some((append, end, closes)) = missed {
+                let was_receiving = seen.heard_ns.is_some_and(|heard_ns| heard_ns + NEWS_NS >= returned.ns);
+                if was_receiving && seen.bytes >= LONG_TRANSFER_BYTES {
+                    context.exempt(Exemption::LongTransfer);
+                    continue;
+                }
                 let what = if *closes { "close" } else { "append" };
                 let (node, next) = (node_name(event.node), &seen.next);
                 let because = format!(
@@ -96,6 +110,25 @@ mod tests {
         run.call(Op::Append(append(2)), stored_at(2));
         run.pass(before_ms).end(waiting, shows(ends_at));
         run
+    }
+
+    #[test]
+    fn only_a_long_transfer_that_has_just_ended_excuses_a_missed_append() {
+        for (bytes, heard_ms, is_valid) in [(70_000, 3900, true), (70_000, 2100, false), (8, 3900, false)] {
+            let mut run = HistoryBuilder::new();
+            run.create().stored(1).begin_recovery().reads(&[1]).pass(2000);
+            let live = run.begin(waiting(0));
+            run.call(Op::Append(append(2)), stored_at(2)).pass(2000);
+            let seen = Seen {
+                next: offset(1),
+                bytes,
+                up_to_date: true,
+                heard_ns: Some(heard_ms * 1_000_000),
+                ..Seen::default()
+            };
+            run.end(live, Ending::Done(Answer::Read(seen)));
+            assert_eq!(check(&run.history()) == Verdict::Holds, is_valid);
+        }
     }
 
     #[test]

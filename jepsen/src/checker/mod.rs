@@ -119,13 +119,14 @@ type ContextualChecker = fn(&History, &Context) -> Verdict;
 
 /// The checker of a property that has [exemptions](crate::exemption).
 fn contextual(property: &Property) -> Option<ContextualChecker> {
-    const CHECKERS: [(Property, ContextualChecker); 6] = [
+    const CHECKERS: [(Property, ContextualChecker); 7] = [
         (absolute_expiry::PROPERTY, absolute_expiry::check_in),
         (api_conformance::PROPERTY, api_conformance::check_in),
         (
             availability_after_recovery::PROPERTY,
             availability_after_recovery::check_in,
         ),
+        (live_read_delivery::PROPERTY, live_read_delivery::check_in),
         (read_integrity::PROPERTY, read_integrity::check_in),
         (retention_enforced::PROPERTY, retention_enforced::check_in),
         (ttl_expiry::PROPERTY, ttl_expiry::check_in),

@@ -258,7 +258,7 @@ impl World {
             source.was_source = true;
             return Err(incarnation_mismatch(exchange));
         }
-        if media_type(&source.content_type) != media_type(&fork.content_type) || fork.json_mode && !source.json_mode {
+        if media_type(&source.content_type) != media_type(&fork.content_type) {
             return refused(409, TYPE_MISMATCH);
         }
         source.was_source = true;
@@ -278,6 +278,9 @@ impl World {
         let append = source.pieces.iter().find(|piece| piece.end() > offset);
         if base.sub > 0 && append.is_none_or(|append| at > append.end()) {
             return refused(400, "fork_sub_offset_beyond_append");
+        }
+        if fork.json_mode && !source.json_mode {
+            return refused(409, TYPE_MISMATCH);
         }
         if !fork.has_own_lifetime {
             (fork.ttl_s, fork.expires_ms) = (source.ttl_s, source.expires_ms);
