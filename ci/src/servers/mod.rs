@@ -7,6 +7,7 @@ use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{env, fs, io, path, thread};
 
 use anyhow::{Context, Result, ensure};
@@ -46,6 +47,9 @@ pub struct Arguments {
     /// Keep configuration files, logs and data in DIR/servers, which is emptied first. The default is a temporary directory.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
+    /// At the end, send SIGTERM to each server, and kill it only after this time.
+    #[arg(long, value_name = "SECONDS")]
+    grace_period: Option<u64>,
     /// The command and its arguments.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -95,6 +99,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn builder(arguments: &Arguments, directory: PathBuf) -> Builder {
     let program = env::var_os("HOLDFAST").map_or_else(|| target().join("debug/holdfast"), PathBuf::from);
     let mut builder = Builder::new(program, directory);
+    if let Some(seconds) = arguments.grace_period {
+        builder = builder.grace_period(Duration::from_secs(seconds));
+    }
     // The caller's environment must not configure the servers.
     for (name, _) in env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"HOLDFAST") {

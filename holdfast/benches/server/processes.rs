@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use harness::{Builder, Server};
 
-/// `ci/pgo` needs the profile that a server writes at a regular exit.
+/// Profilers need a regular exit of the server.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The last nodes of a cluster have no successor to wait for when they are stopped.
