@@ -50,6 +50,9 @@ const EDGE_RATIO_MAX: f64 = 2.0;
 const CPU_ROUNDS: usize = 5;
 const CPU_ROUND: Duration = Duration::from_secs(2);
 
+/// The second load of the CPU benchmark has so many times the connections. The first leaves twelve nodes little to batch.
+const BUSY_FACTOR: usize = 10;
+
 /// The longest wait for a balanced placement.
 const BALANCED_WITHIN: Duration = Duration::from_secs(300);
 
@@ -90,8 +93,20 @@ pub(crate) async fn cpu(load: &Load) {
     let baseline = start_baseline(folder.path(), 3, GROUPS);
     clusters.extend(baseline.map(|servers| ("3 nodes of the baseline".to_owned(), servers)));
 
-    let span = CPU_ROUND;
-    let load = Load { span, ..*load };
+    for connections in [load.connections, BUSY_FACTOR * load.connections] {
+        let load = Load {
+            connections,
+            span: CPU_ROUND,
+            ..*load
+        };
+        compare_cpu(&clusters, &load).await;
+    }
+    clusters.into_iter().for_each(|(_, servers)| kill(servers));
+}
+
+/// Reports the CPU time per append of each cluster, relative to the first.
+async fn compare_cpu(clusters: &[(String, Vec<Server>)], load: &Load) {
+    let connections = load.connections;
     let mut costs = vec![Vec::new(); clusters.len()];
     // The first round is a warm-up.
     for round in 0..=CPU_ROUNDS {
@@ -104,16 +119,17 @@ pub(crate) async fn cpu(load: &Load) {
             }
         }
     }
-    for ((label, servers), own) in clusters.into_iter().zip(&costs) {
+    for ((label, servers), own) in clusters.iter().zip(&costs) {
         let per_append = median(own.clone());
         let ratio = median(own.iter().zip(&costs[0]).map(|(own, three)| own / three).collect());
-        let mut sentence = format!("{label}: {per_append:.0} µs CPU an append · {ratio:.2} times that of 3 nodes");
+        let mut sentence = format!(
+            "{label}, {connections} connections: {per_append:.0} µs CPU an append · {ratio:.2} times that of 3 nodes"
+        );
         if servers.len() > VOTERS {
             sentence += &format!(", at most {CPU_RATIO_MAX}");
         }
-        let figures = json!({ "cluster": label, "cpu_us_per_append": own, "ratio": ratio });
+        let figures = json!({ "cluster": label, "connections": connections, "cpu_us_per_append": own, "ratio": ratio });
         report("placement-cpu", &sentence, figures);
-        kill(servers);
     }
 }
 
@@ -130,11 +146,15 @@ pub(crate) async fn rebalance(mib: usize, load: &Load) {
     let meanwhile = load.append_during(&first_three, until_balanced(&servers)).await;
     let took = began.elapsed().as_secs_f64();
 
+    // Compaction follows the moves, and must not lower the rate that they are compared with.
+    let compacting = load.append(&first_three).await;
+    compacted_mib(&servers).await;
     let after = load.append(&first_three).await;
-    let share = meanwhile.per_second() / f64::midpoint(before.per_second(), after.per_second());
+    let usual = f64::midpoint(before.per_second(), after.per_second());
+    let [share, compacting_share] = [&meanwhile, &compacting].map(|run| run.per_second() / usual);
     let sentence = format!(
         "3 to 4 nodes with {mib} MiB in {took:.1} s · meanwhile {} · {share:.2} of the rate before and afterwards, at least \
-         {REBALANCE_SHARE_MIN}",
+         {REBALANCE_SHARE_MIN} · {compacting_share:.2} while the journals are compacted",
         meanwhile.sentence()
     );
     let more = json!({ "seconds": took, "share": share, "before": before.figures(None), "after": after.figures(None) });

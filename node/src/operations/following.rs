@@ -96,6 +96,8 @@ impl Operations {
             let members = newest.placement_of(group).map(|placed| newest.placed_members(placed).1);
             let is_unwanted = members.is_some_and(|members| !members.contains_key(&me));
             service.groups.set_unwanted(group, is_unwanted);
+            let is_moving = newest.placement_of(group).is_some_and(|placed| placed.moving.is_some());
+            service.groups.set_moving(group, is_moving);
         }
         *self.followed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(newest));
         Ok(())

@@ -83,6 +83,8 @@ pub(crate) struct Residence {
     pub(crate) floor: AtomicU64,
     /// Whether the roster places the group on other nodes only.
     pub(crate) is_unwanted: AtomicBool,
+    /// Whether the roster moves a replica of the group, between any nodes.
+    pub(crate) is_moving: AtomicBool,
     /// Notified when the replica may have to be released or refilled.
     pub(crate) attention: Notify,
     /// Set while the replica accepts nothing, because it is being released.
@@ -99,6 +101,7 @@ impl Residence {
             announced: Mutex::default(),
             floor: AtomicU64::new(0),
             is_unwanted: AtomicBool::new(false),
+            is_moving: AtomicBool::new(false),
             attention: Notify::new(),
             is_closed: AtomicBool::new(false),
             appends: RwLock::new(()),

@@ -74,6 +74,14 @@ impl Groups {
         self.read_floor(group) <= index && self.view(group).visibly_lacks(index)
     }
 
+    /// Sets whether the roster moves a replica of a group. The compaction of released replicas waits for the end of all moves.
+    pub(crate) fn set_moving(&self, group: GroupId, is_moving: bool) {
+        self.group(group)
+            .residence
+            .is_moving
+            .store(is_moving, Ordering::Relaxed);
+    }
+
     /// Sets whether the roster places a group on other nodes only. If so, the replica here is deleted once the leader has confirmed that
     /// this node is no member.
     pub fn set_unwanted(&self, group: GroupId, is_unwanted: bool) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use storage::disk::Space;
 use storage::journal::Journal;
@@ -51,6 +52,8 @@ pub(super) struct JournalUsage {
     groups: u64,
     /// The last segment that may hold bytes of a released replica.
     released: Option<u64>,
+    /// Whether replicas are moving. More may be released, and the same segments would be compacted after each.
+    has_moves: bool,
 }
 
 impl JournalUsage {
@@ -76,6 +79,9 @@ impl JournalUsage {
                 .iter()
                 .filter_map(|group| group.machine.vacancy.last_segment())
                 .max(),
+            has_moves: groups
+                .iter()
+                .any(|group| group.residence.is_moving.load(Ordering::Relaxed)),
         }
     }
 
@@ -114,7 +120,7 @@ impl JournalUsage {
             |space: Space| u128::from(space.free) * 100 < u128::from(space.total) * u128::from(LOW_FREE_PERCENT);
         let is_low = self.is_short || self.space.is_some_and(is_low);
         let qualifies = |segment: &&SegmentUsage| {
-            let percent = match is_low || Some(segment.id) <= self.released {
+            let percent = match is_low || (Some(segment.id) <= self.released && !self.has_moves) {
                 true => LIVE_PERCENT_EAGER,
                 false => LIVE_PERCENT,
             };
@@ -172,6 +178,7 @@ mod tests {
             is_short,
             groups: 4,
             released: None,
+            has_moves: false,
         }
     }
 
@@ -216,6 +223,19 @@ mod tests {
         }
         let selected = usage(&[1, 1, 1], 5000, false).segments_to_compact(|segment| segment != 1);
         assert_eq!(selected, [2].into());
+    }
+
+    #[test]
+    fn a_release_is_compacted_after_the_last_move_unless_space_is_low() {
+        let table: [(bool, u64, &[u64]); 3] = [(false, 5000, &[1, 2]), (true, 5000, &[1]), (true, 2000, &[1, 2, 3])];
+        for (has_moves, free, expected) in table {
+            let usage = JournalUsage {
+                released: Some(2),
+                has_moves,
+                ..usage(&[40, 80, 80, 1], free, false)
+            };
+            assert_eq!(Vec::from_iter(usage.segments_to_compact(|_| true)), expected);
+        }
     }
 
     #[test]
