@@ -230,9 +230,11 @@ impl Peers {
             Purpose::Identify => None,
             Purpose::Connect => policy.admit(&theirs, &extension).await.err(),
         };
-        let ends = refusal.is_some() || purpose == Purpose::Identify;
+        // The peer may have been removed while it was being admitted. It would then be added to the links again.
         let exclusion = refusal.as_ref().and_then(|refusal| refusal.exclusion);
-        let extension = policy.extension(exclusion.or_else(|| policy.exclusion(&theirs)));
+        let exclusion = exclusion.or_else(|| policy.exclusion(&theirs));
+        let ends = refusal.is_some() || exclusion.is_some() || purpose == Purpose::Identify;
+        let extension = policy.extension(exclusion);
         let welcome = Welcome {
             hello: policy.hello(),
             refusal: refusal.map(|refusal| refusal.reason),
