@@ -114,8 +114,7 @@ settings! {
         routes: Vec<String> = Vec::new(), List;
         /// Number of Raft groups over which streams are sharded, 4 by default. It cannot be changed after bootstrap. Groups
         /// spread data and load over nodes and cores: a cluster can use at most `cluster.voters` storage nodes per group, and
-        /// balances well with at least one group per node. More groups use more CPU per append: 1.6 times as much with 16 groups,
-        /// measured with three nodes on two cores.
+        /// balances well with at least one group per node. More groups use more CPU per append.
         groups: Option<u32> = None, Optional(Number(1..=1024));
         /// Replication factor of a new cluster: 3, 5, 7 or 9 voters for each group. To change it in a running cluster, use
         /// `holdfast cluster set voters=N`.
