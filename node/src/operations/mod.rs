@@ -207,7 +207,14 @@ impl Operations {
             }
         }
         let order = &operation.order;
-        let done = self.update(|roster| roster.set_state(number, OperationState::Done, self.clock.now_ms()));
+        let done = self.update(|newest| match newest.open() {
+            // The checks above take time. A pause that was acknowledged meanwhile must hold.
+            Some((number, open)) if open.state == OperationState::Paused => Err(OrderError::Busy {
+                number,
+                order: open.order.clone(),
+            }),
+            _ => newest.set_state(number, OperationState::Done, self.clock.now_ms()),
+        });
         match done.await {
             Ok(()) => tracing::info!(event = "operation_done", number, %order, "operation completed"),
             Err(error) => tracing::debug!(number, %error, "failed to record the completion of an operation; retrying"),

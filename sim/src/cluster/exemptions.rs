@@ -77,8 +77,6 @@ exemptions! {
         "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"
         "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, which must still succeed.",
-    GuardsDuringMoves "guards-during-moves"
-        "The planner may change the roster while dry runs are compared with it. The comparison is then repeated.",
     MirrorDelay "mirror-delay"
         "A node without a replica waits for each stream separately. During faults, one stream of a group may fall behind the others.",
     LagUnderLoad "lag-under-load"

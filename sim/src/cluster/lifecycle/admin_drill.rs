@@ -11,7 +11,6 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::availability::SPACE_POLL;
 use super::{Cluster, Outcome, POLL, Target, VOTERS};
-use crate::cluster::Exemption;
 use crate::cluster::operator::admin_http::Reply;
 use crate::cluster::operator::model::{Connectivity, Model, Roster};
 use crate::cluster::operator::submission::{ADMIN_GUARDS, NO_NEEDLESS_REJECTION, connectivity, read_roster};
@@ -222,51 +221,27 @@ impl Cluster {
     /// Sends a dry run of every operation to a random node, and submits those that must be rejected. None may leave a trace.
     async fn check_guards(&self) -> Checked {
         let id = self.any_node(0);
-        loop {
-            let (roster, connectivity) = self.state_on(id).await?;
-            let checked = self.check_all_orders(id, Model(&roster, &connectivity)).await?;
-            let (after, _) = self.state_on(id).await?;
-            if !after.operations.keys().eq(roster.operations.keys()) {
-                let because = "a dry run or a rejected request started an operation".to_owned();
-                return checked.and(Err(Violation::new(OPERATION_CONTROL, because)));
-            }
-            let is_outdated = after.placement.is_some() && after.version != roster.version;
-            if !self.exempt_if(checked.is_err() && is_outdated, Exemption::GuardsDuringMoves) {
-                return checked;
-            }
-        }
-    }
-
-    /// The inner error is a decision that differs from the model's, which a newer roster may explain. The outer one is any other failure.
-    async fn check_all_orders(&self, id: u32, model: Model<'_>) -> Checked<Checked> {
+        let (roster, connectivity) = self.state_on(id).await?;
+        let model = Model(&roster, &connectivity);
         for orders in self.all_orders().chunks(CONCURRENCY) {
             let checks = join_all(orders.iter().map(|order| self.check_guard(id, model, order))).await;
-            let decisions = checks.into_iter().collect::<Checked<Vec<Checked>>>()?;
-            if let Some(different) = decisions.into_iter().find(Result::is_err) {
-                return Ok(different);
-            }
+            checks.into_iter().collect::<Checked>()?;
         }
-        Ok(Ok(()))
+        let (after, _) = self.state_on(id).await?;
+        ensure(after.operations.keys().eq(roster.operations.keys()), || {
+            "a dry run or a rejected request started an operation".to_owned()
+        })
     }
 
-    async fn check_guard(&self, id: u32, model: Model<'_>, order: &Order) -> Checked<Checked> {
-        const DRY_RUN: &str = "POST operations/check";
+    async fn check_guard(&self, id: u32, model: Model<'_>, order: &Order) -> Checked {
         let (is_forbidden, body) = (!model.rejections(order).is_empty(), to_json(order));
         let status = if is_forbidden { 409 } else { 200 };
-        let reply = self.admin(id, DRY_RUN, &body).await;
-        let is_decision = matches!(reply, Some((200 | 409, _)));
-        if let Err(violation) = expect_status(&format!("n{id}: {DRY_RUN} {body}"), reply, status) {
-            return if is_decision {
-                Ok(Err(violation))
-            } else {
-                Err(violation)
-            };
-        }
+        self.expect(id, "POST operations/check", &body, status).await?;
         if is_forbidden && self.submit(id, order).await.is_some() {
             let because = format!("n{id} accepted `{order}`, but rejected its dry run");
             return Err(Violation::new(ADMIN_GUARDS, because));
         }
-        Ok(Ok(()))
+        Ok(())
     }
 
     /// Starts an operation that must be accepted, and returns its number.

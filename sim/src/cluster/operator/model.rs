@@ -19,12 +19,12 @@ const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
 /// The parts of the stored roster that the rules depend on.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(in crate::cluster) struct Roster {
-    pub(in crate::cluster) version: u64,
+    pub(super) version: u64,
     pub(in crate::cluster) nodes: BTreeMap<NodeId, RosterNode>,
     pub(super) former: BTreeMap<UniqueId, NodeId>,
     pub(in crate::cluster) operations: OperationList,
     pub(in crate::cluster) voters: Option<usize>,
-    pub(in crate::cluster) placement: Option<Placement>,
+    pub(super) placement: Option<Placement>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
