@@ -43,9 +43,12 @@ const RECORD_BYTES: usize = 16 << 10;
 /// How long a segment with unreadable chunks is left alone.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// Unless the disk is short of space, the pause after a pass is so many times as long as the pass. Each pass scans all chunk rows, so
-/// with more rows passes become rarer and larger.
+/// Unless the disk is short of space, compaction pauses so many times as long as it works. Each pass scans all chunk rows, so with
+/// more rows passes become rarer and larger.
 const PAUSE_FACTOR: u32 = 4;
+
+/// The longest pause between two batches, since the disk may run short of space meanwhile. The remainder follows the pass.
+const BATCH_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The compaction of a node's journal.
 pub(in crate::replication) struct Compactor {
@@ -71,13 +74,10 @@ impl Compactor {
     /// # Errors
     /// If the index or the journal fails.
     pub(super) async fn pass_if_due(&mut self) -> io::Result<bool> {
-        let began = Instant::now();
-        if began < self.paused_until && !self.journal.is_short_of_space() {
+        if Instant::now() < self.paused_until && !self.journal.is_short_of_space() {
             return Ok(false);
         }
-        let relocated = self.pass().await?;
-        self.paused_until = Instant::now() + began.elapsed() * PAUSE_FACTOR;
-        Ok(relocated > 0)
+        Ok(self.pass().await? > 0)
     }
 
     /// Performs a pass. Returns how many bytes were relocated.
@@ -95,6 +95,7 @@ impl Compactor {
             return Ok(0);
         }
         let segments = Arc::new(segments);
+        self.paused_until = Instant::now();
         let mut bytes = 0;
         for group in self.groups.clone() {
             bytes += self.evacuate(&group.machine, &segments).await?;
@@ -114,14 +115,28 @@ impl Compactor {
     async fn evacuate(&mut self, machine: &Arc<StateMachine>, segments: &Arc<BTreeSet<u64>>) -> io::Result<u64> {
         let mut scan = ChunkScan::new(machine.clone(), segments.clone());
         let mut relocated = 0;
-        while !scan.is_done() && !self.journal.is_full() && !machine.index.is_full() {
+        while !scan.is_done() {
+            self.pause().await;
+            if self.journal.is_full() || machine.index.is_full() {
+                break;
+            }
+            let began = Instant::now();
             let scanning = rt::blocking(move || scan.next_batch().map(|batch| (scan, batch)));
             let batch;
             (scan, batch) = scanning.await.map_err(io::Error::other)??;
             let verified = self.read(machine, batch).await;
             relocated += machine.relocate(scan.generation, verified).await?;
+            self.paused_until += began.elapsed() * (1 + PAUSE_FACTOR);
         }
         Ok(relocated)
+    }
+
+    /// Leaves the journal to appends, which otherwise wait for the sync of one batch after another.
+    async fn pause(&self) {
+        let now = Instant::now();
+        if now < self.paused_until && !self.journal.is_short_of_space() {
+            rt::sleep_until(self.paused_until.min(now + BATCH_PAUSE_MAX)).await;
+        }
     }
 
     /// The chunks that can be read and match their checksums, with their bytes.
