@@ -20,10 +20,13 @@ impl Execution {
         cluster.allow_majority_damage();
         lock(&self.record).has_damaged_majority = true;
         let (rng, nodes) = (&mut self.control.rng().stream("beyond repair"), cluster.shape().nodes);
-        self.inject(damage(rng, nodes));
+        let faults = damage(rng, nodes);
+        let keeps_disk = |id: &u32| !faults.contains(&Fault::LoseDisk(Target::node(*id)));
+        let with_data: Vec<u32> = (1..=nodes).filter(keeps_disk).collect();
+        self.inject(faults);
         cluster.inject(Fault::PowerLoss(Target::Everyone));
         // Flipped bits alone are mostly repaired.
-        cluster.delete_index(rng.random_range(1..=nodes));
+        cluster.delete_index(with_data[rng.random_range(0..with_data.len())]);
         cluster.sleep(LOOK).await;
         cluster.inject(Fault::Restart(Target::Everyone));
         // A starting node first waits for its peers to repair its log.
