@@ -149,15 +149,24 @@ fn is_brief(call: &Event) -> bool {
 
 /// Whether this is a read of a stream that may have been deleted or trimmed, or may have expired, meanwhile.
 pub(super) fn lost_its_stream(read: &Event, history: &History) -> bool {
-    let removes = |other: &Event| {
-        other.stream == read.stream && matches!(other.op, Op::Delete | Op::Trim { .. }) && !other.is_refused()
-    };
-    let meanwhile = |other: &Event| !other.precedes(read) && !read.precedes(other);
     if let Some(call) = read.of_sole_user() {
         return matches!(call.action, Action::Read { .. }) && may_lose_data(read, history);
     }
-    matches!(read.op, Op::Read(_))
-        && (history.all_events().any(|other| removes(other) && meanwhile(other)) || may_have_expired(read, history))
+    if !matches!(read.op, Op::Read(_)) {
+        return false;
+    }
+    let retention = history.stream(&read.stream).policy.unwrap_or_default();
+    let removes = |other: &Event| match other.op {
+        _ if other.stream != read.stream || other.is_refused() => false,
+        Op::Delete | Op::Trim { .. } => true,
+        Op::Append(_) => retention.bytes.is_some(),
+        _ => false,
+    };
+    let meanwhile = |other: &Event| !other.precedes(read) && !read.precedes(other);
+    // Retention by age needs no request.
+    retention.age_s.is_some()
+        || history.all_events().any(|other| removes(other) && meanwhile(other))
+        || may_have_expired(read, history)
 }
 
 /// Whether the clocks have spanned the whole TTL of a stream during a read, or have reached its expiry time.
@@ -210,6 +219,29 @@ mod tests {
             run.pass(200).end(read, Ending::Unknown("the connection broke".into()));
             let history = run.history();
             assert_eq!(lost_its_stream(&history.events[1], &history), is_lost);
+        }
+    }
+
+    #[test]
+    fn a_read_loses_its_data_to_retention_by_size_only_during_an_append() {
+        for (age_s, bytes, appends, is_lost) in [
+            (None, Some(10), true, true),
+            (None, Some(10), false, false),
+            (None, None, true, false),
+            (Some(2), None, false, true),
+        ] {
+            let create = Create {
+                keeps: Some(Policy { age_s, bytes }),
+                ..Create::default()
+            };
+            let mut run = HistoryBuilder::new();
+            run.call(Op::Create(create), Ending::Unknown("timed out".into()));
+            let read = run.stored(1).begin_read();
+            if appends {
+                run.stored(2);
+            }
+            let history = run.end(read, Ending::Unknown("the connection broke".into())).history();
+            assert_eq!(lost_its_stream(&history.events[2], &history), is_lost);
         }
     }
 

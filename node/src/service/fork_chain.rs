@@ -181,11 +181,6 @@ impl ForkChain {
         link.view.times_at_hand(link.incarnation, from, to.min(link.until))
     }
 
-    /// Whether all links are read from replicas on this node.
-    pub(super) fn is_local(&self) -> bool {
-        self.0.iter().all(|link| link.view.is_local())
-    }
-
     /// The bytes from `at` up to `to`, if one stream has all of them, in memory.
     pub(super) fn recent(&self, at: Offset, to: Offset) -> Option<Vec<Bytes>> {
         let link = self.of(at);

@@ -162,12 +162,7 @@ impl Service {
         let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
         let writer = Arc::new(Writer::new(leaders.clone(), base.membership.clone(), uploads));
         let buckets = Arc::new(Buckets::new(leaders.clone(), views.clone(), writer.clone()));
-        let reader = Arc::new(Reader::new(
-            leaders.clone(),
-            views.clone(),
-            writer.clone(),
-            base.cold.is_some(),
-        ));
+        let reader = Arc::new(Reader::new(leaders.clone(), views.clone(), writer.clone()));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
         let quotas = Arc::new(Quotas::new(leaders.clone(), reader.clone()));
         let scrubs = Arc::new(Scrubs::new(

@@ -142,11 +142,6 @@ impl Reading {
         self.chain.times_at_hand(from, to)
     }
 
-    /// Whether all bytes are read from replicas on this node.
-    pub(super) fn is_local(&self) -> bool {
-        self.chain.is_local()
-    }
-
     /// The stream, as of the plan.
     #[must_use]
     pub fn row(&self) -> &StreamRow {

@@ -137,7 +137,6 @@ pub(crate) struct Reader {
     pub(super) views: Arc<Views>,
     pub(super) writer: Arc<Writer>,
     pub(super) keep_alives: KeepAlives,
-    has_object_store: bool,
 }
 
 impl Reader {
@@ -146,13 +145,12 @@ impl Reader {
         self.keep_alives.reservations()
     }
 
-    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>, has_object_store: bool) -> Self {
+    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>) -> Self {
         Self {
             leaders,
             views,
             writer,
             keep_alives: KeepAlives::default(),
-            has_object_store,
         }
     }
 
@@ -191,8 +189,7 @@ impl Reader {
         .await
     }
 
-    /// Plans a read, limits it by `framing`, and prefetches its first data if that may be in the object store or on another node:
-    /// once a response has begun, an error can only abort it.
+    /// Plans a read, limits it by `framing`, and prefetches its first data: once a response has begun, an error can only abort it.
     ///
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
@@ -207,7 +204,7 @@ impl Reader {
             let (bound, token) = (Bound::Offset, identity.token);
             return Err(ReadError::InsideMessage { bound, token });
         }
-        if (self.has_object_store || !reading.is_local()) && framing.sends_data(reading.plan()) {
+        if framing.sends_data(reading.plan()) {
             reading.begin().await?;
         }
         Ok(reading)

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use net::rt;
-use node::config::{CacheScope, ReadConsistency};
+use node::Node;
+use node::config::{CacheScope, Config, ReadConsistency};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
-    server::{Server, TEXT, code, header, with_config, with_server, within},
+    server::{Server, TEXT, code, environment, header, with_config, with_server, within},
     three_nodes::three,
 };
 
@@ -39,6 +40,32 @@ fn a_long_stream_is_read_whole_from_memory_and_disk() {
             },
         );
     }
+}
+
+#[test]
+fn unreadable_first_bytes_cause_an_error_response_without_an_object_store() {
+    const DATA: &[u8] = b"about to be corrupted";
+    within(async {
+        let (mut config, mut environment) = (Config::default(), environment());
+        config.server.listen = "127.0.0.1:0".to_owned();
+        config.cache.tail = 0;
+        environment.cold = None;
+        let disk = environment.disk.clone();
+        let server = Server::new(Node::start(config, environment).await.unwrap());
+        server.create("s").await;
+        server.append("s", DATA).await;
+        for name in disk.list("journal").await.unwrap() {
+            let file = disk.open(&format!("journal/{name}")).await.unwrap();
+            let bytes = file.read_at(0, 1 << 20).await.unwrap();
+            if let Some(at) = bytes.windows(DATA.len()).position(|window| window == DATA) {
+                file.write_at(at as u64, vec!["?".into()]).await.unwrap();
+            }
+        }
+        let response = server.call("GET", "s", &[], b"").await;
+        assert_eq!(response.status(), 500);
+        assert_eq!(code(&response), "read_failed");
+        server.node.shutdown(Duration::ZERO).await;
+    });
 }
 
 #[test]

@@ -54,11 +54,6 @@ impl View {
         self.replicas.still_holds(tenure).then_some(output)
     }
 
-    /// Whether queries run on this node at present.
-    pub(crate) fn is_local(&self) -> bool {
-        self.replicas.local_tenure().is_some()
-    }
-
     /// The other members of the group, in the order in which they should be asked.
     pub(crate) fn candidates(&self) -> Vec<MemberId> {
         self.replicas.candidates()
