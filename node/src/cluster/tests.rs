@@ -167,10 +167,11 @@ struct Host {
     groups: Groups,
 }
 
-/// A running node.
+/// A running node. Dropping it is a crash.
 struct Node {
     membership: ClusterMembership,
     peers: Peers,
+    disk_operations_left: Arc<AtomicUsize>,
     accepting: rt::JoinHandle<()>,
     joining: Option<rt::JoinHandle<Result<Joined, BootstrapError>>>,
 }
@@ -195,24 +196,31 @@ impl Node {
             .filter(|peer| peer.state == PeerState::Connected)
             .count()
     }
+
+    /// Cuts it off from the network and the disk. An aborted task runs until it next yields, which may be after the node's next start.
+    fn disconnect(&self) {
+        self.peers.shutdown();
+        self.disk_operations_left.store(0, Ordering::SeqCst);
+    }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
+        self.disconnect();
         self.accepting.abort();
         if let Some(joining) = &self.joining {
             joining.abort();
         }
-        self.peers.shutdown();
     }
 }
 
 impl Host {
     /// Starts the node with a disk that fails after some operations.
     async fn start_with_failing_disk(&self, operations: usize) -> Result<Node, IdentityError> {
+        let disk_operations_left = Arc::new(AtomicUsize::new(operations));
         let disk = FailingDisk {
             disk: self.disk.clone(),
-            left: Arc::new(AtomicUsize::new(operations)),
+            left: disk_operations_left.clone(),
         };
         let membership = ClusterMembership::open(Arc::new(disk), self.settings.clone()).await?;
         membership.observed().shared_settings.0 = self.shared.clone();
@@ -236,7 +244,7 @@ impl Host {
                 let (mut io, _) = listener.accept().await.unwrap();
                 let serving = serving.clone();
                 drop(rt::spawn("serve", async move {
-                    if io.read_exact(&mut [0; 16]).await.is_ok() {
+                    if io.read_exact(&mut [0; 16]).await.is_ok() && !serving.is_closed() {
                         serving.serve(io, Arc::new(NoHandler)).await;
                     }
                 }));
@@ -250,6 +258,7 @@ impl Host {
         Ok(Node {
             membership,
             peers,
+            disk_operations_left,
             accepting,
             joining,
         })
@@ -413,6 +422,21 @@ fn the_bootstrap_survives_a_crash_of_any_node_at_any_write() {
             });
         }
     }
+}
+
+/// The other tests rely on this when they restart a node.
+#[test]
+fn a_crashed_node_whose_tasks_still_run_is_not_taken_for_a_running_one() {
+    run(async {
+        let hosts = hosts().await;
+        let nodes = bootstrapped(&hosts).await;
+        let restarted = ClusterMembership::open(Arc::new(hosts[0].disk.clone()), hosts[0].settings.clone());
+        let restarted = restarted.await.unwrap();
+        let error = restarted.check_before_opening().await.unwrap_err();
+        assert!(error.to_string().contains("already running"), "{error}");
+        nodes[0].disconnect();
+        restarted.check_before_opening().await.unwrap();
+    });
 }
 
 #[test]
