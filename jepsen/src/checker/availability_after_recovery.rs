@@ -3,11 +3,11 @@
 //! Once all faults are healed, no outcome may be indeterminate, and no request may be rejected for lack of a leader, except under an
 //! [`Exemption`].
 
+use super::concurrent_deletion::may_have_lost_its_data;
 use crate::client::BEGINNING;
 use crate::context::Context;
 use crate::exemption::Exemption;
-use crate::history::{Action, Answer, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
-use crate::single_client::may_lose_data;
+use crate::history::{Answer, Ending, Event, History, Op, Producer, Refusal, Seen, node_name};
 use crate::verdict::{Property, Verdict};
 
 /// See the [module](self).
@@ -62,7 +62,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
             Ending::Unknown(_) if is_aborted_read(event, history) => Some(Exemption::AbortedRead),
             Ending::Unknown(_) if awaits_predecessor(event, history, context) => Some(Exemption::MissingPredecessor),
             Ending::Refused(Refusal::Unavailable { code }) => exemption_of_code(code),
-            Ending::Done(_) if lost_its_stream(event, history) => Some(Exemption::AbortedRead),
+            Ending::Done(_) if may_have_lost_its_data(event, history) => Some(Exemption::AbortedRead),
             _ => None,
         };
         match exemption {
@@ -114,7 +114,7 @@ fn broken((event, of): Call<'_>, why: &str) -> Verdict {
 /// Whether this is a read that the server broke off because its stream was deleted or trimmed. One without an answer lasts until the client's
 /// deadline instead.
 pub(super) fn is_aborted_read(call: &Event, history: &History) -> bool {
-    is_brief(call) && lost_its_stream(call, history)
+    is_brief(call) && may_have_lost_its_data(call, history)
 }
 
 /// Whether a producer's append timed out while it could still be waiting for its predecessor. One leader's wait is shorter than any
@@ -147,103 +147,12 @@ fn is_brief(call: &Event) -> bool {
     lasted.is_some_and(|ns| ns < GRACE_NS)
 }
 
-/// Whether this is a read of a stream that may have been deleted or trimmed, or may have expired, meanwhile.
-pub(super) fn lost_its_stream(read: &Event, history: &History) -> bool {
-    if let Some(call) = read.of_sole_user() {
-        return matches!(call.action, Action::Read { .. }) && may_lose_data(read, history);
-    }
-    if !matches!(read.op, Op::Read(_)) {
-        return false;
-    }
-    let retention = history.stream(&read.stream).policy.unwrap_or_default();
-    let removes = |other: &Event| match other.op {
-        _ if other.stream != read.stream || other.is_refused() => false,
-        Op::Delete | Op::Trim { .. } => true,
-        Op::Append(_) => retention.bytes.is_some(),
-        _ => false,
-    };
-    let meanwhile = |other: &Event| !other.precedes(read) && !read.precedes(other);
-    // Retention by age needs no request.
-    retention.age_s.is_some()
-        || history.all_events().any(|other| removes(other) && meanwhile(other))
-        || may_have_expired(read, history)
-}
-
-/// Whether the clocks have spanned the whole TTL of a stream during a read, or have reached its expiry time.
-fn may_have_expired(read: &Event, history: &History) -> bool {
-    let shown = read.returned.and_then(|at| history.shown_ms(read.invoked.ns..=at.ns));
-    let Some((earliest_ms, latest_ms)) = shown else {
-        return false;
-    };
-    history.all_events().any(|other| match &other.op {
-        Op::Create(create) if other.stream == read.stream && !other.is_refused() && !read.precedes(other) => {
-            let by_ttl = create
-                .ttl_s
-                .is_some_and(|ttl_s| latest_ms - earliest_ms >= i64::from(ttl_s) * 1000);
-            by_ttl
-                || create
-                    .expires_ms
-                    .is_some_and(|at_ms| (earliest_ms..=latest_ms).contains(&at_ms.cast_signed()))
-        }
-        _ => false,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checker::history_builder::{HistoryBuilder, append, producing, seen};
-    use crate::history::{Create, NewStream, Policy, Track};
+    use crate::history::{Action, NewStream, Policy};
     use crate::single_client::tests as model;
-
-    #[test]
-    fn a_read_loses_its_stream_if_a_clock_jumps_past_the_expiry() {
-        const JUMP_NS: u64 = 100_000_000;
-        for (ttl_s, expires_ms, jump_ms, is_lost) in [
-            (Some(2), None, 3000, true),
-            (Some(2), None, 1000, false),
-            (None, Some(2000), 3000, true),
-            (None, Some(2000), 1000, false),
-            (None, None, 3000, false),
-        ] {
-            let mut run = HistoryBuilder::new();
-            run.clocks(vec![Track(vec![(JUMP_NS, 0), (JUMP_NS, jump_ms)])]);
-            let create = Create {
-                ttl_s,
-                expires_ms,
-                ..Create::default()
-            };
-            let read = run
-                .call(Op::Create(create), Ending::Unknown("timed out".into()))
-                .begin_read();
-            run.pass(200).end(read, Ending::Unknown("the connection broke".into()));
-            let history = run.history();
-            assert_eq!(lost_its_stream(&history.events[1], &history), is_lost);
-        }
-    }
-
-    #[test]
-    fn a_read_loses_its_data_to_retention_by_size_only_during_an_append() {
-        for (age_s, bytes, appends, is_lost) in [
-            (None, Some(10), true, true),
-            (None, Some(10), false, false),
-            (None, None, true, false),
-            (Some(2), None, false, true),
-        ] {
-            let create = Create {
-                keeps: Some(Policy { age_s, bytes }),
-                ..Create::default()
-            };
-            let mut run = HistoryBuilder::new();
-            run.call(Op::Create(create), Ending::Unknown("timed out".into()));
-            let read = run.stored(1).begin_read();
-            if appends {
-                run.stored(2);
-            }
-            let history = run.end(read, Ending::Unknown("the connection broke".into())).history();
-            assert_eq!(lost_its_stream(&history.events[2], &history), is_lost);
-        }
-    }
 
     #[test]
     fn failures_in_the_fault_phase_are_valid() {

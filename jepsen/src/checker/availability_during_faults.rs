@@ -2,8 +2,9 @@
 //!
 //! Only the test harness knows which faults can affect a request, so it supplies the [`Guarantee`] of each.
 
-use super::availability_after_recovery::{GRACE_NS, awaits_predecessor, lost_its_stream};
+use super::availability_after_recovery::{GRACE_NS, awaits_predecessor};
 use super::availability_without_faults::failure;
+use super::concurrent_deletion::may_have_lost_its_data;
 use super::pipelined_append_acceptance::Attempts;
 use crate::context::Context;
 use crate::exemption::Exemption;
@@ -68,7 +69,7 @@ fn unexplained_failure<'a>(event: &'a Event, history: &History, context: &Contex
     let broke_off = event.seen().and_then(|(_, seen)| seen.broke_off.as_deref());
     let why = broke_off.or_else(|| failure(event, history, context))?;
     let exemption = match event.ending {
-        Ending::Done(_) if lost_its_stream(event, history) => Exemption::AbortedRead,
+        Ending::Done(_) if may_have_lost_its_data(event, history) => Exemption::AbortedRead,
         Ending::Unknown(_) if awaits_predecessor(event, history, context) => Exemption::MissingPredecessor,
         _ => return Some(why),
     };

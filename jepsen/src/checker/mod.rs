@@ -41,6 +41,7 @@ pub mod availability_without_faults;
 pub(crate) mod bucket_history_builder;
 pub mod bucket_linearizability;
 pub mod close_finality;
+mod concurrent_deletion;
 pub mod consistent_prefix_reads;
 pub mod delete_finality;
 pub mod following;

@@ -76,7 +76,7 @@ fn earliest_offset_grows(events: &[&Event]) -> Result<(), Violation> {
 }
 
 /// The earliest offset, if the answer contains it.
-fn earliest(event: &Event) -> Option<u64> {
+pub(super) fn earliest(event: &Event) -> Option<u64> {
     match &event.ending {
         Ending::Refused(Refusal::Gone { earliest }) if !event.is_local_read() => earliest.as_ref()?.parse().ok(),
         Ending::Done(Answer::Trimmed { earliest }) => earliest.parse().ok(),
@@ -307,7 +307,7 @@ impl<'a> Positions<'a> {
 }
 
 /// The record that a call writes, and its length.
-fn written(event: &Event) -> Option<(Tag, u64)> {
+pub(super) fn written(event: &Event) -> Option<(Tag, u64)> {
     let len = match &event.op {
         Op::Create(create) => create.len,
         Op::Append(append) => append.len,
@@ -317,7 +317,7 @@ fn written(event: &Event) -> Option<(Tag, u64)> {
 }
 
 /// The tail in the answer.
-fn next(event: &Event) -> Option<u64> {
+pub(super) fn next(event: &Event) -> Option<u64> {
     event.next_offset().filter(|_| event.is_done())?.parse().ok()
 }
 
