@@ -22,7 +22,7 @@ use net::rt::{self, Instant};
 use storage::index::Batch;
 use storage::journal::{Journal, JournalError, Position, Record, RecordKind, RecordLocation};
 
-use super::usage::JournalUsage;
+use super::{pacing::Pacing, usage::JournalUsage};
 use crate::ids::GroupId;
 use crate::keys::{Chunk, KeyRange, Location};
 use crate::replication::{
@@ -43,20 +43,13 @@ const RECORD_BYTES: usize = 16 << 10;
 /// How long a segment with unreadable chunks is left alone.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// Unless the disk is short of space, compaction pauses so many times as long as it works. Each pass scans all chunk rows, so with
-/// more rows passes become rarer and larger.
-const PAUSE_FACTOR: u32 = 4;
-
-/// The longest pause between two batches, since the disk may run short of space meanwhile. The remainder follows the pass.
-const BATCH_PAUSE_MAX: Duration = Duration::from_millis(500);
-
 /// The compaction of a node's journal.
 pub(in crate::replication) struct Compactor {
     journal: Journal,
     groups: Vec<Arc<Group>>,
     /// Segments with chunks that could not be read, and when.
     unreadable: BTreeMap<u64, Instant>,
-    paused_until: Instant,
+    pacing: Pacing,
 }
 
 impl Compactor {
@@ -65,7 +58,7 @@ impl Compactor {
             journal,
             groups,
             unreadable: BTreeMap::new(),
-            paused_until: Instant::now(),
+            pacing: Pacing::starting(Instant::now()),
         }
     }
 
@@ -74,7 +67,10 @@ impl Compactor {
     /// # Errors
     /// If the index or the journal fails.
     pub(super) async fn pass_if_due(&mut self) -> io::Result<bool> {
-        if Instant::now() < self.paused_until && !self.journal.is_short_of_space() {
+        if !self
+            .pacing
+            .is_pass_due(Instant::now(), self.journal.is_short_of_space())
+        {
             return Ok(false);
         }
         Ok(self.pass().await? > 0)
@@ -95,7 +91,7 @@ impl Compactor {
             return Ok(0);
         }
         let segments = Arc::new(segments);
-        self.paused_until = Instant::now();
+        self.pacing = Pacing::starting(Instant::now());
         let mut bytes = 0;
         for group in self.groups.clone() {
             bytes += self.evacuate(&group.machine, &segments).await?;
@@ -126,16 +122,18 @@ impl Compactor {
             (scan, batch) = scanning.await.map_err(io::Error::other)??;
             let verified = self.read(machine, batch).await;
             relocated += machine.relocate(scan.generation, verified).await?;
-            self.paused_until += began.elapsed() * (1 + PAUSE_FACTOR);
+            self.pacing.record_work(began.elapsed());
         }
         Ok(relocated)
     }
 
     /// Leaves the journal to appends, which otherwise wait for the sync of one batch after another.
     async fn pause(&self) {
-        let now = Instant::now();
-        if now < self.paused_until && !self.journal.is_short_of_space() {
-            rt::sleep_until(self.paused_until.min(now + BATCH_PAUSE_MAX)).await;
+        if let Some(until) = self
+            .pacing
+            .pause_until(Instant::now(), self.journal.is_short_of_space())
+        {
+            rt::sleep_until(until).await;
         }
     }
 

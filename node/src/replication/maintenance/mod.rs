@@ -10,6 +10,7 @@
 
 pub(super) mod compaction;
 pub(super) mod expiry;
+mod pacing;
 mod purge;
 
 mod usage;

@@ -1,0 +1,75 @@
+//! The pauses of journal compaction, which limit its share of the time unless the disk is short of space. Pure.
+
+use std::time::Duration;
+
+use net::rt::Instant;
+
+/// Compaction pauses so many times as long as it works. Each pass scans all chunk rows, so with more rows passes become rarer and larger.
+const PAUSE_FACTOR: u32 = 4;
+
+/// The longest pause between two batches, since the disk may run short of space meanwhile. The remainder follows the pass.
+const BATCH_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The pauses of one pass.
+pub(super) struct Pacing {
+    paused_until: Instant,
+}
+
+impl Pacing {
+    pub(super) fn starting(now: Instant) -> Self {
+        Self { paused_until: now }
+    }
+
+    /// Accounts for a batch that took this long.
+    pub(super) fn record_work(&mut self, work: Duration) {
+        self.paused_until += work * (1 + PAUSE_FACTOR);
+    }
+
+    /// The end of the pause before the next batch, if there is one.
+    pub(super) fn pause_until(&self, now: Instant, is_short_of_space: bool) -> Option<Instant> {
+        (!self.is_pass_due(now, is_short_of_space)).then(|| self.paused_until.min(now + BATCH_PAUSE_MAX))
+    }
+
+    /// Whether the next pass may begin.
+    pub(super) fn is_pass_due(&self, now: Instant, is_short_of_space: bool) -> bool {
+        is_short_of_space || now >= self.paused_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// A pass of three batches: the pause before each, the pacing afterwards, and the time at which the pass ends.
+    fn pass(work: Duration, is_short_of_space: bool) -> ([Duration; 3], Pacing, Instant) {
+        let mut now = Instant::now();
+        let mut pacing = Pacing::starting(now);
+        let pauses = [(); 3].map(|()| {
+            let until = pacing.pause_until(now, is_short_of_space);
+            let pause = until.map_or(Duration::ZERO, |until| until - now);
+            now += pause + work;
+            pacing.record_work(work);
+            pause
+        });
+        (pauses, pacing, now)
+    }
+
+    #[test]
+    fn compaction_pauses_four_times_as_long_as_it_works() {
+        for (work_ms, pauses_ms, remainder_ms) in [(10, [0, 40, 40], 40), (1000, [0, 500, 500], 11_000)] {
+            let (pauses, pacing, end) = pass(work_ms * MS, false);
+            assert_eq!(pauses, pauses_ms.map(|ms| ms * MS));
+            assert!(!pacing.is_pass_due(end + (remainder_ms - 1) * MS, false));
+            assert!(pacing.is_pass_due(end + remainder_ms * MS, false));
+        }
+    }
+
+    #[test]
+    fn compaction_does_not_pause_while_the_disk_is_short_of_space() {
+        let (pauses, pacing, end) = pass(10 * MS, true);
+        assert_eq!(pauses, [Duration::ZERO; 3]);
+        assert!(pacing.is_pass_due(end, true));
+    }
+}
