@@ -26,9 +26,15 @@ export async function tokens(lane) {
   const page = await lane.open("#/stream/chat/room", { node, expected: /status of (401|403|429)/ });
   const offers = async (...names) => assert.deepEqual(await page.getByRole("button", { name: ACTIONS }).allInnerTexts(), names);
   const lists = (...paths) => eventually(async () => String(await page.locator("tbody a").allTextContents()) === String(paths));
-  const switchTo = async (token) => {
+  // Until the node responds, the page must show neither the former content nor a form that the response would replace.
+  const signOut = async () => {
+    let respond;
+    const delay = new Promise((done) => (respond = done));
+    await page.route("**/cluster/permissions", (route) => delay.then(() => route.continue()));
     await button(page, "Sign out").click();
-    await signIn(page, token);
+    assert.deepEqual(await page.locator("main, #account").allTextContents(), ["", ""]);
+    respond();
+    await page.unrouteAll({ behavior: "wait" });
   };
   await shows(page, "h1", "Sign in");
   await picture(page, "sign-in");
@@ -59,7 +65,7 @@ export async function tokens(lane) {
     JSON.stringify([location.href, document.documentElement.outerHTML, document.cookie, { ...localStorage }]));
   assert(!places.includes(reader), "the page reveals the token");
   assert(JSON.stringify(await page.evaluate(() => ({ ...sessionStorage }))).includes(reader));
-  await button(page, "Sign out").click();
+  await signOut();
   await shows(page, "h1", "Sign in");
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 
@@ -71,7 +77,8 @@ export async function tokens(lane) {
   await page.getByLabel("Append text").fill("a draft");
   await token("revoke ann");
   await shows(page, "main", /Sign in[^]*Unknown token/);
-  await switchTo(all);
+  await signOut();
+  await signIn(page, all);
   await shows(page, ".content", "hello");
   assert.equal(await page.getByLabel("Append text").inputValue(), "a draft");
   await offers("Append", "Close stream", "Delete stream");
@@ -85,7 +92,7 @@ export async function tokens(lane) {
   appendFileSync(rules, '[anonymous]\non = "all"\nrights = ["read"]\n[[bucket]]\nname = "full"\nstreams = 1\n');
   await eventually(async () => (await fetch(`http://${node.address}/cluster/buckets`)).ok);
   await create("full/first");
-  await button(page, "Sign out").click();
+  await signOut();
   await shows(page, "#account", "Sign in");
   await page.goto(`${node.url}/#/bucket/full`);
   await shows(page, "tbody", "first");

@@ -28,6 +28,10 @@ async function open() {
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   const view = element("div");
   main.replaceChildren(view);
+  if (!session.isKnown) {
+    markSection("sign-in");
+    return;
+  }
   try {
     const [, path, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s);
     // The fragment stays as it is, so that its page opens after the sign-in.

@@ -1,5 +1,5 @@
 // The permissions of the current token. They decide only what the console offers: the node authorizes every request.
-import { get, hasToken, PERMISSIONS_PATH } from "./server.js";
+import { get, hasToken, PERMISSIONS_PATH, setToken } from "./server.js";
 
 /**
  * The streams that a permission covers.
@@ -13,6 +13,8 @@ import { get, hasToken, PERMISSIONS_PATH } from "./server.js";
 export const sessionEvents = new EventTarget();
 
 export const session = {
+  /** Whether the node has reported the permissions since the page was loaded or the user signed out. */
+  isKnown: false,
   hasAccessControl: false,
   /** @type {string | undefined} The name of the token, or the subject of a JWT. */
   name: undefined,
@@ -41,7 +43,20 @@ export async function refreshSession() {
   if (request !== latest || next === fingerprint) return;
   fingerprint = next;
   const { access_control: hasAccessControl, name, permissions } = found;
-  Object.assign(session, { hasAccessControl, name: name ?? undefined, permissions, rejection });
+  change({ isKnown: true, hasAccessControl, name: name ?? undefined, permissions, rejection });
+}
+
+/** Discards the token and its permissions immediately, even if the node does not respond. */
+export function signOut() {
+  setToken(undefined);
+  fingerprint = undefined;
+  change({ isKnown: false, name: undefined, permissions: [], rejection: undefined });
+  refreshSession();
+}
+
+/** @param {Partial<typeof session>} fields */
+function change(fields) {
+  Object.assign(session, fields);
   sessionEvents.dispatchEvent(new Event("change"));
 }
 

@@ -2,7 +2,7 @@
 import { field, signInLink } from "./forms.js";
 import { button, element, fill, userText } from "./page.js";
 import { hasToken, inWords, PERMISSIONS_PATH, send, setToken } from "./server.js";
-import { mayAnywhere, refreshSession, session } from "./session.js";
+import { mayAnywhere, refreshSession, session, signOut } from "./session.js";
 
 const WRITE_RIGHTS = ["append", "create", "delete"];
 
@@ -55,10 +55,10 @@ export function showSignIn(view, names, query) {
  * @param {HTMLElement} place
  */
 export function showAccount(place) {
-  const signOut = () => {
-    setToken(undefined);
-    refreshSession();
-  };
+  if (!session.isKnown) {
+    place.replaceChildren();
+    return;
+  }
   const isReadOnly = !session.rejection && !WRITE_RIGHTS.some((right) => mayAnywhere(right));
   fill(place,
     session.name !== undefined && element("span", { class: "user", title: session.permissions.join("\n") }, userText(session.name)),
