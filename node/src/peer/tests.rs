@@ -26,7 +26,7 @@ use super::{
     PeerState, Peers, Reply,
     handshake::{self, Purpose, Welcome},
 };
-use crate::identity::{Hello, LogFormats, UniqueId};
+use crate::identity::{Exclusion, Hello, LogFormats, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
 
 const LONG: Duration = Duration::from_secs(10);
@@ -798,6 +798,10 @@ fn a_shutdown_ends_all_connections_at_once() {
 /// Serves bytes from a pipe that then ends.
 async fn serve_bytes(bytes: &[u8]) -> Vec<u8> {
     let peers = Peers::start(Open::new(1, "a:1", "prod"), quick(), &RngSource::from_seed(1));
+    serve_bytes_on(&peers, bytes).await
+}
+
+async fn serve_bytes_on(peers: &Peers, bytes: &[u8]) -> Vec<u8> {
     let (near, mut far) = duplex(1 << 16);
     let serving = peers.serve(near, Arc::new(TestHandler::default()));
     let sending = async {
@@ -817,6 +821,34 @@ fn opening() -> BytesMut {
     bytes.put_slice(&[1, Purpose::Connect as u8]);
     bytes.put_slice(&hello);
     bytes
+}
+
+#[test]
+fn a_peer_that_is_removed_while_it_is_admitted_gets_no_link() {
+    /// Admits every node, and then reports this about it.
+    struct Admitting(Option<Exclusion>);
+
+    impl HandshakePolicy for Admitting {
+        fn hello(&self) -> Hello {
+            Open::new(1, "a:1", "prod").hello()
+        }
+
+        fn admit<'a>(&'a self, _: &'a Hello, _: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>> {
+            future::ok(()).boxed()
+        }
+
+        fn exclusion(&self, _: &Hello) -> Option<Exclusion> {
+            self.0
+        }
+    }
+
+    for (exclusion, links) in [(None, 1), (Some(Exclusion::HasLeft), 0)] {
+        run(async {
+            let peers = Peers::start(Arc::new(Admitting(exclusion)), quick(), &RngSource::from_seed(1));
+            serve_bytes_on(&peers, &opening()).await;
+            assert_eq!(peers.known().len(), links);
+        });
+    }
 }
 
 proptest! {
