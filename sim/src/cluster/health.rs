@@ -8,7 +8,7 @@ use node::replication::GroupStatus;
 
 use super::Cluster;
 use super::machine::Machine;
-use super::replicas::{known_leader, machine_of};
+use super::replicas::machine_of;
 use super::watch::leads;
 
 /// A term of a group. Times are simulated nanoseconds.
@@ -102,7 +102,10 @@ impl Cluster {
             status.applied.map(|entry| entry.index) >= health.applied.get(&status.group.0).copied()
         };
         let has_caught_up = |node: &Node| {
-            let has_leaders = node.groups().ids().all(|group| known_leader(node, group).is_some());
+            let has_leaders = node
+                .groups()
+                .ids()
+                .all(|group| self.leader_known_on(machine.id, node, group).is_some());
             has_leaders && self.replicas_on(node).iter().all(is_current)
         };
         let state = match node.filter(|_| !is_stopping) {

@@ -23,7 +23,7 @@ pub(super) fn machine_of(member: MemberId) -> u32 {
     member.node().0 as u32
 }
 
-/// The leader that a node would send a write to.
+/// The leader that a node would send a write to. It reads the clock, so it must run on the node's host; see [`Cluster::leader_known_on`].
 pub(super) fn known_leader(node: &Node, group: GroupId) -> Option<MemberId> {
     match node.groups().leader(group) {
         Leader::ThisNode => Some(node.member_id()),
@@ -42,6 +42,14 @@ pub(super) fn known_voters(node: &Node, group: GroupId) -> BTreeSet<MemberId> {
 }
 
 impl Cluster {
+    /// [`known_leader`] of the node on a machine, from any host. Announcements expire by that machine's clock.
+    pub(super) fn leader_known_on(&self, id: u32, node: &Node, group: GroupId) -> Option<MemberId> {
+        let mut leader = None;
+        self.engine()
+            .as_host(self.machine(id).host, &mut || leader = known_leader(node, group));
+        leader
+    }
+
     /// See [`Shape::is_spread`](super::Shape::is_spread).
     pub(super) fn is_spread(&self) -> bool {
         self.0.shape.is_spread()
@@ -111,7 +119,7 @@ impl Cluster {
                         "group {group} has the members {members:?}, but n{id} {reads} a replica of its own"
                     ));
                 }
-                let has_leader = known_leader(node, group).is_some();
+                let has_leader = self.leader_known_on(*id, node, group).is_some();
                 (!has_leader).then(|| format!("group {group} has no leader on n{id}"))
             })
         })

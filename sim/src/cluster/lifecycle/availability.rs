@@ -11,7 +11,6 @@ use rand::seq::SliceRandom;
 
 use super::probe::{Probe, WRITE_TIMEOUT};
 use super::{Cluster, Outcome, POLL, Skipped, Target, VOTERS, require};
-use crate::cluster::replicas::known_leader;
 use crate::cluster::watch::leads;
 use crate::engine::Down;
 
@@ -218,7 +217,7 @@ impl Cluster {
     /// The node that handles a client's write to node `id`. A client reaches the leader even where the other nodes do not.
     fn after_redirect(&self, id: u32, group: u32) -> u32 {
         let node = self.machine(id).node();
-        let leader = node.and_then(|node| known_leader(&node, GroupId(group)));
+        let leader = node.and_then(|node| self.leader_known_on(id, &node, GroupId(group)));
         match (self.0.shape.config.http.write_routing, leader) {
             (WriteRouting::Redirect, Some(leader)) => leader.node().0 as u32,
             _ => id,

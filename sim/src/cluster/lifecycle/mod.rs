@@ -37,7 +37,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::fault::{Fault, Target};
-use super::replicas::{known_leader, machine_of};
+use super::replicas::machine_of;
 use super::{Cluster, Exemption};
 use crate::engine::{Down, HostId};
 use mistakes::DirectoryCopy;
@@ -180,7 +180,7 @@ impl Cluster {
     async fn wait_for_connections(&self, nodes: &[u32]) {
         let has_leaders = |id: u32| {
             self.machine(id).node().is_none_or(|node| {
-                let mut leaders = node.groups().ids().map(|group| known_leader(&node, group));
+                let mut leaders = node.groups().ids().map(|group| self.leader_known_on(id, &node, group));
                 leaders.all(|leader| leader.is_some_and(|leader| nodes.contains(&machine_of(leader))))
             })
         };
