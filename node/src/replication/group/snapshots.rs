@@ -164,6 +164,12 @@ impl Group {
         if position.applied <= self.machine.state().position.applied {
             return self.refuse_snapshot(piece.vote).await;
         }
+        // A deposed leader of an earlier version may send this.
+        if position.is_beyond(&piece.vote) {
+            return Ok(PieceReply::Restart(
+                "the Raft snapshot is of a later term than its sender".into(),
+            ));
+        }
         if !self.admits_transfer() {
             return Err(ReceiveError::DiskFull);
         }

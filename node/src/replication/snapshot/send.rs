@@ -70,6 +70,12 @@ impl PeerClient {
             // The entries after the snapshot stay in the log until the receiver has had the time to ask for them.
             let _guard = machine.keep_log();
             let pieces = Pieces::new(machine.clone(), self.network.piece_bytes).map_err(|error| unreachable(&error))?;
+            // The state is newer than the vote, so this node may have followed another leader meanwhile.
+            if pieces.position().is_beyond(&vote) {
+                return Err(StreamingError::Closed(ReplicationClosed::new(
+                    "this node no longer leads",
+                )));
+            }
             self.send_pieces(vote, &machine, pieces).await
         };
         match rt::race(cancel, sending).await {

@@ -10,7 +10,7 @@ use crate::ids::GroupId;
 use crate::keys::{Applied, Key};
 use crate::replication::adapter::{
     shapes::{self, HasShape, Shaped},
-    types::{LogId, StoredMembership, Types, log_id},
+    types::{LogId, StoredMembership, Types, Vote, log_id},
 };
 use crate::stream::versioned;
 
@@ -43,6 +43,11 @@ pub fn applied_index(row: &[u8]) -> io::Result<u64> {
 }
 
 impl AppliedPosition {
+    /// Whether it includes an entry of a later term than this vote. openraft panics if it is given such a Raft snapshot.
+    pub(crate) fn is_beyond(&self, vote: &Vote) -> bool {
+        self.applied.is_some_and(|id| id.leader_id.term > vote.leader_id.term)
+    }
+
     /// Reads the position from the index.
     ///
     /// # Errors

@@ -100,3 +100,23 @@ fn a_corrupt_piece_restarts_the_transfer_of_a_raft_snapshot() {
         groups.shutdown().await;
     });
 }
+
+#[test]
+fn a_raft_snapshot_of_a_later_term_than_its_sender_is_rejected() {
+    run(async {
+        let (_node, groups) = single_node().await;
+        let piece = wire::Piece {
+            vote: vote(),
+            id: 1,
+            number: 0,
+            content: wire::PieceContent::Begin(AppliedPosition {
+                applied: Some(types::log_id(vote().leader_id.term + 1, 1_000)),
+                ..AppliedPosition::default()
+            }),
+        };
+        let payload = wire::encode(&piece, Vec::new()).concat();
+        let reason = rejection(&groups, Message::SnapshotPiece, GROUP, payload).await;
+        assert!(reason.contains("later term"), "{reason}");
+        groups.shutdown().await;
+    });
+}
