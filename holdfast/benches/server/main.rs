@@ -7,8 +7,8 @@
 //! - `PEER=durable-streams-server` in the environment also measures that server, in turns: `compare`, `token-streaming`,
 //!   `append-one`, `append-three`, `hot-three`, `fan-out`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
-//! - `BASELINE=PATH` names a build of `holdfast` that `compare`, `token-streaming`, `subscribed-appends` and `placement-cpu` also
-//!   measure.
+//! - `BASELINE=PATH` names a build of `holdfast` that `compare`, `token-streaming`, `follower-latency`, `subscribed-appends` and
+//!   `placement-cpu` also measure.
 
 // A benchmark belongs to no node: it uses the clock, files and processes of the machine.
 #![expect(
@@ -20,6 +20,7 @@ mod answer;
 mod chart;
 mod cold;
 mod compare;
+mod follower;
 #[path = "../../src/cli/bench/generator.rs"]
 mod generator;
 mod live;
@@ -55,13 +56,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 30] = [
+const ALL: [&str; 31] = [
     "null",
     "append-one",
     "append-three",
     "hot-three",
     "compare",
     "token-streaming",
+    "follower-latency",
     "idle",
     "restart",
     "replace",
@@ -102,6 +104,7 @@ fn main() {
                 "hot-three" => append(name, 3, &hot).await,
                 "compare" => compare::compare().await,
                 "token-streaming" => tokens::token_streaming(1000).await,
+                "follower-latency" => follower::latency().await,
                 "idle" => idle().await,
                 "restart" => restart(100_000).await,
                 "replace" => replace::replace(1024, &spread).await,

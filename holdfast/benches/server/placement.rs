@@ -5,17 +5,14 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use harness::Server;
 use http::Request;
-use http_body_util::Full;
-use net::serve::Client;
 use node::admin_api::{ClusterReport, GroupReport, Operation};
 use serde_json::json;
 
 use crate::live::FanOut;
 use crate::load::Load;
-use crate::processes::{Usage, authorities, cpu_us, join, kill, start, start_baseline};
+use crate::processes::{self, Usage, authorities, cluster_report, cpu_us, join, kill, start, start_baseline};
 use crate::{KIB, median, report};
 
 const GROUPS: &str = "cluster.groups = 16";
@@ -175,9 +172,8 @@ pub(crate) async fn edge_fan_out(readers: usize) {
     );
     servers[3].wait_ready().unwrap();
     let (edge, storage) = servers.split_last().expect("four nodes");
-    let leader_id = async || cluster_report(edge).await.expect("a report").groups[0].leader;
-    let id = leader_id().await.expect("a leader");
-    let leader = &storage[u64::from(id) as usize - 1];
+    let position = processes::leader(edge).await;
+    let leader = &storage[position];
 
     let leader_ms = async |subscribers| {
         let load = FanOut {
@@ -194,7 +190,7 @@ pub(crate) async fn edge_fan_out(readers: usize) {
     let before = leader_ms(1).await;
     let many = leader_ms(readers).await;
     let one = f64::midpoint(before, leader_ms(1).await);
-    assert_eq!(leader_id().await, Some(id), "the leader has changed");
+    assert_eq!(processes::leader(edge).await, position, "the leader has changed");
     let ratio = many / one;
     report(
         "edge-fan-out",
@@ -246,14 +242,6 @@ fn is_balanced(report: &ClusterReport, nodes: usize) -> bool {
         && report.groups.iter().all(is_placed)
         && report.nodes.iter().all(|node| even.contains(&replicas(node.node)))
         && !report.operations.values().any(Operation::is_open)
-}
-
-async fn cluster_report(server: &Server) -> Option<ClusterReport> {
-    let request = Request::get(server.url() + "/cluster/nodes").body(Full::new(Bytes::new()));
-    let client = Client::default();
-    let response = client.call(request.expect("a request"), Duration::from_secs(10)).await;
-    let response = response.ok().filter(|response| response.status().is_success())?;
-    Some(serde_json::from_slice(response.body()).expect("a report"))
 }
 
 /// The disk usage of each data directory, once none changes any more.

@@ -5,7 +5,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use harness::{Builder, Server};
+use http::Request;
+use http_body_util::Full;
+use net::serve::Client;
+use node::admin_api::ClusterReport;
 
 /// Profilers need a regular exit of the server.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -59,6 +64,21 @@ pub(crate) fn cpu_us(servers: &[Server]) -> u64 {
 /// The addresses of several servers.
 pub(crate) fn authorities(servers: &[Server]) -> Vec<String> {
     servers.iter().map(|server| server.authority.clone()).collect()
+}
+
+/// The cluster as this node reports it. `None` while it cannot.
+pub(crate) async fn cluster_report(server: &Server) -> Option<ClusterReport> {
+    let request = Request::get(server.url() + "/cluster/nodes").body(Full::new(Bytes::new()));
+    let client = Client::default();
+    let response = client.call(request.expect("a request"), Duration::from_secs(10)).await;
+    let response = response.ok().filter(|response| response.status().is_success())?;
+    Some(serde_json::from_slice(response.body()).expect("a report"))
+}
+
+/// The position of the leader of group 0 among the nodes that [`start`] returned, according to this node.
+pub(crate) async fn leader(server: &Server) -> usize {
+    let leader = cluster_report(server).await.expect("a report").groups[0].leader;
+    u64::from(leader.expect("a leader")) as usize - 1
 }
 
 /// Kills servers: a graceful shutdown of one node after the other would take longer than a measurement.

@@ -31,7 +31,7 @@ const STEP: Duration = Duration::from_secs(3);
 const MESSAGES_MIN: u64 = 6;
 
 /// The search ends after so many consecutive steps above [`P99_MAX`]: a single one may be a pause of the machine.
-const MISSES_MAX: u32 = 2;
+const MISSES_MAX: usize = 2;
 
 /// The result of one step.
 #[derive(Serialize)]
@@ -42,54 +42,88 @@ struct Step {
     cpu_us_per_message: f64,
 }
 
-/// Finds the highest rate of one node, of three, and of the other servers.
-pub(crate) async fn token_streaming(streams: usize) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
-    search("3 nodes", start(folder, "three", 3, ""), streams).await;
-    if let Some(servers) = start_baseline(folder, 3, "") {
-        search("3 nodes of the baseline", servers, streams).await;
-    }
-    search("1 node", start(folder, "one", 1, ""), streams).await;
-    if let Some(server) = peer(folder) {
-        search("the other server", vec![server], streams).await;
+impl Step {
+    fn is_fast(&self) -> bool {
+        Duration::from_micros(self.p99_us) < P99_MAX
     }
 }
 
-async fn search(label: &str, servers: Vec<Server>, streams: usize) {
-    let writers: Vec<Writer> = (0..streams).map(|number| Writer::new(&servers, number)).collect();
-    join_all(writers.iter().map(Writer::create)).await;
-    let (mut steps, mut best, mut misses) = (Vec::new(), None, 0);
-    let mut messages = MESSAGES_MIN;
-    while misses < MISSES_MAX {
-        let step = run(&servers, &writers, messages).await;
-        if Duration::from_micros(step.p99_us) < P99_MAX {
-            (best, misses) = (Some(steps.len()), 0);
-        } else {
-            misses += 1;
+/// Finds the highest rate of three nodes, of one, and of the other servers. They take each step in turns.
+pub(crate) async fn token_streaming(streams: usize) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    let clusters = [
+        ("3 nodes", Some(start(folder, "three", 3, ""))),
+        ("3 nodes of the baseline", start_baseline(folder, 3, "")),
+        ("1 node", Some(start(folder, "one", 1, ""))),
+        ("the other server", peer(folder).map(|server| vec![server])),
+    ];
+    let mut searches = Vec::new();
+    for (label, servers) in clusters {
+        if let Some(servers) = servers {
+            searches.push(Search::new(label, servers, streams).await);
         }
-        steps.push(step);
+    }
+    let mut messages = MESSAGES_MIN;
+    while !searches.is_empty() {
+        for search in &mut searches {
+            let step = run(&search.servers, &search.writers, messages).await;
+            search.steps.push(step);
+        }
+        searches
+            .extract_if(.., |search| search.has_ended())
+            .for_each(Search::finish);
         messages += messages.div_ceil(4);
     }
-    let sentence = match best.map(|best| &steps[best]) {
-        Some(step) => format!(
-            "{label}: {:.0} messages/s · p50 {:.1} ms · p99 {:.1} ms · {:.0} µs CPU a message",
-            step.per_second,
-            step.p50_us as f64 / 1e3,
-            step.p99_us as f64 / 1e3,
-            step.cpu_us_per_message
-        ),
-        None => format!(
-            "{label}: p99 above {P99_MAX:?} even at {:.0} messages/s",
-            steps[0].per_second
-        ),
-    };
-    report(
-        "token-streaming",
-        &sentence,
-        json!({ "servers": label, "steps": steps }),
-    );
-    kill(servers);
+}
+
+/// The search for the highest rate of one cluster.
+struct Search {
+    label: &'static str,
+    servers: Vec<Server>,
+    writers: Vec<Writer>,
+    steps: Vec<Step>,
+}
+
+impl Search {
+    async fn new(label: &'static str, servers: Vec<Server>, streams: usize) -> Self {
+        let writers: Vec<Writer> = (0..streams).map(|number| Writer::new(&servers, number)).collect();
+        join_all(writers.iter().map(Writer::create)).await;
+        Self {
+            label,
+            servers,
+            writers,
+            steps: Vec::new(),
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.steps.iter().rev().take_while(|step| !step.is_fast()).count() >= MISSES_MAX
+    }
+
+    /// Reports the highest rate, and stops the servers.
+    fn finish(self) {
+        let Self { label, steps, .. } = &self;
+        let sentence = match steps.iter().rfind(|step| step.is_fast()) {
+            Some(step) => format!(
+                "{label}: {:.0} messages/s · p50 {:.1} ms · p99 {:.1} ms · {:.0} µs CPU a message",
+                step.per_second,
+                step.p50_us as f64 / 1e3,
+                step.p99_us as f64 / 1e3,
+                step.cpu_us_per_message
+            ),
+            None => format!(
+                "{label}: p99 above {P99_MAX:?} even at {:.0} messages/s",
+                steps[0].per_second
+            ),
+        };
+        report(
+            "token-streaming",
+            &sentence,
+            json!({ "servers": label, "steps": steps }),
+        );
+        kill(self.servers);
+    }
 }
 
 /// One step, in which each writer sends so many messages.
