@@ -349,12 +349,15 @@ impl Journal {
     }
 
     /// Like [`Journal::append`], but an idle commit loop is not woken yet, so that other appends can join the batch. Also returns the
-    /// [`Plug`] that wakes it, unless an earlier one is still held.
+    /// [`Plug`] that wakes it, unless an earlier one is still held. If no appends have overlapped recently, this is [`Journal::append`].
     pub fn append_plugged(
         &self,
         records: Vec<Record>,
         done: impl FnOnce(Result<(), JournalError>) + Send + 'static,
     ) -> (Vec<RecordLocation>, Option<Plug>) {
+        if !self.shared().state().overlap.is_recent() {
+            return (self.append(records, done), None);
+        }
         let (locations, _is_due) = self.shared().enqueue(records, Some(Box::new(done)));
         // After the records are queued: a plug that is still held then is released later.
         (locations, Plug::new(self))

@@ -17,6 +17,7 @@ use super::{
     corruption::ENDS_CHECKPOINT,
     error::JournalError,
     format::{RECORD_HEADER_LEN, REPEATED, RecordHeader, SEGMENT_HEADER_LEN},
+    plug::Overlap,
     record::{Position, Record, RecordKind, RecordLocation},
     rewrite::Rewrite,
     sync_stats::SyncStats,
@@ -115,6 +116,7 @@ pub(super) struct JournalState {
     completed: u64,
     /// Callers that wait for a sync, in order.
     waiters: VecDeque<Waiter>,
+    pub(super) overlap: Overlap,
     pub(super) queued_bytes: u64,
     pub(super) durable: Position,
     pub(super) checkpoint: Checkpoint,
@@ -171,6 +173,7 @@ impl JournalState {
             queue: VecDeque::new(),
             completed: 0,
             waiters: VecDeque::new(),
+            overlap: Overlap::default(),
             queued_bytes: 0,
             durable: tail.at,
             checkpoint,
@@ -316,6 +319,7 @@ impl JournalState {
             self.waiters.back().is_none_or(|last| last.upto <= upto),
             "waiters must complete in the order of their appends"
         );
+        self.overlap.record(!self.waiters.is_empty());
         self.waiters.push_back(Waiter { upto, since, done });
     }
 

@@ -594,10 +594,17 @@ fn the_wait_for_a_hanging_sync_is_measured() {
     );
 }
 
+fn overlap_two_appends(journal: &Journal) {
+    for group in 0..2 {
+        journal.append(vec![entry(group, 1, "x")], drop);
+    }
+}
+
 #[test]
 fn plugged_appends_wait_for_the_plug_and_share_one_sync() {
     let (mut driven, _) = open(memory());
     for _ in 0..2 {
+        overlap_two_appends(&driven.journal);
         driven.drive();
         let before = driven.journal.totals().syncs;
         let durable = Arc::new(AtomicU64::new(0));
@@ -615,5 +622,25 @@ fn plugged_appends_wait_for_the_plug_and_share_one_sync() {
         driven.drive();
         assert_eq!(durable.load(Ordering::Relaxed), 3);
         assert_eq!(driven.journal.totals().syncs, before + 1);
+    }
+}
+
+#[test]
+fn appends_are_plugged_only_for_a_while_after_an_overlap() {
+    let (mut driven, _) = open(memory());
+    for overlaps in [false, true] {
+        if overlaps {
+            overlap_two_appends(&driven.journal);
+        }
+        let mut is_plugged = Vec::new();
+        for _ in 0..20 {
+            driven.drive();
+            let before = driven.journal.totals().syncs;
+            let (_, plug) = driven.journal.append_plugged(vec![entry(0, 1, "x")], drop);
+            driven.drive();
+            assert_eq!(driven.journal.totals().syncs, before + u64::from(plug.is_none()));
+            is_plugged.push(plug.is_some());
+        }
+        assert_eq!((is_plugged[0], is_plugged[19]), (overlaps, false));
     }
 }
