@@ -92,6 +92,23 @@ fn a_linearizable_read_does_not_wait_for_the_delay() {
 }
 
 #[test]
+fn a_follower_without_readers_applies_consecutive_appends_in_batches() {
+    DirectedTest::seed(0xc0_3317).run(|t| async move {
+        let log = t.create("log").await;
+        let [follower, _] = followers(&t);
+        let mut positions = Vec::new();
+        for _ in 0..APPENDS {
+            t.stores(t.leader(), &log).await;
+            positions.push(applied(&t, follower));
+        }
+        positions.dedup();
+        assert!((2..=APPENDS / 2).contains(&positions.len()), "{positions:?}");
+        t.pass_ms(DELAYED_MS).await;
+        assert_eq!(applied(&t, follower), applied(&t, t.leader()));
+    });
+}
+
+#[test]
 fn other_commands_are_announced_at_once() {
     DirectedTest::seed(0xc0_3317).run(|t| async move {
         for number in 0..APPENDS {

@@ -5,6 +5,15 @@ use std::task::Waker;
 
 use net::rt::{Mutex, MutexGuard};
 
+/// What a follower must be sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum News {
+    /// New entries.
+    Entries,
+    /// The latest commit, and new entries if there are any.
+    Commit,
+}
+
 /// The news of one log.
 #[derive(Default)]
 pub(crate) struct LogNews(Mutex<State>);
@@ -41,14 +50,19 @@ impl LogNews {
         }
     }
 
-    /// Whether there is news for a follower that was sent the entries below `sent`, and the commit of those below `committed`. If
-    /// not, the waker is woken when there may be.
-    pub(crate) fn has_news(&self, sent: u64, committed: u64, waker: &Waker) -> bool {
+    /// The news for a follower that was sent the entries below `sent`, and the commit of those below `committed`. If there is none,
+    /// the waker is woken when there may be.
+    pub(crate) fn after(&self, sent: u64, committed: u64, waker: &Waker) -> Option<News> {
         let mut state = self.state();
-        let has_news = sent < state.end || committed < state.awaited_below;
-        if !has_news && !state.wakers.iter().any(|known| known.will_wake(waker)) {
+        if committed < state.awaited_below {
+            return Some(News::Commit);
+        }
+        if sent < state.end {
+            return Some(News::Entries);
+        }
+        if !state.wakers.iter().any(|known| known.will_wake(waker)) {
             state.wakers.push(waker.clone());
         }
-        has_news
+        None
     }
 }
