@@ -21,7 +21,10 @@ pub struct Offset(pub u64);
 
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:020}", self.0)
+        // `{:020}` would write each leading zero with a call of its own, and an SSE event has three offsets.
+        const ZEROS: &str = "00000000000000000000";
+        let digits = self.0.checked_ilog10().unwrap_or(0) as usize + 1;
+        write!(f, "{}{}", &ZEROS[digits..PRINTED_LEN], self.0)
     }
 }
 
@@ -77,6 +80,19 @@ impl Offset {
         match (Self::parse(offset)?, token.parse()) {
             (position @ ReadPosition::At(_), Ok(token)) => Ok((position, Some(token))),
             _ => Err(BadOffset),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_of_any_length_is_padded_to_twenty_digits() {
+        let powers = (0..20).map(|exponent| 10_u64.pow(exponent));
+        for number in powers.flat_map(|power| [power - 1, power]).chain([u64::MAX]) {
+            assert_eq!(Offset(number).to_string(), format!("{number:020}"));
         }
     }
 }

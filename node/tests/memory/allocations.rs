@@ -1,6 +1,6 @@
 //! Allocations per append. Unlike CPU time, their number does not depend on the machine.
 //!
-//! One connection sends one append at a time, so nothing is batched. The client allocates nothing. The disk and the index are in memory,
+//! One connection sends one append at a time, so no sync or message is shared. The client allocates nothing. The disk and the index are in memory,
 //! and their allocations count.
 
 use std::alloc::System;
@@ -19,8 +19,10 @@ use crate::three_nodes::{end, three};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The budgets, a few percent above what `--nocapture` prints. Lower them when a change saves allocations.
-const ONE_NODE_MAX: usize = 108;
-const THREE_NODES_MAX: usize = 290;
+const ONE_NODE_MAX: usize = 102;
+const WITH_EVENT_MAX: usize = 108;
+/// With a larger margin: followers apply in batches that are limited by time, and so smaller on a slow machine.
+const THREE_NODES_MAX: usize = 255;
 
 const APPENDS: usize = 100;
 
@@ -32,10 +34,25 @@ fn an_append_to_one_node_stays_within_its_budget() {
     let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     let allocations = with_server(async |server: &Server| {
         server.create("s").await;
-        allocations_per_append(server).await
+        allocations_per_append(server, None).await
     });
     println!("one node: {allocations} allocations per append");
     assert!((1..=ONE_NODE_MAX).contains(&allocations), "{allocations}");
+}
+
+#[test]
+fn an_append_and_its_sse_event_stay_within_their_budget() {
+    let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let allocations = with_server(async |server: &Server| {
+        server.create("s").await;
+        let mut reader = server.connect().await;
+        let request = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: test\r\n\r\n";
+        reader.write_all(request).await.expect("a request");
+        read_control_event(&mut reader).await;
+        allocations_per_append(server, Some(reader)).await
+    });
+    println!("one node with a reader: {allocations} allocations per append");
+    assert!((1..=WITH_EVENT_MAX).contains(&allocations), "{allocations}");
 }
 
 #[test]
@@ -47,7 +64,7 @@ fn an_append_to_three_nodes_stays_within_its_budget() {
         // The append is forwarded to the leader by two of the nodes.
         let mut most = 0;
         for server in &servers {
-            most = most.max(allocations_per_append(server).await);
+            most = most.max(allocations_per_append(server, None).await);
         }
         end(servers).await;
         most
@@ -56,7 +73,7 @@ fn an_append_to_three_nodes_stays_within_its_budget() {
     assert!((1..=THREE_NODES_MAX).contains(&allocations), "{allocations}");
 }
 
-async fn allocations_per_append(server: &Server) -> usize {
+async fn allocations_per_append(server: &Server, mut reader: Option<TcpStream>) -> usize {
     let head = "POST /v1/stream/s HTTP/1.1\r\nHost: test\r\nContent-Type: text/plain\r\nContent-Length: 1024\r\n\r\n";
     let request = head.to_owned() + &"x".repeat(1024);
     let mut connection = server.connect().await;
@@ -65,6 +82,9 @@ async fn allocations_per_append(server: &Server) -> usize {
         let region = Region::new(ALLOCATOR);
         for _ in 0..APPENDS {
             append(&mut connection, request.as_bytes()).await;
+            if let Some(reader) = &mut reader {
+                read_control_event(reader).await;
+            }
         }
         let change = region.change();
         fewest = fewest.min(change.allocations + change.reallocations);
@@ -85,4 +105,14 @@ async fn append(connection: &mut TcpStream, request: &[u8]) {
         "{}",
         String::from_utf8_lossy(&response[..len])
     );
+}
+
+async fn read_control_event(reader: &mut TcpStream) {
+    const END: &[u8] = b"\"upToDate\":true}";
+    let (mut events, mut len) = ([0; 4096], 0);
+    while !events[..len].windows(END.len()).any(|window| window == END) {
+        let read = reader.read(&mut events[len..]).await.expect("an event");
+        assert_ne!(read, 0, "the connection was closed");
+        len += read;
+    }
 }

@@ -8,7 +8,7 @@
 //! - JSON: one array, which has no line ends.
 //! - Everything else: base64.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt, io::Write as _};
 
 use bytes::Bytes;
 
@@ -147,8 +147,13 @@ fn unfinished(backwards: impl Iterator<Item = u8>) -> usize {
 
 /// Writes a data event up to its first byte of data.
 pub(super) fn begin_data(out: &mut Vec<u8>, next: PrintedOffset) {
-    out.extend_from_slice(format!("id: {next}\nevent: data\n").as_bytes());
+    put(out, format_args!("id: {next}\nevent: data\n"));
     out.extend_from_slice(LINE);
+}
+
+/// Appends formatted text without allocating a `String`.
+pub(super) fn put(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
+    out.write_fmt(text).expect("a write to a vector succeeds");
 }
 
 /// Writes a text whose first line has begun. Events are UTF-8: invalid bytes become U+FFFD, as readers would show them.

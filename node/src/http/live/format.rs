@@ -1,6 +1,6 @@
 //! The options that determine the bytes of an event stream, and its control events.
 
-use super::event::EventEncoding;
+use super::event::{EventEncoding, put};
 use crate::{
     http::{
         offsets::PrintedOffset,
@@ -37,18 +37,20 @@ impl EventFormat {
     ///
     /// The block after it has no data, so an event source dispatches no event, but returns its id in `Last-Event-ID`.
     pub(super) fn write_control(&self, out: &mut Vec<u8>, next: Offset, interval: Option<u64>, up_to_date: bool) {
-        let cursor = interval.map(|interval| Cursor::new(interval, self.identity, next));
-        let state = match (cursor, up_to_date) {
-            (None, _) => "\"streamClosed\":true".to_owned(),
-            (Some(cursor), true) => format!("\"streamCursor\":\"{cursor}\",\"upToDate\":true"),
-            (Some(cursor), false) => format!("\"streamCursor\":\"{cursor}\""),
-        };
         let id = self.offset(next);
-        let text = format!("id: {id}\nevent: control\ndata:{{\"streamNextOffset\":\"{id}\",{state}}}\n\n");
-        out.extend_from_slice(text.as_bytes());
+        put(
+            out,
+            format_args!("id: {id}\nevent: control\ndata:{{\"streamNextOffset\":\"{id}\","),
+        );
+        match interval.map(|interval| Cursor::new(interval, self.identity, next)) {
+            None => out.extend_from_slice(b"\"streamClosed\":true"),
+            Some(cursor) if up_to_date => put(out, format_args!("\"streamCursor\":\"{cursor}\",\"upToDate\":true")),
+            Some(cursor) => put(out, format_args!("\"streamCursor\":\"{cursor}\"")),
+        }
+        out.extend_from_slice(b"}\n\n");
         if let Some(identity) = self.identity {
             let id = PrintedOffset(next, Some(identity.token));
-            out.extend_from_slice(format!("id: {id}\n\n").as_bytes());
+            put(out, format_args!("id: {id}\n\n"));
         }
     }
 }
