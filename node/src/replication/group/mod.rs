@@ -172,7 +172,8 @@ impl Group {
         // lease, this node votes for no other, and is no candidate.
         let is_alone = raft.with_raft_state(move |state| {
             let membership = state.membership_state.effective().membership();
-            membership.voter_ids().all(|voter| voter == node_id)
+            // A replica that waits for its first Raft snapshot knows no voters, but may be one.
+            membership.voter_ids().eq([node_id])
         });
         let is_alone = is_alone.await?;
         let silence = if had_voted && !is_alone {

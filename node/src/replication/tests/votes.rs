@@ -64,6 +64,22 @@ fn entry(body_len: usize) -> types::Entry {
     types::Entry::new(types::log_id(1, 0), types::Payload::Normal(envelope))
 }
 
+/// The leader counts the responses of a voter that has not received the group's members yet.
+#[test]
+fn a_restarted_replica_that_knows_no_members_keeps_its_promise() {
+    run(async {
+        let node = Node::new(1, &Arc::default());
+        let groups = node.start().await;
+        assert!(append(&groups, 1, Vec::new()).await.is_ok());
+        let promised = groups.promised_until(GroupId(0));
+        node.stop(groups, false).await;
+
+        let groups = node.start().await;
+        assert!(groups.promised_until(GroupId(0)) >= promised);
+        groups.shutdown().await;
+    });
+}
+
 /// A leader may have more space than its followers. They refuse entries that would fill their disks, but not heartbeats and votes.
 #[test]
 fn a_follower_with_a_nearly_full_disk_takes_no_bytes() {
