@@ -1,10 +1,6 @@
 //! Traces: when each step of a request began and ended. The program sends them to a collector, if one is configured.
 
-use std::{
-    fmt::Debug,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
 
@@ -73,6 +69,6 @@ impl Recorder {
 
     #[track_caller]
     fn steps(&self) -> MutexGuard<'_, Vec<Step>> {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.steps.acquire()
     }
 }

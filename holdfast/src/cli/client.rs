@@ -2,10 +2,7 @@
 
 use std::{
     error::Error,
-    sync::{
-        PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -93,7 +90,7 @@ impl Server {
 
     fn client(&self, target: &Uri) -> Result<HttpClient, Failure> {
         let is_https = redirect::is_https(target);
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.acquire();
         match &mut clients[usize::from(is_https)] {
             Some(client) => Ok(client.clone()),
             none => Ok(none.insert(http_client(self.certificates.config(is_https)?)).clone()),

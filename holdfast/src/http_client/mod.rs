@@ -16,7 +16,7 @@ pub(crate) mod redirect;
 mod tests;
 pub(crate) mod verifier;
 
-use std::{error::Error, io, sync::PoisonError, time::Duration};
+use std::{error::Error, io, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -102,7 +102,7 @@ impl Client {
         exchange::exchange(request, proxy.as_ref(), &tls)
             .await
             .map_err(|error| {
-                *self.tls.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                *self.tls.acquire() = None;
                 RequestError::Transport {
                     server: origin(&url),
                     proxy: proxy.as_ref().map(|proxy| origin(proxy.uri())),
@@ -115,14 +115,14 @@ impl Client {
         if !is_used {
             return Ok(verifier::trusting(Some(Vec::new()))?.with_no_client_auth());
         }
-        let loaded = self.tls.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let loaded = self.tls.acquire().clone();
         if let Some(config) = loaded {
             return Ok(config);
         }
         let loading = rt::blocking(|| verifier::trusting(Some(verifier::system_certificates()?)));
         let builder = loading.await.map_err(|error| RequestError::TrustTask(error.into()))??;
         let config = builder.with_no_client_auth();
-        *self.tls.lock().unwrap_or_else(PoisonError::into_inner) = Some(config.clone());
+        *self.tls.acquire() = Some(config.clone());
         Ok(config)
     }
 }

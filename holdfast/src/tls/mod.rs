@@ -7,11 +7,7 @@ mod error;
 mod shared_secret;
 mod validation;
 
-use std::{
-    fmt, io,
-    net::SocketAddr,
-    sync::{Arc, PoisonError},
-};
+use std::{fmt, io, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use net::{
@@ -102,7 +98,7 @@ pub(crate) fn open(config: &Config, sources: &mut Vec<Source>) -> Result<Option<
 
 impl Tls {
     fn active(&self) -> Arc<Active> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.active.acquire().clone()
     }
 
     /// Uses these certificates for new connections, if they are valid.
@@ -122,7 +118,7 @@ impl Tls {
         };
         let for_clients = configs::for_clients(&own, self.admits_uncertified)?;
         let clients = Some((own, for_clients));
-        *self.active.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Active { clients, peers });
+        *self.active.acquire() = Arc::new(Active { clients, peers });
         Ok(())
     }
 

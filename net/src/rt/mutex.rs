@@ -27,8 +27,14 @@ impl<T> Mutex<T> {
 }
 
 impl<T: ?Sized> Mutex<T> {
-    /// Waits for the lock and takes it. Mark a function that returns the guard `#[track_caller]`, so that a simulator can tell its callers
-    /// apart.
+    /// Waits for the lock and takes it, even if it is poisoned. Mark a function that returns the guard `#[track_caller]`, so that a
+    /// simulator can tell its callers apart.
+    #[track_caller]
+    pub fn acquire(&self) -> MutexGuard<'_, T> {
+        self.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// As [`Mutex::acquire`], but reports poisoning.
     ///
     /// # Errors
     /// As [`std::sync::Mutex::lock`]: a thread panicked while it held the lock.

@@ -1,7 +1,5 @@
 //! Coordinates requests whose token has an unknown key with the task that fetches the key set.
 
-use std::sync::PoisonError;
-
 use net::rt::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -55,6 +53,6 @@ impl KeyRefresh {
 
     #[track_caller]
     fn fetches(&self) -> MutexGuard<'_, Fetches> {
-        self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fetches.acquire()
     }
 }

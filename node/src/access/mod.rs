@@ -27,10 +27,7 @@ mod template;
 mod tests;
 mod token;
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use lru::LruCache;
 use net::rt::{self, Mutex};
@@ -121,7 +118,7 @@ impl State {
     }
 
     fn verify(&self, options: &JwtOptions, token: &str, digest: Digest, now_ms: u64) -> Result<Arc<Grant>, Denied> {
-        let cache = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.verified.acquire();
         let cached = cache().get(&digest).cloned();
         if let Some(verified) = cached {
             verified.validity.check(now_ms)?;
@@ -181,7 +178,7 @@ impl Access {
 
     /// Replaces the rules.
     pub fn set_rules(&self, rules: Rules) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.acquire();
         *state = State::new(state.version + 1, Arc::new(rules), state.keys.clone());
         drop(state);
         self.changed.notify_waiters();
@@ -195,7 +192,7 @@ impl Access {
     /// revokes nothing and is a mistake in the configuration.
     pub fn set_keys(&self, text: &str) -> Result<(), KeySetError> {
         let keys = Arc::new(KeySet::parse(text)?);
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.acquire();
         if let (None, Some(error)) = (&state.keys, keys.unusable()) {
             return Err(error);
         }
@@ -368,6 +365,6 @@ impl Access {
     }
 
     fn state(&self) -> Arc<State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.acquire().clone()
     }
 }

@@ -1,6 +1,6 @@
 //! Client connections: how many are open, and which were rejected.
 
-use std::{fmt::Display, net::SocketAddr, sync::PoisonError, time::Duration};
+use std::{fmt::Display, net::SocketAddr, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
@@ -98,7 +98,7 @@ impl ConnectionCounts {
 
     #[track_caller]
     fn rejected(&self) -> MutexGuard<'_, [Rejected; Rejection::ALL.len()]> {
-        self.rejected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rejected.acquire()
     }
 
     /// Connections that hold a permit.

@@ -1,6 +1,6 @@
 //! The process of a node: its connections, and the metrics and warnings that only the binary can supply.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use net::rt::Mutex;
 
@@ -58,21 +58,21 @@ impl ProcessSource {
     }
 
     pub(crate) fn set(&self, figures: Arc<Figures>) {
-        *self.figures.lock().unwrap_or_else(PoisonError::into_inner) = Some(figures);
+        *self.figures.acquire() = Some(figures);
     }
 
     pub(crate) fn set_warnings(&self, warnings: Vec<String>) {
-        *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
+        *self.warnings.acquire() = warnings;
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.warnings.acquire().clone()
     }
 
     /// Adds the metrics of the process to a page.
     pub(crate) fn write_metrics(&self, page: &mut String) {
         self.connections.write_metrics(page);
-        let source = self.figures.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let source = self.figures.acquire().clone();
         if let Some(now) = source.and_then(|figures| figures()) {
             exposition::write(page, METRICS, &now);
         }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -93,7 +93,7 @@ impl Counts {
                 StatusCode::REQUEST_TIMEOUT | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::TOO_MANY_REQUESTS
             );
         if is_counted {
-            let mut rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut rejections = self.rejections.acquire();
             *rejections.entry(code).or_default() += 1;
         }
     }
@@ -125,7 +125,7 @@ impl Counts {
     }
 
     fn rejections(&self) -> Samples {
-        let rejections = self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
+        let rejections = self.rejections.acquire();
         let sample = |(code, count): (&&'static str, &u64)| (vec![("reason", (*code).to_owned())], *count);
         Samples::labelled(rejections.iter().map(sample))
     }

@@ -2,7 +2,7 @@
 //! environment, which a simulation controls.
 
 use std::{
-    sync::{Arc, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -30,7 +30,7 @@ impl Date {
     /// The header's value now.
     pub(super) fn now(&self) -> HeaderValue {
         let second = (self.clock.now_ms() / 1000).min(LAST_SECOND);
-        let mut formatted = self.formatted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut formatted = self.formatted.acquire();
         if formatted.0 != second {
             *formatted = (second, format(second));
         }

@@ -6,7 +6,7 @@
 //! command of the same leader is answered.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use net::rng::RngStream;
 use net::rt::{Mutex, MutexGuard};
@@ -116,7 +116,7 @@ impl Names {
 
     #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.acquire()
     }
 }
 

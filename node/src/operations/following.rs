@@ -1,6 +1,6 @@
 //! Following the roster: a node takes over each new version, from its own replica of the roster's group or from another node's.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::Instant;
@@ -18,7 +18,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 impl Operations {
     /// The roster that this node follows. `None`: the cluster has stored none and has no placement, or this node has not read it yet.
     pub(crate) fn followed(&self) -> Option<Arc<Roster>> {
-        self.followed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.followed.acquire().clone()
     }
 
     /// The newest roster that this node can read without a quorum.
@@ -99,7 +99,7 @@ impl Operations {
             let is_moving = newest.placement_of(group).is_some_and(|placed| placed.moving.is_some());
             service.groups.set_moving(group, is_moving);
         }
-        *self.followed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(newest));
+        *self.followed.acquire() = Some(Arc::new(newest));
         Ok(())
     }
 

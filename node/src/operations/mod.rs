@@ -31,7 +31,7 @@ mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -163,7 +163,7 @@ impl Operations {
             Some(MembersStatus::Changing(why)) => Some((group, why)),
             _ => None,
         });
-        *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = waiting.collect();
+        *self.waiting.acquire() = waiting.collect();
     }
 
     /// Notes that the open operation is done, if this node leads the roster's group, and its groups have the members that are wanted.

@@ -1,7 +1,6 @@
 //! The I/O of the planner: collects its facts, and stores its decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,7 +35,7 @@ impl Operations {
     /// Measures for how long each member has been unreachable. Every node does, so that a new leader of the roster's group knows.
     pub(super) fn note_absences(&self, roster: &Roster) {
         let reachable = self.reachable();
-        let mut since = self.unreachable_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.unreachable_since.acquire();
         let before = std::mem::take(&mut *since);
         // This node may be the one that is cut off: afterwards, the others get the full time to reconnect.
         if has_quorum(&self.service.groups.voter_sets(self.store.group()), &reachable) {
@@ -50,11 +49,7 @@ impl Operations {
     pub(super) fn facts(&self, roster: &Roster) -> Facts {
         let service = &self.service;
         let reachable = self.reachable();
-        let since = self
-            .unreachable_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let since = self.unreachable_since.acquire().clone();
         let absent = roster
             .nodes
             .iter()

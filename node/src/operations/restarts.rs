@@ -1,6 +1,6 @@
 //! Restarts of nodes, one after the other: each node carries out its own turn.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
@@ -26,7 +26,7 @@ pub trait RestartCheck: Send + Sync {
 
 impl Operations {
     pub(crate) fn set_restart_check(&self, check: Arc<dyn RestartCheck>) {
-        *self.restart_check.lock().unwrap_or_else(PoisonError::into_inner) = Some(check);
+        *self.restart_check.acquire() = Some(check);
     }
 
     /// Waits until this node is to restart.
@@ -63,11 +63,7 @@ impl Operations {
 
     /// Stops this node for its turn. If it would not come back as ordered, it keeps running and pauses the operation.
     async fn take_turn(&self, number: u64, order: &Order) -> Result<(), OrderRefused> {
-        let check = self
-            .restart_check
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let check = self.restart_check.acquire().clone();
         let next_version = match check {
             Some(check) => check.run().await,
             None => Ok(VERSION.to_owned()),

@@ -3,12 +3,7 @@
 //! Every attempt to connect looks its name up, since a peer may have moved. While the lookup is slow, the result of the previous one is used,
 //! and the next attempt gets the new result.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use net::rt::{self, Mutex};
@@ -45,7 +40,7 @@ impl Resolver {
     /// `new_lookup` is dropped if one is in flight.
     async fn resolve_by(&self, address: &str, new_lookup: impl Future<Output = Resolved> + Send + 'static) -> Resolved {
         let (mut lookup, previous, is_new) = {
-            let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut names = self.0.acquire();
             if names.len() >= NAMES_MAX && !names.contains_key(address) {
                 names.clear();
             }

@@ -1,7 +1,7 @@
 //! The replicas of stopped nodes as a source of intact data, for a forced recovery. They take the place of the peers in a repair.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,7 +38,7 @@ impl Copies {
     }
 
     fn supplied(&self) -> MutexGuard<'_, BTreeMap<(GroupId, Item), Bytes>> {
-        self.supplied.lock().unwrap_or_else(PoisonError::into_inner)
+        self.supplied.acquire()
     }
 
     /// The same, and the replicas of groups that run.

@@ -1,9 +1,6 @@
 //! Fatal-error latch: the first error after which the node must end, for everything that waits for it.
 
-use std::sync::{
-    PoisonError,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use net::rt::Mutex;
 use tokio::sync::Notify;
@@ -22,7 +19,7 @@ impl FatalLatch {
         if self.is_disarmed.load(Ordering::Acquire) {
             return tracing::debug!(reason, "ignoring an error during shutdown");
         }
-        let mut first = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut first = self.reason.acquire();
         if first.is_none() {
             tracing::error!(reason, "fatal error; the node is exiting");
             *first = Some(reason);
@@ -37,7 +34,7 @@ impl FatalLatch {
 
     /// Why the node has failed, if it has.
     pub(super) fn reason(&self) -> Option<String> {
-        self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reason.acquire().clone()
     }
 
     /// Waits until the node has failed.

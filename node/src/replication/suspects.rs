@@ -1,7 +1,6 @@
 //! Suspects: ranges of the journal that may be corrupt, from their report until nothing corrupt in them is needed any more.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use net::rt::{self, Instant, Mutex, MutexGuard};
@@ -117,7 +116,7 @@ pub(crate) struct Suspects {
 impl Suspects {
     #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.acquire()
     }
 
     /// Reports what a scan of the journal has found. Returns the suspect that it is tracked as, if it needs an attempt.

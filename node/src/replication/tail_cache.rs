@@ -6,7 +6,6 @@
 
 use crate::ids::GroupId;
 use std::collections::VecDeque;
-use std::sync::PoisonError;
 
 use bytes::Bytes;
 use net::rt::Mutex;
@@ -60,7 +59,7 @@ impl TailCache {
         if appends.is_empty() {
             return;
         }
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.acquire();
         let unread = inner.unread.entry(group).or_default();
         if has_waiters {
             *unread = 0;
@@ -86,7 +85,7 @@ impl TailCache {
         if size > self.bytes_max {
             return;
         }
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.acquire();
         let stream = (group, incarnation);
         // Most streams have one entry or none: a queue that starts empty would reserve space for four.
         let entries = inner
@@ -118,7 +117,7 @@ impl TailCache {
 
     /// The bytes from `offset` to the end of their entry, if there is one.
     pub fn get(&self, group: GroupId, incarnation: u64, offset: u64) -> Option<Bytes> {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.acquire();
         inner.unread.insert(group, 0);
         let entry = inner.find((group, incarnation), offset)?;
         Some(entry.bytes.slice((offset - entry.offset) as usize..))
@@ -126,7 +125,7 @@ impl TailCache {
 
     /// The end and the commit time of the entry with the byte at `offset`, if there is one with a time.
     pub(crate) fn time(&self, group: GroupId, incarnation: u64, offset: u64) -> Option<(u64, u64)> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.acquire();
         let entry = inner.find((group, incarnation), offset)?;
         Some((entry.offset + entry.bytes.len() as u64, entry.time_ms?))
     }
@@ -138,7 +137,7 @@ impl TailCache {
 
     /// The present size, overhead included.
     pub fn bytes(&self) -> usize {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).bytes
+        self.inner.acquire().bytes
     }
 }
 

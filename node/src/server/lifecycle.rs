@@ -1,7 +1,5 @@
 //! The state of a node's shutdown, whether it was requested or the node stops by itself.
 
-use std::sync::PoisonError;
-
 use net::{rt::Mutex, serve::Shutdown};
 
 use super::{error::Ending, notices::Notices};
@@ -22,17 +20,14 @@ pub(crate) struct Lifecycle {
 impl Lifecycle {
     /// Ends the node. The first reason counts.
     pub(super) fn end(&self, ending: impl Into<Ending>) {
-        self.reason
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert(ending.into());
+        self.reason.acquire().get_or_insert(ending.into());
         self.ends.begin();
     }
 
     /// Waits until the node ends by itself.
     pub(super) async fn ending(&self) -> Ending {
         self.ends.begun().await;
-        let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reason = self.reason.acquire().clone();
         reason.expect("`end` stores the reason first")
     }
 }

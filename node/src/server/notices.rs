@@ -8,7 +8,6 @@
 //! that have nothing to tell.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ pub(crate) struct Notices {
 impl Notices {
     #[track_caller]
     fn theirs(&self) -> MutexGuard<'_, BTreeMap<MemberId, (u8, Instant)>> {
-        self.theirs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.theirs.acquire()
     }
 
     /// From now on this node is shutting down.

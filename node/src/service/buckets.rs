@@ -3,11 +3,7 @@
 //!
 //! Appends never come here: a stream that exists keeps its bucket alive.
 
-use std::{
-    num::NonZeroUsize,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -88,7 +84,7 @@ impl Buckets {
 
     #[track_caller]
     fn cache(&self) -> MutexGuard<'_, BucketCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.acquire()
     }
 
     /// Carries a create to the group of its stream, as of a moment when its bucket existed.

@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -56,7 +56,7 @@ impl<K, V> Default for Coalescer<K, V> {
 impl<K, V> Coalescer<K, V> {
     #[track_caller]
     fn slots(&self) -> MutexGuard<'_, Slots<K, V>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.acquire()
     }
 
     /// How many different calls are in flight.

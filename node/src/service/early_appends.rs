@@ -7,7 +7,7 @@
 //! Nothing here decides what is stored. An append that has waited in vain, or for which there was no room, is proposed all the
 //! same, and the state machine refuses it.
 
-use std::{collections::BTreeMap, num::NonZeroUsize, sync::PoisonError, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroUsize, time::Duration};
 
 use lru::LruCache;
 use net::rt::{self, Instant, Mutex, MutexGuard};
@@ -102,7 +102,7 @@ impl EarlyAppends {
 
     #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.acquire()
     }
 
     /// How many wait.

@@ -6,10 +6,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -48,12 +45,12 @@ impl Leaders {
     /// Sets the peers whose disks are nearly full.
     pub(crate) fn set_full_peers(&self, members: BTreeSet<MemberId>) {
         self.full_peers.any.store(!members.is_empty(), Ordering::Relaxed);
-        *self.full_peers.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+        *self.full_peers.members.acquire() = members;
     }
 
     /// The members whose disks are nearly full, including this node.
     pub(crate) fn full_members(&self) -> BTreeSet<MemberId> {
-        let peers = self.full_peers.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = self.full_peers.members.acquire();
         let mut full = peers.clone();
         drop(peers);
         if self.groups.journal().is_short_of_space() {

@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -88,12 +88,12 @@ impl Drop for Sending<'_> {
 impl KeepAlives {
     #[track_caller]
     fn kept(&self) -> MutexGuard<'_, BTreeMap<StreamName, Weak<KeepAlive>>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.acquire()
     }
 
     #[track_caller]
     fn renewals(&self) -> MutexGuard<'_, BTreeMap<Incarnation, Vec<oneshot::Sender<Renewed>>>> {
-        self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.renewals.acquire()
     }
 
     /// How many renewals are under way, and how many streams are kept alive.

@@ -4,7 +4,6 @@
 //! unreachable, it therefore polls its peers in the background. A healthy node sends nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -40,7 +39,7 @@ pub(super) struct LastPoll(Mutex<PeerReach>);
 impl Leaders {
     /// What the peers have last reported.
     pub(crate) fn peer_reach(&self) -> PeerReach {
-        self.last_poll.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last_poll.0.acquire().clone()
     }
 
     /// Polls the peers whenever a group is unreachable, until it is dropped.
@@ -57,7 +56,7 @@ impl Leaders {
                 responses.extend(join_all(calls).await.into_iter().flatten());
             }
             if is_polling || was_polling {
-                *self.last_poll.0.lock().unwrap_or_else(PoisonError::into_inner) = responses;
+                *self.last_poll.0.acquire() = responses;
             }
         }
     }

@@ -10,7 +10,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -90,7 +90,7 @@ impl Outage {
 impl Outages {
     #[track_caller]
     fn by_group(&self) -> MutexGuard<'_, BTreeMap<GroupId, Outage>> {
-        self.by_group.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_group.acquire()
     }
 
     fn of(&self, group: GroupId) -> Option<Outage> {

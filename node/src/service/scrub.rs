@@ -1,9 +1,6 @@
 //! Scrubs that an operator requests: every node verifies its whole journal at once, in the background, and keeps the result.
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -48,7 +45,7 @@ impl Scrubs {
 
     #[track_caller]
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.acquire()
     }
 
     /// The states of all nodes, after starting a scrub on each if `start` is set.

@@ -4,7 +4,7 @@
 //! committed, the object is garbage like any other that nothing refers to. If the store does not take the body in time, it goes
 //! through the log: appends go on while the store is unavailable.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,7 +69,7 @@ impl Uploads {
 
     #[track_caller]
     fn broken_until(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.broken_until.lock().unwrap_or_else(PoisonError::into_inner)
+        self.broken_until.acquire()
     }
 
     /// Uploads the body of a command, if it is large, this node leads the group, and the store takes it in half the time that

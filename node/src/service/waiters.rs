@@ -19,7 +19,7 @@ mod topic;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Poll, Waker},
@@ -106,8 +106,7 @@ impl Waiters {
 
     /// How many streams and prefixes have waiting readers.
     pub(crate) fn topics(&self) -> usize {
-        let topics =
-            |shard: &Mutex<BTreeMap<StreamName, Watched>>| shard.lock().unwrap_or_else(PoisonError::into_inner).len();
+        let topics = |shard: &Mutex<BTreeMap<StreamName, Watched>>| shard.acquire().len();
         self.shards.iter().map(topics).sum::<usize>() + self.prefixes.len()
     }
 
@@ -193,7 +192,7 @@ impl Waiters {
     fn each(&self, mut visit: impl FnMut(&Topic)) {
         for shard in &self.shards {
             let topics: Vec<_> = {
-                let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+                let shard = shard.acquire();
                 shard.values().map(|watched| watched.topic.clone()).collect()
             };
             topics.iter().for_each(|topic| visit(topic));
@@ -203,7 +202,7 @@ impl Waiters {
     #[track_caller]
     fn shard(&self, stream: &StreamName) -> MutexGuard<'_, BTreeMap<StreamName, Watched>> {
         let shard = &self.shards[group_of(stream, SHARDS).index()];
-        shard.lock().unwrap_or_else(PoisonError::into_inner)
+        shard.acquire()
     }
 
     fn leave(&self, topic: &Topic, slot: usize) {

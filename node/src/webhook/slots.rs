@@ -1,9 +1,6 @@
 //! Limits on deliveries in flight. The limit per receiver keeps a slow one from taking the slots of all others.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use net::rt::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -44,7 +41,7 @@ struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receivers = self.receivers.acquire();
         if let Some(usage) = receivers.get_mut(&self.receiver) {
             usage.registrations -= 1;
             if usage.registrations == 0 {
@@ -75,7 +72,7 @@ impl Slots {
 
     fn register(&self, url: &WebhookUrl) -> (Registration, Arc<Semaphore>) {
         let receiver = (url.host.clone(), url.port);
-        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receivers = self.receivers.acquire();
         let usage = receivers.entry(receiver.clone()).or_insert_with(|| Usage {
             semaphore: Arc::new(Semaphore::new(PER_RECEIVER)),
             registrations: 0,

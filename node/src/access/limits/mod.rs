@@ -5,7 +5,7 @@
 //! average over some seconds is the limit, and no request waits for another node.
 
 use crate::ids::MemberId;
-use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -170,7 +170,7 @@ pub struct Accounts(Mutex<BTreeMap<Account, Used>>);
 impl Accounts {
     #[track_caller]
     fn all(&self) -> MutexGuard<'_, BTreeMap<Account, Used>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.acquire()
     }
 
     fn with<T>(&self, account: &Account, change: impl FnOnce(&mut Used) -> T) -> T {

@@ -1,7 +1,7 @@
 //! Reads the backup of a cluster.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -100,7 +100,7 @@ impl BackupReader {
     }
 
     async fn head(&self, key: &str) -> Result<Arc<Head>, RestoreError> {
-        let heads = || self.heads.lock().unwrap_or_else(PoisonError::into_inner);
+        let heads = || self.heads.acquire();
         if let Some(head) = heads().get(key) {
             return Ok(head.clone());
         }

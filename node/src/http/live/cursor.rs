@@ -4,10 +4,7 @@
 //! readers of one interval can share a response, and is always greater than the one sent, so that no client gets an old response
 //! twice.
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use net::{clock::Clock, rng, rt::Mutex};
 use rand::RngExt;
@@ -57,7 +54,7 @@ impl Cursors {
     }
 
     fn random(&self, min: u64, max: u64) -> u64 {
-        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rng = self.rng.acquire();
         rng.random_range(min..=max)
     }
 }

@@ -1,7 +1,5 @@
 //! The body of `/cluster/nodes`: health, nodes, groups, placement and operations.
 
-use std::sync::PoisonError;
-
 use storage::disk::Space;
 
 use super::{
@@ -37,7 +35,7 @@ impl Operations {
             wanted.are_met_by(&group.voters, &group.members)
         });
         let as_wanted: Vec<bool> = as_wanted.collect();
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut waiting = self.waiting.acquire().clone();
         let groups = (0..).map(GroupId).zip(&as_wanted).map(|(group, as_wanted)| {
             let waits_for = waiting.remove(&group).filter(|_| !as_wanted);
             group_report(&survey, &roster, group, *as_wanted, waits_for)

@@ -3,7 +3,7 @@
 //! Leaders compare their groups with their followers from time to time. What cannot be compared now is compared later.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -83,7 +83,7 @@ impl Comparisons {
 
     #[track_caller]
     fn all(&self) -> MutexGuard<'_, BTreeMap<(GroupId, MemberId), Comparison>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.acquire()
     }
 
     /// Asks a node to compare its replica with the one here. `end`: also the last entries before this one.

@@ -1,6 +1,5 @@
 //! Detects that a group commits nothing while this replica rejects its entries for lack of space.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use net::rt::{Instant, Mutex};
@@ -22,7 +21,7 @@ impl BlockedCommit {
 
     /// Records that uncommitted entries lack space. Returns whether the commit index has stood still for the timeout.
     pub(super) fn has_lasted(&self, uncommitted: u64, now: Instant) -> bool {
-        let mut rejected = self.rejected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rejected = self.rejected.acquire();
         rejected.take_if(|(index, _)| *index != uncommitted);
         let (_, since) = rejected.get_or_insert((uncommitted, now));
         now >= *since + self.timeout

@@ -3,7 +3,7 @@
 //! If a quorum answered the leader within its lease, no round is needed. Reads that arrive during a round wait for the next one: a round
 //! that began before a read proves nothing for it.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant, MutexGuard};
@@ -21,7 +21,7 @@ const WAITING_MAX: usize = 65_536;
 impl Group {
     #[track_caller]
     fn batcher(&self) -> MutexGuard<'_, ReadIndexBatcher> {
-        self.read_index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.read_index.acquire()
     }
 
     /// In which term this node was last confirmed as the leader, and when the reads had asked for that.

@@ -1,7 +1,6 @@
 //! Residence: whether this node answers the reads of a group from its own replica, and what it knows of the group otherwise.
 
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -140,7 +139,7 @@ impl Residence {
 
     #[track_caller]
     pub(crate) fn announced(&self) -> MutexGuard<'_, Option<Announced>> {
-        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
+        self.announced.acquire()
     }
 
     pub(crate) fn note(&self, new: Announced) {

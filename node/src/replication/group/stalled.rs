@@ -4,7 +4,6 @@
 //! log up to the deletions, and the follower gets a snapshot (`snapshot::admission`).
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use crate::ids::MemberId;
@@ -38,7 +37,7 @@ impl StalledFollowers {
 
     /// Records each responsive follower with the first entry that it lacks. Returns the last entry to purge for those that are stalled.
     pub(crate) fn observe(&self, followers: &[(MemberId, u64)], freed_next: u64, now: Instant) -> Option<u64> {
-        let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lags = self.lags.acquire();
         let lagging = followers.iter().filter(|(_, next)| *next < freed_next);
         let lag = |&(node, next): &(MemberId, u64)| {
             let unchanged = lags.get(&node).copied().filter(|lag| lag.next == next);

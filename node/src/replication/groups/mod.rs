@@ -28,8 +28,8 @@ pub(super) mod transfer;
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use futures_util::future::{BoxFuture, join_all};
 use net::clock::Clock;
@@ -219,7 +219,7 @@ impl Groups {
     /// Stops all groups, makes everything durable, and closes the journal.
     pub async fn shutdown(&self) {
         let shared = &*self.shared;
-        let tasks = std::mem::take(&mut *shared.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *shared.tasks.acquire());
         for task in tasks {
             task.abort();
             // Aborted or finished.
@@ -241,7 +241,7 @@ impl Groups {
         }
         shared.journal.repeat_checkpoint();
         close_journal();
-        let commit_loop = shared.commit_loop.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let commit_loop = shared.commit_loop.acquire().take();
         if let Some(commit_loop) = commit_loop {
             let _ended = commit_loop.await;
         }

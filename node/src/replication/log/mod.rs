@@ -20,8 +20,8 @@ pub(super) mod state;
 mod writer;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
 use net::rt::{Mutex, MutexGuard};
@@ -91,7 +91,7 @@ impl GroupLog {
 
     #[track_caller]
     pub(crate) fn state(&self) -> MutexGuard<'_, GroupLogState> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.acquire()
     }
 
     /// Allows the purge of entries up to this one.

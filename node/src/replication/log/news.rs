@@ -1,6 +1,5 @@
 //! What the leader has to tell its followers at once: new entries, and commits that a request waits for. See `transport::piggyback`.
 
-use std::sync::PoisonError;
 use std::task::Waker;
 
 use net::rt::{Mutex, MutexGuard};
@@ -31,7 +30,7 @@ struct State {
 impl LogNews {
     #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.acquire()
     }
 
     /// Records that the log now ends before this index.

@@ -1,6 +1,5 @@
 //! State of the receiving side of a group: its one transfer at a time, and counters.
 
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use net::rt::{self, Mutex, MutexGuard};
@@ -37,12 +36,12 @@ pub(crate) struct Pacing {
 impl SnapshotReceiver {
     #[track_caller]
     pub(crate) fn incoming(&self) -> MutexGuard<'_, Option<IncomingSnapshot>> {
-        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
+        self.incoming.acquire()
     }
 
     #[track_caller]
     pub(crate) fn pacing(&self) -> MutexGuard<'_, Pacing> {
-        self.pacing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pacing.acquire()
     }
 
     pub(crate) fn keep(&self, incoming: IncomingSnapshot) {

@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -38,8 +38,7 @@ struct OnlyTransfer<'a>(&'a PeerClient);
 
 impl<'a> OnlyTransfer<'a> {
     fn begin(client: &'a PeerClient) -> Result<Self> {
-        let targets = client.network.snapshot_targets.lock();
-        if targets.unwrap_or_else(PoisonError::into_inner).insert(client.target) {
+        if client.network.snapshot_targets.acquire().insert(client.target) {
             return Ok(Self(client));
         }
         Err(unreachable(&io::Error::other("a Raft snapshot is being sent already")))
@@ -48,8 +47,7 @@ impl<'a> OnlyTransfer<'a> {
 
 impl Drop for OnlyTransfer<'_> {
     fn drop(&mut self) {
-        let targets = self.0.network.snapshot_targets.lock();
-        targets.unwrap_or_else(PoisonError::into_inner).remove(&self.0.target);
+        self.0.network.snapshot_targets.acquire().remove(&self.0.target);
     }
 }
 

@@ -37,8 +37,8 @@ mod write_signal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use net::rt::{Mutex, MutexGuard};
 use storage::index::{Batch, Index};
@@ -263,13 +263,13 @@ impl StateMachine {
 
     #[track_caller]
     pub(crate) fn state(&self) -> MutexGuard<'_, GroupState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.acquire()
     }
 
     /// Digests of the state, to compare it with other replicas.
     #[track_caller]
     pub(crate) fn digests(&self) -> MutexGuard<'_, Digests> {
-        self.digests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.digests.acquire()
     }
 
     /// Remembers the digest of the present state.

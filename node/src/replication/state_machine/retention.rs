@@ -8,8 +8,8 @@
 //! Neither may fill the disk of this node: the log is kept for a bounded time, and while it is not too large for
 //! `raft.hold_bytes` and the free space (`maintenance::usage`).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use net::rt::{Instant, Mutex, MutexGuard};
@@ -109,6 +109,6 @@ impl LogRetention {
 
     #[track_caller]
     fn transfers(&self) -> MutexGuard<'_, Transfers> {
-        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.transfers.acquire()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    sync::{Arc, PoisonError},
+    sync::Arc,
     task::{Poll, Wake, Waker},
 };
 
@@ -36,7 +36,7 @@ impl Wake for StreamWaker {
 impl ReadyQueue {
     #[track_caller]
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.acquire()
     }
 
     /// A waker that enqueues a stream.

@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -44,7 +44,7 @@ impl Drop for PrefixMirror {
 impl Mirrors {
     #[track_caller]
     fn prefixes(&self) -> MutexGuard<'_, BTreeMap<(String, String), Weak<PrefixMirror>>> {
-        self.prefixes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.prefixes.acquire()
     }
 
     /// Mirrors a prefix, with one task for all of its followers. `None` while every group has a replica here; when that ends, all

@@ -7,12 +7,7 @@ mod at_limit;
 mod count;
 mod tally;
 
-use std::{
-    collections::BTreeMap,
-    pin::pin,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Mutex, MutexGuard};
@@ -79,7 +74,7 @@ struct GroupCount {
 impl UsedQuota {
     #[track_caller]
     fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tally.acquire()
     }
 }
 
@@ -133,7 +128,7 @@ impl Quotas {
 
     #[track_caller]
     fn used(&self) -> MutexGuard<'_, BTreeMap<Quota, Arc<UsedQuota>>> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.used.acquire()
     }
 
     /// Admits a create or an append to these quotas.

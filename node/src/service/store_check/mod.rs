@@ -7,7 +7,7 @@
 mod decision;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -87,7 +87,7 @@ impl StoreCheck {
 
     #[track_caller]
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.acquire()
     }
 
     /// Whether this node may change the objects of its cluster, and why not.

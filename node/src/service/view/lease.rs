@@ -2,11 +2,7 @@
 //!
 //! The reader's node renews a lease while it is needed, and then ends it. If that node fails, the lease expires.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
@@ -171,7 +167,7 @@ impl Leases {
 
     #[track_caller]
     fn granted(&self) -> MutexGuard<'_, Granted> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.acquire()
     }
 
     pub(super) fn is_full(&self) -> bool {

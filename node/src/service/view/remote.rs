@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -113,7 +113,7 @@ impl Replicas {
 
     #[track_caller]
     fn learned(&self) -> MutexGuard<'_, Learned> {
-        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+        self.learned.acquire()
     }
 
     /// The history of the group, if a response has shown one.
@@ -279,7 +279,7 @@ impl Replicas {
 
     /// The bound on calls of one kind to a replica. It exists while such calls do.
     fn permits(&self, member: MemberId, is_slow: bool) -> Arc<Semaphore> {
-        let mut all = self.permits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.permits.acquire();
         all.get(&(member, is_slow)).and_then(Weak::upgrade).unwrap_or_else(|| {
             let permits = Arc::new(Semaphore::new(if is_slow { SLOW_CALLS_MAX } else { LOOKUPS_MAX }));
             all.retain(|_, other| other.strong_count() > 0);

@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     task::{Poll, Waker},
@@ -70,7 +70,7 @@ impl Created {
 impl Prefixes {
     #[track_caller]
     fn buckets(&self) -> MutexGuard<'_, BTreeMap<String, ByLength>> {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buckets.acquire()
     }
 
     /// The number of watches.
@@ -161,7 +161,7 @@ impl Prefixes {
 impl PrefixWatch {
     #[track_caller]
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.acquire()
     }
 
     fn notify(&self, name: Option<&str>) {

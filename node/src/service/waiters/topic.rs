@@ -1,7 +1,7 @@
 //! Topic: a stream's last change, and the wakers of its readers.
 
 use std::{
-    sync::{Arc, PoisonError, atomic::AtomicUsize},
+    sync::{Arc, atomic::AtomicUsize},
     task::{Poll, Waker},
 };
 
@@ -81,7 +81,7 @@ impl Topic {
 
     #[track_caller]
     pub(super) fn changes(&self) -> MutexGuard<'_, Changes> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changes.acquire()
     }
 
     /// Adds a reader, and returns its slot and the number of changes so far.
@@ -176,7 +176,7 @@ impl Topic {
         if !others {
             return make();
         }
-        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.acquire();
         if let Some(event) = shared.find(place) {
             return Some(event);
         }

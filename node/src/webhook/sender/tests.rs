@@ -1,9 +1,6 @@
 //! Attempts against receivers that each test starts on loopback.
 
-use std::{
-    net::{IpAddr, Ipv4Addr},
-    sync::PoisonError,
-};
+use std::net::{IpAddr, Ipv4Addr};
 
 use futures_util::{
     FutureExt,
@@ -22,7 +19,7 @@ struct Fake(Mutex<Vec<String>>);
 
 impl Fake {
     fn record(&self, call: String) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+        self.0.acquire().push(call);
     }
 }
 

@@ -13,8 +13,6 @@ mod multipart;
 mod target;
 mod upload;
 
-use std::sync::PoisonError;
-
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
@@ -225,7 +223,7 @@ async fn bootstrap(cx: &Context, target: &Target, local: bool) -> HttpResult {
 /// The boundary of a multipart response. It is random, so that no stream can contain it.
 fn boundary(cx: &Context) -> String {
     use rand::RngExt;
-    let mut rng = cx.boundaries.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut rng = cx.boundaries.acquire();
     format!("holdfast-{:032x}", rng.random::<u128>())
 }
 
