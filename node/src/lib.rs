@@ -33,6 +33,7 @@ mod http;
 pub mod identity;
 pub mod ids;
 pub mod keys;
+pub mod lock_labels;
 pub mod objects;
 pub mod operations;
 pub mod peer;

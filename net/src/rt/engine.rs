@@ -82,6 +82,8 @@ pub trait Engine: Send + Sync {
 pub struct Acquisition {
     /// The type of the protected value.
     pub type_name: &'static str,
+    /// The label that was given to [`Mutex::acquire_as`](super::Mutex::acquire_as).
+    pub label: Option<&'static str>,
     /// The lock site: the place in the source code that takes the lock.
     pub site: &'static Location<'static>,
     /// The address of the mutex. It differs between runs, so only compare it with that of another live mutex.

@@ -34,16 +34,28 @@ impl<T: ?Sized> Mutex<T> {
         self.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// As [`Mutex::acquire`], with a label that tells a simulator what the lock is taken for.
+    #[track_caller]
+    pub fn acquire_as(&self, label: &'static str) -> MutexGuard<'_, T> {
+        self.lock_as(Some(label)).unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// As [`Mutex::acquire`], but reports poisoning.
     ///
     /// # Errors
     /// As [`std::sync::Mutex::lock`]: a thread panicked while it held the lock.
     #[track_caller]
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
+        self.lock_as(None)
+    }
+
+    #[track_caller]
+    fn lock_as(&self, label: Option<&'static str>) -> LockResult<MutexGuard<'_, T>> {
         let told = Told::of_this_thread();
         if let Some(engine) = &told.0 {
             engine.before_acquisition(engine::Acquisition {
                 type_name: std::any::type_name::<T>(),
+                label,
                 site: Location::caller(),
                 mutex: std::ptr::from_ref(self).addr(),
             });

@@ -34,6 +34,7 @@ pub(crate) use topic::StreamChange;
 
 use crate::ids::GroupId;
 use crate::{
+    lock_labels,
     replication::Observer,
     stream::{StreamName, StreamRow, group_of},
 };
@@ -192,7 +193,7 @@ impl Waiters {
     fn each(&self, mut visit: impl FnMut(&Topic)) {
         for shard in &self.shards {
             let topics: Vec<_> = {
-                let shard = shard.acquire();
+                let shard = shard.acquire_as(lock_labels::TOPIC_LOOKUP);
                 shard.values().map(|watched| watched.topic.clone()).collect()
             };
             topics.iter().for_each(|topic| visit(topic));
@@ -202,7 +203,7 @@ impl Waiters {
     #[track_caller]
     fn shard(&self, stream: &StreamName) -> MutexGuard<'_, BTreeMap<StreamName, Watched>> {
         let shard = &self.shards[group_of(stream, SHARDS).index()];
-        shard.acquire()
+        shard.acquire_as(lock_labels::TOPIC_LOOKUP)
     }
 
     fn leave(&self, topic: &Topic, slot: usize) {

@@ -8,6 +8,7 @@ mod damage;
 mod determinism;
 mod directed;
 mod elections;
+mod holds;
 mod key_rotation;
 mod members;
 mod restart;

@@ -9,6 +9,7 @@ use std::panic::Location;
 
 use net::rng::RngStream;
 use net::rt::engine::Acquisition;
+use node::lock_labels;
 use rand::RngExt;
 
 use super::HostId;
@@ -31,7 +32,7 @@ const RARE_VISITS: u64 = 3;
 const RARE_CHANCE: f64 = 0.3;
 const RARE_REPEATED_CHANCE: f64 = 0.7;
 
-/// What ends a hold. Each is recognised by the lock that its code takes.
+/// What ends a hold. Each is recognized by the label of a lock that its code takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
     /// Another task takes the same mutex.
@@ -67,24 +68,15 @@ impl Event {
 
     /// The event that an acquisition is part of, other than a conflict.
     fn of(lock: Acquisition, poll: &PollLocks) -> Option<Self> {
-        if locks_group_in(lock, "state_machine/apply.rs") {
-            Some(Self::Apply)
-        } else if locks_group_in(lock, "state_machine/garbage.rs") {
-            Some(Self::GarbageCollection)
-        } else if poll.has_received_snapshot && lock.type_name.contains("waiters::Watched") {
-            // Of all steps of a transfer, only the installation goes on to the waiters.
-            Some(Self::Installation)
-        } else if poll.has_changed_state && lock.type_name.ends_with("topic::Changes") {
-            Some(Self::Notification)
-        } else {
-            None
+        match lock.label? {
+            lock_labels::APPLY => Some(Self::Apply),
+            lock_labels::GARBAGE_COLLECTION => Some(Self::GarbageCollection),
+            // The state has been replaced by then.
+            lock_labels::TOPIC_LOOKUP if poll.is_installing => Some(Self::Installation),
+            lock_labels::TOPIC_CHANGE if poll.has_changed_state => Some(Self::Notification),
+            _ => None,
         }
     }
-}
-
-/// Whether code in this file locks the state of a group.
-fn locks_group_in(lock: Acquisition, file: &str) -> bool {
-    lock.type_name.ends_with("::GroupState") && lock.site.file().ends_with(file)
 }
 
 /// A lock site: line, column and file. In this order, because numbers compare faster.
@@ -101,14 +93,14 @@ pub(super) struct PollLocks {
     last: Vec<(&'static str, Source)>,
     /// It has applied entries or installed a snapshot.
     has_changed_state: bool,
-    /// It has worked on an incoming Raft snapshot.
-    has_received_snapshot: bool,
+    /// It has begun to install a Raft snapshot.
+    is_installing: bool,
 }
 
 impl PollLocks {
     pub(super) fn clear(&mut self) {
         self.last.clear();
-        (self.has_changed_state, self.has_received_snapshot) = (false, false);
+        (self.has_changed_state, self.is_installing) = (false, false);
     }
 
     /// Records an acquisition, and returns the site of the previous one of the same type.
@@ -221,7 +213,7 @@ impl Holds {
     ) {
         let event = Event::of(lock, poll);
         poll.has_changed_state |= matches!(event, Some(Event::Apply | Event::Installation));
-        poll.has_received_snapshot |= locks_group_in(lock, "snapshot/incoming.rs");
+        poll.is_installing |= lock.label == Some(lock_labels::INSTALLATION);
         let is_over = |hold: &mut Hold| {
             let is_same_mutex = hold.lock.mutex == lock.mutex;
             // Where the lock of the event has the type of the one that is held, another group or stream does not count.

@@ -15,6 +15,7 @@ use storage::journal::{JournalError, Position, Record, RecordKind, RecordLocatio
 use super::admission::TransferSize;
 use super::resume::FoundRun;
 use crate::keys::{Key, KeyRange, ObjectRow, number};
+use crate::lock_labels;
 use crate::replication::{
     log::codec::{damaged, next_index},
     state_machine::{
@@ -311,7 +312,7 @@ impl StateMachine {
             ));
         }
         {
-            let mut guard = self.state();
+            let mut guard = self.state_for(lock_labels::INSTALLATION);
             let state = &mut *guard;
             let (group, generation) = (self.group, incoming.generation);
             debug_assert!(

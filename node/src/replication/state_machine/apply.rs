@@ -10,6 +10,7 @@ use super::changes::{ChangedStream, Changes};
 use super::tiering::apply_tiered;
 use super::{GroupState, StateMachine};
 use crate::keys::{Location, ObjectLocation};
+use crate::lock_labels;
 use crate::replication::{
     adapter::types::{ApplyResult, Entry, LogId, Payload, StoredMembership},
     log::codec::next_index,
@@ -29,7 +30,7 @@ impl StateMachine {
     /// # Errors
     /// If the index fails or an entry is damaged. The group must stop then: memory may be ahead of the index.
     pub(crate) fn apply(&self, entries: &[Entry]) -> io::Result<Vec<ApplyResult>> {
-        let mut guard = self.state();
+        let mut guard = self.state_for(lock_labels::APPLY);
         let state = &mut *guard;
         let rows = self.rows(state);
         let (mut changes, mut changed) = (Changes::new(rows), BTreeMap::new());

@@ -7,6 +7,7 @@ use storage::index::Batch;
 use super::rows::PAGE;
 use super::{GroupState, StateMachine};
 use crate::keys::{Chunk, Key, KeyRange, number};
+use crate::lock_labels;
 use crate::stream::Offset;
 
 /// Streams that are swept under one lock.
@@ -18,7 +19,7 @@ impl StateMachine {
     /// # Errors
     /// If the index fails.
     pub(crate) fn sweep(&self) -> io::Result<bool> {
-        let mut guard = self.state();
+        let mut guard = self.state_for(lock_labels::GARBAGE_COLLECTION);
         let state = &mut *guard;
         if !state.has_garbage || self.index.is_full() {
             return Ok(false);

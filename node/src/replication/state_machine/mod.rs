@@ -266,6 +266,12 @@ impl StateMachine {
         self.state.acquire()
     }
 
+    /// As [`StateMachine::state`], with one of [`crate::lock_labels`].
+    #[track_caller]
+    pub(crate) fn state_for(&self, label: &'static str) -> MutexGuard<'_, GroupState> {
+        self.state.acquire_as(label)
+    }
+
     /// Digests of the state, to compare it with other replicas.
     #[track_caller]
     pub(crate) fn digests(&self) -> MutexGuard<'_, Digests> {

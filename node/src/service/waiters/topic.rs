@@ -9,6 +9,7 @@ use net::rt::{Mutex, MutexGuard};
 
 use super::shared::{Event, EventPlace, Shared};
 use crate::ids::GroupId;
+use crate::lock_labels;
 use crate::replication::Sighting;
 use crate::stream::{StreamName, StreamPosition};
 
@@ -81,7 +82,7 @@ impl Topic {
 
     #[track_caller]
     pub(super) fn changes(&self) -> MutexGuard<'_, Changes> {
-        self.changes.acquire()
+        self.changes.acquire_as(lock_labels::TOPIC_CHANGE)
     }
 
     /// Adds a reader, and returns its slot and the number of changes so far.
