@@ -99,7 +99,7 @@ impl MemberId {
 }
 
 /// For openraft's test suite of log stores.
-#[cfg(test)]
+#[doc(hidden)]
 impl From<u64> for MemberId {
     fn from(number: u64) -> Self {
         Self(number)

@@ -9,24 +9,22 @@ use crate::{peer::Message, service::Service};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Service {
-    /// The response to [`Message::Clock`].
-    pub(crate) fn encode_clock(&self) -> Vec<Bytes> {
-        vec![Bytes::copy_from_slice(&self.groups.wall_clock_ms().to_be_bytes())]
-    }
+/// The response to [`Message::Clock`].
+pub(crate) fn encode_clock(service: &Service) -> Vec<Bytes> {
+    vec![Bytes::copy_from_slice(&service.groups.wall_clock_ms().to_be_bytes())]
+}
 
-    /// By how many milliseconds at least the clock of a peer is ahead of this node's, or behind if negative. `None` if the
-    /// peer does not answer.
-    pub(crate) async fn clock_ahead_of(&self, peer: MemberId) -> Option<i64> {
-        let asked = self.groups.wall_clock_ms();
-        let answer = self
-            .peers
-            .request(peer, Message::Clock, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
-            .await;
-        let answered = self.groups.wall_clock_ms();
-        let theirs = u64::from_be_bytes(answer.ok()?[..].try_into().ok()?);
-        Some(ahead(theirs, asked, answered))
-    }
+/// By how many milliseconds at least the clock of a peer is ahead of this node's, or behind if negative. `None` if the
+/// peer does not answer.
+pub(crate) async fn clock_ahead_of(service: &Service, peer: MemberId) -> Option<i64> {
+    let asked = service.groups.wall_clock_ms();
+    let answer = service
+        .peers
+        .request(peer, Message::Clock, GroupId(0), Vec::new(), ANSWER_TIMEOUT)
+        .await;
+    let answered = service.groups.wall_clock_ms();
+    let theirs = u64::from_be_bytes(answer.ok()?[..].try_into().ok()?);
+    Some(ahead(theirs, asked, answered))
 }
 
 /// The peer read its clock at some time between the request and its answer, so that a value in between is no difference.

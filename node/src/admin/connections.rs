@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn metrics_are_documented() {
-        exposition::assert_documented(METRICS);
+        exposition::assert_documented(METRICS, include_str!("../../../docs/metrics.md"));
     }
 
     #[test]

@@ -114,10 +114,9 @@ pub(crate) fn write<S>(page: &mut String, metrics: &[Metric<S>], source: &S) {
     }
 }
 
-/// Checks that `docs/metrics.md` lists each metric of a table, and that help texts are one plain line.
+/// For tests: checks that `page`, the text of `docs/metrics.md`, lists each metric of a table, and that help texts are one plain line.
 #[cfg(test)]
-pub(crate) fn assert_documented<S>(metrics: &[Metric<S>]) {
-    let page = include_str!("../../../docs/metrics.md");
+pub(crate) fn assert_documented<S>(metrics: &[Metric<S>], page: &str) {
     for Metric { name, help, .. } in metrics {
         let is_listed = page.contains(&format!("| `{name}`")) || page.contains(&format!("| `{name}{{"));
         assert!(is_listed, "{name} is not in the table of metrics in docs/metrics.md");

@@ -296,22 +296,20 @@ impl FileBuilder {
     }
 }
 
-impl Store {
-    /// The head of a backup file.
-    ///
-    /// # Errors
-    /// When it cannot be read; see [`ColdReadError`].
-    pub async fn backup_head(&self, key: &Arc<str>) -> Result<Head, ColdReadError> {
-        self.head(BACKUP, key).await
-    }
+/// The head of a backup file.
+///
+/// # Errors
+/// When it cannot be read; see [`ColdReadError`].
+pub async fn backup_head(store: &Store, key: &Arc<str>) -> Result<Head, ColdReadError> {
+    store.head(BACKUP, key).await
+}
 
-    /// The frames of a section in this range of a file. They are not cached.
-    ///
-    /// # Errors
-    /// When they cannot be read; see [`ColdReadError`].
-    pub async fn backup_frames(&self, key: &Arc<str>, section: Range<u64>) -> Result<Vec<Bytes>, ColdReadError> {
-        self.decoded(key, section, frames).await
-    }
+/// The frames of a section in this range of a file. They are not cached.
+///
+/// # Errors
+/// When they cannot be read; see [`ColdReadError`].
+pub async fn backup_frames(store: &Store, key: &Arc<str>, section: Range<u64>) -> Result<Vec<Bytes>, ColdReadError> {
+    store.decoded(key, section, frames).await
 }
 
 #[cfg(test)]

@@ -15,6 +15,6 @@ pub mod restore;
 mod worker;
 
 pub use chain::{BackupFiles, Chain, Piece};
-pub use format::{Head, Section, SectionContent, StateName, file_key, file_prefix};
+pub use format::{Head, Section, SectionContent, StateName, backup_frames, backup_head, file_key, file_prefix};
 pub(crate) use heartbeat::send_heartbeats;
 pub(crate) use worker::back_up_groups;

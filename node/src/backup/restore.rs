@@ -11,7 +11,6 @@
 //! | `offline` | groups that run without a node |
 //! | `reader` | reads a backup |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
-//! | `subscriptions` | makes subscriptions consistent with their restored streams |
 //! | `verify` | checks that a backup is complete and undamaged |
 
 mod error;
@@ -19,7 +18,6 @@ mod found;
 pub(crate) mod offline;
 mod reader;
 mod replay;
-mod subscriptions;
 mod verify;
 
 use std::sync::Arc;

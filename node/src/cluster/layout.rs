@@ -89,7 +89,7 @@ pub(super) fn first_voters(first: &Roster, group: GroupId) -> Option<BTreeMap<Me
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::roster::tests::roster;
+    use crate::cluster::roster::testing::roster;
     use crate::config::NodeRole;
 
     fn first_roster(nodes: u64, profiles: impl IntoIterator<Item = (u64, Profile)>) -> Roster {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `envelope` | what every object begins with |
 //! | `object` | the format and name of an object of old bytes |
+//! | `packing` | chunks become runs, and runs an object |
 //! | `store`, `blocks` | verified reads; each block fetched once for all readers, and the next ones ahead |
 //! | `refetch` | when bytes that fail verification are fetched again |
 //! | `calls` | put, list and delete, with retries |
@@ -31,6 +32,7 @@ mod marks;
 mod names;
 mod object;
 mod owner;
+mod packing;
 mod refetch;
 mod store;
 
@@ -48,5 +50,6 @@ pub(crate) use owner::{
     HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, Owner, heartbeat_every, heartbeat_prefix, is_taken_over, packed,
     wait_for_new_owner,
 };
+pub(crate) use packing::{ObjectBuilder, StreamChunk, next_run};
 pub use store::{ColdReadError, Options, READS_MAX, Store, Traffic, TrafficNow};
 pub(crate) use store::{ReadAhead, count};

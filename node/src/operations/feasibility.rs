@@ -149,7 +149,7 @@ fn nodes_of(members: &BTreeSet<MemberId>) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::roster::{Role, tests::roster};
+    use crate::cluster::roster::{Role, testing::roster};
     use crate::ids::GroupId;
 
     /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use storage::disk::Disk;
@@ -96,7 +96,12 @@ impl OpenedGroups {
     ///
     /// # Errors
     /// If the data cannot be used, whatever other nodes have; see [`StartError`].
-    pub async fn open(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
+    pub fn open(settings: Settings, dependencies: Dependencies) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Boxed: an `async` function is compiled in the crate that polls it.
+        Box::pin(Self::recover(settings, dependencies))
+    }
+
+    async fn recover(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
         let began = Instant::now();
         let flushing = dependencies.index.clone();
         // What an ended process left unflushed may still be lost: it must be durable before anything relies on it.
@@ -193,27 +198,29 @@ impl OpenedGroups {
         })
     }
 
-    /// Starts openraft on every state machine.
-    async fn start_groups(&self) -> Result<Vec<Arc<Group>>, StartError> {
-        let body_bytes = Arc::new(Semaphore::new(self.settings.body_permits()));
-        let mut groups = Vec::with_capacity(self.repairer.machines.len());
-        for machine in self.repairer.machines.clone() {
-            let group = machine.group;
-            let transport = self.repairer.transport.clone();
-            let started = Group::start(
-                machine,
-                &self.settings,
-                transport,
-                self.fatal.clone(),
-                body_bytes.clone(),
-            )
-            .await;
-            groups.push(started.map_err(|error| StartError::Group {
-                group,
-                because: error.to_string(),
-            })?);
-        }
-        Ok(groups)
+    /// Starts openraft on every state machine. Boxed, so that openraft is compiled in this crate.
+    fn start_groups(&self) -> BoxFuture<'_, Result<Vec<Arc<Group>>, StartError>> {
+        Box::pin(async {
+            let body_bytes = Arc::new(Semaphore::new(self.settings.body_permits()));
+            let mut groups = Vec::with_capacity(self.repairer.machines.len());
+            for machine in self.repairer.machines.clone() {
+                let group = machine.group;
+                let transport = self.repairer.transport.clone();
+                let started = Group::start(
+                    machine,
+                    &self.settings,
+                    transport,
+                    self.fatal.clone(),
+                    body_bytes.clone(),
+                )
+                .await;
+                groups.push(started.map_err(|error| StartError::Group {
+                    group,
+                    because: error.to_string(),
+                })?);
+            }
+            Ok(groups)
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Start and shutdown of a node, its listener, and the requests of other nodes.
+//! Start and shutdown of a node, and the requests of other nodes.
 //!
 //! | file | holds |
 //! |---|---|
@@ -9,7 +9,6 @@
 //! | `shutdown`, `lifecycle`, `notices` | the graceful shutdown; its state; how a node notifies the others |
 //! | `error` | why a node does not start, or stops by itself |
 //! | `leadership` | spreads leaders over the nodes |
-//! | `listener` | accepts connections and hands them to HTTP or to `peer` |
 //! | `peer_requests` | hands the requests of other nodes to the part they are for |
 //! | `usage_exchange` | what requests took from limits, over all nodes |
 
@@ -17,7 +16,6 @@ mod environment;
 mod error;
 mod leadership;
 mod lifecycle;
-mod listener;
 mod node;
 mod notices;
 mod peer_requests;

@@ -8,7 +8,6 @@ use net::rt::Instant;
 use super::{
     error::Ending,
     lifecycle::Lifecycle,
-    listener::Listener,
     shutdown::{fatal, shutdown},
 };
 use crate::ids::MemberId;
@@ -16,6 +15,7 @@ use crate::{
     access::Access,
     admin::{ProcessFigures, ProcessSource, unready_reasons},
     admin_api::{Accepted, Order},
+    listener::Listener,
     operations::{ClusterHealth, OpenOperation, Operations, OrderRefused, RestartCheck, RosterError},
     replication::Groups,
     service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading},

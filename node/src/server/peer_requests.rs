@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::OnceCell;
 
 use super::{lifecycle::Lifecycle, usage_exchange};
 use crate::{
-    admin::answer_reach,
+    admin::{answer_reach, clocks::encode_clock},
     ids::{GroupId, MemberId},
     operations::{Operations, answer_health},
-    peer::{Message, NotExecuted, Reply},
+    peer::{Handler, Message, NotExecuted, Reply},
+    replication::RepairSource,
     service::Service,
 };
 
@@ -32,7 +34,7 @@ impl PeerRequests {
                 Message::Forward => service.writer.answer_forward(group, payload).await,
                 Message::Query => service.views.answer(group, payload).await,
                 Message::Wait => service.mirrors.answer(group, payload).await,
-                Message::Clock => Ok(service.encode_clock()),
+                Message::Clock => Ok(encode_clock(&service)),
                 Message::Usage => usage_exchange::answer(&service, from, &payload),
                 Message::Notice => lifecycle.notices.answer(from, &payload),
                 Message::ReadIndex => service.leaders.answer_read_index(group).await,
@@ -58,5 +60,44 @@ impl PeerRequests {
                 Message::Repair => unreachable!("`StagedHandler` serves repairs"),
             }
         })
+    }
+}
+
+/// Requests of other nodes, by the stage of the start: repairs are served as soon as the journal is open, all others once the groups run.
+pub(super) struct StagedHandler {
+    repairs: RepairSource,
+    started: OnceCell<PeerRequests>,
+}
+
+impl StagedHandler {
+    pub(super) fn new(repairs: RepairSource) -> Self {
+        let started = OnceCell::new();
+        Self { repairs, started }
+    }
+
+    /// Serves all requests from now on.
+    pub(super) fn set_started(&self, requests: PeerRequests) {
+        let is_first = self.started.set(requests).is_ok();
+        debug_assert!(is_first, "a node starts once");
+    }
+}
+
+impl Handler for StagedHandler {
+    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
+        let rejected = |error| -> Reply { Box::pin(async { Err(error) }) };
+        match (Message::try_from(kind), self.started.get()) {
+            (Ok(Message::Repair), _) => {
+                let repairs = self.repairs.clone();
+                Box::pin(async move { repairs.respond(group, payload).await })
+            }
+            (_, None) => rejected(NotExecuted(
+                "this node is starting and still repairing its journal".into(),
+            )),
+            (Ok(message), Some(requests)) => requests.respond(from, message, group, payload),
+            (Err(unknown), Some(_)) => {
+                tracing::debug!(from = from.0, kind, "received a peer request of an unknown kind");
+                rejected(unknown)
+            }
+        }
     }
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use net::{encryption::Encryption, rng::RngSource};
 use storage::disk::Disk;
 
-use super::{error::StartError, listener::Listener};
+use super::error::StartError;
 use crate::{
     cluster::{ClusterMembership, IdentityError, MembershipSettings, refill::QuarantineError},
     config::{BODY_MAX, Config},
+    listener::Listener,
     peer::{PeerOptions, Peers},
 };
 

@@ -7,10 +7,9 @@ use net::rt::{self, Instant};
 use super::{
     error::{Ending, FatalError, RestartReason},
     lifecycle::Lifecycle,
-    listener::Listener,
     notices,
 };
-use crate::{operations::Operations, service::Service};
+use crate::{listener::Listener, operations::Operations, service::Service};
 
 /// The pause between two checks whether this node leads a group again.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

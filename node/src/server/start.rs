@@ -8,9 +8,8 @@ use super::{
     environment::Environment,
     error::StartError,
     lifecycle::Lifecycle,
-    listener::{Listener, StagedHandler},
     node::Node,
-    peer_requests::PeerRequests,
+    peer_requests::{PeerRequests, StagedHandler},
     preflight::{Preflight, preflight},
     tasks,
 };
@@ -20,6 +19,7 @@ use crate::{
     config::{ColdBackend, Config},
     http::Http,
     identity::BootstrapRecord,
+    listener::Listener,
     objects::{self, Store},
     operations::Operations,
     replication::{self, Groups, OpenedGroups, WithoutCopy},

@@ -11,15 +11,14 @@ use super::{
     usage_exchange,
 };
 use crate::{
-    admin::events,
-    backup::{self, restore::RestoringBootstrap},
+    backup::restore::RestoringBootstrap,
     cluster::{GroupBootstrap, Joined},
     config::ColdBackend,
+    control_tasks,
     objects::{self, Store},
     operations::Operations,
     recovery::RecoveringBootstrap,
-    service::{Service, buckets, forks, reachability, subscriptions},
-    tiering,
+    service::{Service, tasks},
 };
 
 /// Spawns all tasks. Their order and the names of their random streams determine every simulated run.
@@ -34,42 +33,37 @@ pub(super) fn spawn_all(
     spawn_until_shutdown(service, "join", joining);
     if !service.access.is_open() {
         spawn_until_shutdown(service, "usage", usage_exchange::tell(service.clone()));
-        spawn_until_shutdown(service, "quotas", service.quotas.clone().forget_idle());
+        spawn_until_shutdown(service, "quotas", tasks::forget_idle_quotas(service));
     }
-    spawn_until_shutdown(service, "operations", operations.clone().run());
-    spawn_until_shutdown(service, "buckets", buckets::finish_deletions(service.buckets.clone()));
-    spawn_until_shutdown(service, "uploads", service.reader.clone().drop_stalled_uploads());
-    spawn_until_shutdown(service, "forks", forks::reconcile(service.forks.clone()));
+    spawn_until_shutdown(service, "operations", control_tasks::run_operations(operations));
+    spawn_until_shutdown(service, "buckets", tasks::finish_bucket_deletions(service));
+    spawn_until_shutdown(service, "uploads", tasks::drop_stalled_uploads(service));
+    spawn_until_shutdown(service, "forks", tasks::reconcile_forks(service));
     if let Some(store) = &service.cold {
         spawn_for_object_store(service, lifecycle, store, rng);
     }
     spawn_monitors(service, lifecycle);
     let balancing = balance(service.clone(), lifecycle.clone(), rng.stream("balance"));
     spawn_until_shutdown(service, "balance", balancing);
-    let waking = subscriptions::run(service.subscriptions.clone());
-    spawn_until_shutdown(service, "subscriptions", waking);
+    spawn_until_shutdown(service, "subscriptions", tasks::wake_subscribers(service));
     if service.config.cluster.is_some() {
-        spawn_until_shutdown(service, "admission", operations.clone().screen_join_requests());
+        spawn_until_shutdown(service, "admission", control_tasks::screen_join_requests(operations));
         spawn_until_shutdown(service, "promise", service.membership.clone().expire_earlier_promise());
     }
 }
 
 /// Tiering, backup and fencing.
 fn spawn_for_object_store(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>, store: &Arc<Store>, rng: &RngSource) {
-    spawn_until_shutdown(service, "store check", service.store_check.clone().run());
-    let tiering = tiering::run_worker(service.clone(), store.clone(), rng.stream("cold"));
+    spawn_until_shutdown(service, "store check", tasks::check_store(service));
+    let tiering = control_tasks::tier(service, store, rng.stream("cold"));
     spawn_until_shutdown(service, "cold", tiering);
     if service.config.cold.has_backup() {
-        let backing_up = backup::back_up_groups(service.clone(), store.clone(), rng.stream("records"));
+        let backing_up = control_tasks::back_up(service, store, rng.stream("records"));
         spawn_until_shutdown(service, "records", backing_up);
     }
     // Also without backups: an earlier one can still be restored, and must not run beside this cluster.
     if service.config.cold.backend == ColdBackend::S3 {
-        spawn_until_shutdown(
-            service,
-            "signs",
-            backup::send_heartbeats(service.clone(), store.clone()),
-        );
+        spawn_until_shutdown(service, "signs", control_tasks::send_heartbeats(service, store));
         let watching = watch_owner(service.clone(), lifecycle.clone(), store.clone());
         spawn_until_shutdown(service, "owner", watching);
     }
@@ -77,12 +71,12 @@ fn spawn_for_object_store(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>, st
 
 /// The tasks that watch peers, leaders and the disk.
 fn spawn_monitors(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>) {
-    spawn_until_shutdown(service, "reachability", reachability::watch(service.leaders.clone()));
+    spawn_until_shutdown(service, "reachability", tasks::watch_reachability(service));
     spawn_until_shutdown(service, "stalled disk", watch_disk(service.clone(), lifecycle.clone()));
     drop(rt::spawn("notices", repeat_notice(service.clone(), lifecycle.clone())));
-    spawn_until_shutdown(service, "events", events::report(service.clone()));
+    spawn_until_shutdown(service, "events", control_tasks::report_events(service));
     let shut_down = lifecycle.done.clone();
-    let disk_space = events::monitor_disk_space(service.clone());
+    let disk_space = control_tasks::monitor_disk_space(service);
     drop(rt::spawn("disk space", async move {
         // Also during the shutdown, which waits for the last appends.
         rt::race(shut_down.begun(), disk_space).await;

@@ -22,6 +22,7 @@
 //! | `scrub` | scrubs that an operator requests |
 //! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
 //! | `subscriptions` | subscriptions, and the tasks that wake their workers |
+//! | `tasks` | the background tasks of all parts |
 //! | `waiters` | readers that wait for a stream to change |
 //! | `mirror` | live reads of streams whose group has no replica here |
 //!
@@ -57,6 +58,7 @@ pub(crate) mod scrub;
 pub(crate) mod snapshots;
 pub(crate) mod store_check;
 pub(crate) mod subscriptions;
+pub(crate) mod tasks;
 mod upload_ahead;
 pub(crate) mod view;
 pub(crate) mod waiters;

@@ -9,10 +9,8 @@ use std::sync::Arc;
 use net::rt::Instant;
 
 use super::error::TieringError;
-use super::packing::{ObjectBuilder, StreamChunk, next_run};
 use super::worker::{GroupRound, TURN};
-use crate::objects::key_of;
-use crate::objects::{ToRewrite, first_listed};
+use crate::objects::{ObjectBuilder, StreamChunk, ToRewrite, first_listed, key_of, next_run};
 use crate::stream::Offset;
 use crate::{keys::ObjectRow, stream::ObjectId};
 

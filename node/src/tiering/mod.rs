@@ -3,7 +3,6 @@
 //! | file | holds |
 //! |---|---|
 //! | `worker` | the worker: which bytes move when, and how that is committed |
-//! | `packing` | chunks become runs, and runs an object |
 //! | `compaction` | compaction of objects that are mostly garbage |
 //! | `garbage_collector` | garbage collection of objects that nothing refers to |
 //! | `local_space` | free space for a store that shares the disk of the journal |
@@ -13,11 +12,8 @@ mod compaction;
 mod error;
 mod garbage_collector;
 mod local_space;
-mod packing;
 #[cfg(test)]
 mod tests;
 mod worker;
 
-#[cfg(test)]
-pub(crate) use packing::{ObjectBuilder, next_run};
 pub(crate) use worker::{run_worker, upload_timeout};

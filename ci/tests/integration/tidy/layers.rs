@@ -16,6 +16,7 @@ const LAYERED: &[&str] = &[
     "node/src/admin",
     "node/src/http",
     "node/src/keys",
+    "node/src/listener",
     "node/src/operations",
     "node/src/peer",
     "node/src/replication",

@@ -6,7 +6,7 @@ use net::rt::{self, Instant};
 
 use super::change::Change;
 use crate::ids::NodeId;
-use crate::{peer::PeerState, service::Service};
+use crate::{admin::clocks::clock_ahead_of, peer::PeerState, service::Service};
 
 /// The pause between two comparisons with all peers.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -23,7 +23,7 @@ pub(super) async fn watch(service: &Service) {
     loop {
         let peers = service.peers.status().into_iter();
         for peer in peers.filter(|peer| peer.state == PeerState::Connected) {
-            let Some(ahead_ms) = service.clock_ahead_of(peer.member_id).await else {
+            let Some(ahead_ms) = clock_ahead_of(service, peer.member_id).await else {
                 continue;
             };
             let peer = peer.member_id.node();

@@ -10,7 +10,7 @@ use net::rt::Mutex;
 use super::{GroupFound, RestoreError};
 use crate::ids::GroupId;
 use crate::{
-    backup::{BackupFiles, Chain, Head, Piece, Section, file_prefix},
+    backup::{BackupFiles, Chain, Head, Piece, Section, backup_frames, backup_head, file_prefix},
     objects::Store,
 };
 
@@ -92,7 +92,7 @@ impl BackupReader {
             async move {
                 let head = backup.head(&piece.key).await?;
                 let (range, _) = found(&head, group, &piece)?;
-                let frames = backup.store.backup_frames(&piece.key.into(), range).await;
+                let frames = backup_frames(&backup.store, &piece.key.into(), range).await;
                 Ok(frames?)
             }
         };
@@ -104,7 +104,7 @@ impl BackupReader {
         if let Some(head) = heads().get(key) {
             return Ok(head.clone());
         }
-        let head = self.store.backup_head(&key.into()).await;
+        let head = backup_head(&self.store, &key.into()).await;
         let head = Arc::new(head?);
         heads().insert(key.to_owned(), head.clone());
         Ok(head)

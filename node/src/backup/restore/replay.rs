@@ -20,6 +20,13 @@ use crate::ids::{GroupId, MemberId};
 use crate::objects::Store;
 use crate::replication::{Groups, Restoration};
 use crate::stream::{LostRange, reconcile};
+use crate::{stream::subscription::SubscriptionOp, subscription_repair::Plan};
+
+/// Steps of a repair of subscriptions in one command. Each may take 2 KiB.
+const COMMAND_STEPS: usize = 32;
+
+/// Steps that are applied at once.
+const BATCH_STEPS: usize = 16 * COMMAND_STEPS;
 
 /// The most rounds of reconciliation. Mostly the second finds nothing; each generation of forks may take one more.
 const ROUNDS_MAX: usize = 32;
@@ -96,7 +103,30 @@ pub(crate) async fn reconcile_and_report(
     for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
         tracing::warn!(%fork, %source, %from, %to, "a fork lost data inherited from its source, and now starts after the missing range");
     }
-    super::subscriptions::repair(groups, restored, entropy).await
+    repair_subscriptions(groups, restored, entropy).await
+}
+
+/// Makes the subscriptions of all groups consistent with their streams.
+async fn repair_subscriptions(
+    groups: &Groups,
+    restored: &mut BTreeMap<GroupId, Restoration>,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<(), RestoreError> {
+    let (reading, entropy) = (groups.clone(), entropy.clone());
+    let plan = rt::blocking(move || Plan::of(&reading, &*entropy)).await;
+    let plan = plan.map_err(io::Error::other).flatten().map_err(RestoreError::Index)?;
+    for (group, steps) in plan.subscriptions.into_iter().chain(plan.watches) {
+        let Some(restoration) = restored.get_mut(&group) else {
+            continue;
+        };
+        for batch in steps.chunks(BATCH_STEPS) {
+            for steps in batch.chunks(COMMAND_STEPS) {
+                restoration.add_command(&SubscriptionOp::Restore(steps.to_vec()).into_command());
+            }
+            restoration.wait_applied_all().await?;
+        }
+    }
+    Ok(())
 }
 
 /// Makes groups consistent that were backed up at different times, and returns the bytes that are lost by it.

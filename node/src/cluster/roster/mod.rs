@@ -17,6 +17,8 @@ mod operation;
 mod placement;
 pub(crate) mod quorum;
 mod restart;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -366,31 +368,9 @@ impl Roster {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
+    use super::testing::{applicant, roster};
     use super::*;
-
-    pub(crate) fn roster(nodes: u64) -> Roster {
-        let member = |number| {
-            let data = UniqueId(u128::from(number) * 11);
-            let address = format!("n{number}:1");
-            (MemberId(number), Member { address, data })
-        };
-        Roster::of_bootstrap(&BootstrapRecord {
-            cluster: UniqueId(7),
-            members: (1..=nodes).map(member).collect(),
-        })
-    }
-
-    pub(crate) fn applicant(data: u128) -> Option<Applicant> {
-        let address = format!("a{data}:1");
-        Some(Applicant {
-            data: UniqueId(data),
-            address,
-            replaces: None,
-            profile: Profile::default(),
-            log_format: crate::stream::LOG_FORMAT,
-        })
-    }
 
     #[test]
     fn the_document_keeps_its_first_format() {

@@ -113,7 +113,7 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::roster;
+    use super::super::testing::roster;
     use super::*;
 
     fn turn(roster: &Roster) -> Option<NodeId> {

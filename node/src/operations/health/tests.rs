@@ -8,7 +8,7 @@ use super::{
     verdict::{ClusterHealth, quorum_without, verdict},
 };
 use crate::admin_api::{DiskCondition, OutageScope, PlacementReport};
-use crate::cluster::roster::{Move, MoveReason, Order, Role, Roster, tests::roster};
+use crate::cluster::roster::{Move, MoveReason, Order, Role, Roster, testing::roster};
 use crate::ids::{MemberId, NodeId};
 
 type Change = fn(&mut Cluster);

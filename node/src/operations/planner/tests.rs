@@ -10,7 +10,7 @@ use storage::disk::Space;
 use super::{Facts, GroupFacts, assess, facts::TARGET_TIMEOUT, is_at_rest, outlook::follow, plan, shortfalls};
 use crate::cluster::roster::{
     Applicant, MoveReason, OperationState, Order, Roster,
-    tests::{applicant, roster},
+    testing::{applicant, roster},
 };
 use crate::config::NodeRole;
 use crate::identity::Profile;

@@ -16,12 +16,6 @@ pub(crate) const PAGE: usize = 1024;
 /// Rows that are deleted one by one rather than as a range: every read of the index checks all ranges that were deleted lately.
 pub(crate) const SINGLE_DELETES_MAX: usize = 64;
 
-impl From<BadFormat> for io::Error {
-    fn from(bad: BadFormat) -> Self {
-        Self::new(io::ErrorKind::InvalidData, bad)
-    }
-}
-
 /// The rows of one generation of a group.
 #[derive(Clone, Copy)]
 pub(crate) struct Rows<'a> {

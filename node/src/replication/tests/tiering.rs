@@ -14,13 +14,10 @@ use super::one_node::{maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::*;
 use crate::ids::{GroupId, MemberId};
+use crate::objects::{ObjectBuilder, Options, Packed, Put, key_of, next_run};
 use crate::replication::TieringLimits;
 use crate::stream::ObjectId;
 use crate::stream::{ExternalBody, NEW_INCARNATION, PIECE_BYTES, Refusal, Tiered};
-use crate::{
-    objects::{Options, Packed, Put, key_of},
-    tiering::{ObjectBuilder, next_run},
-};
 
 const CLUSTER: u128 = 5;
 

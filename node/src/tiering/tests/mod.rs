@@ -17,11 +17,10 @@ use storage::memory::MemoryIndex;
 
 use self::doubles::{DELETION, SlowDeletions, SuspendableDisk};
 use super::garbage_collector::GarbageCollector;
-use super::packing::ObjectBuilder;
 use super::worker::GroupRound;
 use crate::config::{ColdBackend, Config};
 use crate::ids::GroupId;
-use crate::objects::Store;
+use crate::objects::{ObjectBuilder, Store};
 use crate::replication::TieringLimits;
 use crate::server::{Environment, Node};
 use crate::stream::{StreamName, group_of};

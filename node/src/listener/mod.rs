@@ -17,21 +17,16 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use net::{
     encryption::Encryption,
     rt::{self, Either, TcpListener},
 };
-use tokio::sync::OnceCell;
 
-use super::peer_requests::PeerRequests;
-use crate::ids::{GroupId, MemberId};
 use crate::{
     admin::connections::ConnectionCounts,
     config,
     http::Http,
-    peer::{self, Handler, Message, NotExecuted, Reply},
-    replication::RepairSource,
+    peer::{self, Handler},
 };
 use connection::Connections;
 use pending::PendingConnections;
@@ -72,7 +67,17 @@ impl Listener {
         encryption: Option<Arc<dyn Encryption>>,
         counts: Arc<ConnectionCounts>,
     ) -> Result<Self, (String, io::Error)> {
-        let (listener, second) = bind(config).await?;
+        Self::accept_on(bind(config).await?, config, peers, encryption, counts)
+    }
+
+    /// Not `async`, so that all handlers are compiled in this crate.
+    fn accept_on(
+        (listener, second): (TcpListener, Option<TcpListener>),
+        config: &config::Config,
+        peers: peer::Peers,
+        encryption: Option<Arc<dyn Encryption>>,
+        counts: Arc<ConnectionCounts>,
+    ) -> Result<Self, (String, io::Error)> {
         let address = listener
             .local_addr()
             .map_err(|error| (config.server.listen.clone(), error))?;
@@ -159,45 +164,6 @@ impl Listener {
         // All permits are free only when no connection holds one.
         let counts = &self.connections.counts;
         let _all = counts.permits.acquire_many(counts.max).await;
-    }
-}
-
-/// Requests of other nodes, by the stage of the start: repairs are served as soon as the journal is open, all others once the groups run.
-pub(super) struct StagedHandler {
-    repairs: RepairSource,
-    started: OnceCell<PeerRequests>,
-}
-
-impl StagedHandler {
-    pub(super) fn new(repairs: RepairSource) -> Self {
-        let started = OnceCell::new();
-        Self { repairs, started }
-    }
-
-    /// Serves all requests from now on.
-    pub(super) fn set_started(&self, requests: PeerRequests) {
-        let is_first = self.started.set(requests).is_ok();
-        debug_assert!(is_first, "a node starts once");
-    }
-}
-
-impl Handler for StagedHandler {
-    fn handle(&self, from: MemberId, kind: u8, group: GroupId, payload: Bytes) -> Reply {
-        let rejected = |error| -> Reply { Box::pin(async { Err(error) }) };
-        match (Message::try_from(kind), self.started.get()) {
-            (Ok(Message::Repair), _) => {
-                let repairs = self.repairs.clone();
-                Box::pin(async move { repairs.respond(group, payload).await })
-            }
-            (_, None) => rejected(NotExecuted(
-                "this node is starting and still repairing its journal".into(),
-            )),
-            (Ok(message), Some(requests)) => requests.respond(from, message, group, payload),
-            (Err(unknown), Some(_)) => {
-                tracing::debug!(from = from.0, kind, "received a peer request of an unknown kind");
-                rejected(unknown)
-            }
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use net::entropy::SystemEntropy;
 
 use super::*;
 use crate::replication::SubscribedNode;
-use crate::stream::subscription::{Notification, SubscriptionRow};
+use crate::stream::subscription::{Notification, SubscriptionOp, SubscriptionRow};
 
 /// Repairs twice, as after a crash.
 async fn repair_twice(node: &SubscribedNode) {

@@ -12,16 +12,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 use net::entropy::Entropy;
-use net::rt;
 
-use super::RestoreError;
 use crate::ids::GroupId;
-use crate::replication::{GroupView, Groups, Restoration};
+use crate::replication::{GroupView, Groups};
 use crate::stream::subscription::{
-    Link, Phase, RegistrationState, RestoreStep, Secret, StreamTail, Subscription, SubscriptionOp, Target,
+    Link, Phase, RegistrationState, RestoreStep, Secret, StreamTail, Subscription, Target,
 };
 use crate::stream::{Offset, StreamName, StreamRow, group_of};
 
@@ -31,50 +28,21 @@ const CLOCK_SKEW_MS: u64 = 60_000;
 /// Rows that are read at once.
 const PAGE: usize = 1024;
 
-/// Steps in one command. Each may take 2 KiB.
-const COMMAND_STEPS: usize = 32;
-
-/// Steps that are applied at once.
-const BATCH_STEPS: usize = 16 * COMMAND_STEPS;
-
 /// Steps, by the group that applies them.
-type Steps = BTreeMap<GroupId, Vec<RestoreStep>>;
+pub(crate) type Steps = BTreeMap<GroupId, Vec<RestoreStep>>;
 
 /// All repairs. It is empty for a cluster that has no subscriptions, whose members may not read their log format.
 #[derive(Default)]
-struct Plan {
+pub(crate) struct Plan {
     /// For the groups of subscriptions.
-    subscriptions: Steps,
+    pub(crate) subscriptions: Steps,
     /// For the groups of streams.
-    watches: Steps,
-}
-
-/// Makes the subscriptions of all groups consistent with their streams.
-pub(super) async fn repair(
-    groups: &Groups,
-    restored: &mut BTreeMap<GroupId, Restoration>,
-    entropy: &Arc<dyn Entropy>,
-) -> Result<(), RestoreError> {
-    let (reading, entropy) = (groups.clone(), entropy.clone());
-    let plan = rt::blocking(move || Plan::of(&reading, &*entropy)).await;
-    let plan = plan.map_err(io::Error::other).flatten().map_err(RestoreError::Index)?;
-    for (group, steps) in plan.subscriptions.into_iter().chain(plan.watches) {
-        let Some(restoration) = restored.get_mut(&group) else {
-            continue;
-        };
-        for batch in steps.chunks(BATCH_STEPS) {
-            for steps in batch.chunks(COMMAND_STEPS) {
-                restoration.add_command(&SubscriptionOp::Restore(steps.to_vec()).into_command());
-            }
-            restoration.wait_applied_all().await?;
-        }
-    }
-    Ok(())
+    pub(crate) watches: Steps,
 }
 
 impl Plan {
     /// Reads all links; and all streams, if there is a pattern.
-    fn of(groups: &Groups, entropy: &dyn Entropy) -> io::Result<Self> {
+    pub(crate) fn of(groups: &Groups, entropy: &dyn Entropy) -> io::Result<Self> {
         let mut plan = Self::default();
         for group in groups.ids() {
             let view = groups.view(group);

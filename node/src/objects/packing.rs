@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use super::object::{Directory, Packed, RunEntry};
 use crate::ids::GroupId;
-use crate::objects::{Directory, Packed, RunEntry};
 use crate::stream::{Offset, PIECE_BYTES, TieredRun};
 use crate::{keys::Chunk, stream::ObjectId};
 

@@ -1,0 +1,28 @@
+//! Rosters for the tests of this crate and those above it.
+
+use super::{Applicant, Roster};
+use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
+use crate::ids::MemberId;
+
+pub(crate) fn roster(nodes: u64) -> Roster {
+    let member = |number| {
+        let data = UniqueId(u128::from(number) * 11);
+        let address = format!("n{number}:1");
+        (MemberId(number), Member { address, data })
+    };
+    Roster::of_bootstrap(&BootstrapRecord {
+        cluster: UniqueId(7),
+        members: (1..=nodes).map(member).collect(),
+    })
+}
+
+pub(crate) fn applicant(data: u128) -> Option<Applicant> {
+    let address = format!("a{data}:1");
+    Some(Applicant {
+        data: UniqueId(data),
+        address,
+        replaces: None,
+        profile: Profile::default(),
+        log_format: crate::stream::LOG_FORMAT,
+    })
+}
