@@ -5,6 +5,7 @@
 //! | [`steps`] | the table of steps, and their commands |
 //! | [`runner`] | selection and scheduling of steps |
 //! | [`shell`] | execution of commands |
+//! | [`layers`] | the crates of which `node` consists |
 //! | [`servers`] | real servers for scripts |
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
@@ -20,6 +21,7 @@ pub mod bugs;
 pub mod coverage;
 pub mod engines;
 pub mod explore;
+pub mod layers;
 pub mod mutants;
 pub mod planted;
 pub mod runner;

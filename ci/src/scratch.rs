@@ -12,10 +12,10 @@ use anyhow::{Context, Result};
 
 use crate::bugs::Bug;
 use crate::shell::{Shell, root, target, word};
-use crate::switches;
+use crate::{layers, switches};
 
-/// The packages that get many codegen units, so that a changed file needs little compilation.
-const PACKAGES: [&str; 6] = ["net", "storage", "node", "sim", "jepsen", "scenarios"];
+/// These packages and those of `node` get many codegen units, so that a changed file needs little compilation.
+const PACKAGES: [&str; 5] = ["net", "storage", "sim", "jepsen", "scenarios"];
 
 /// Copies the libraries of the test build into another target directory, unless that has them already.
 ///
@@ -106,7 +106,9 @@ impl Scratch {
     /// # Errors
     /// If it fails.
     pub fn cargo(&self, subcommand: &str, arguments: &[&str]) -> Result<()> {
-        let units = PACKAGES.map(|package| format!("--config=profile.dev.package.{package}.codegen-units=256"));
+        let packages = layers::packages().chain(PACKAGES.map(String::from));
+        let units = packages.map(|package| format!("--config=profile.dev.package.{package}.codegen-units=256"));
+        let units: Vec<String> = units.collect();
         let mut words = vec!["cargo", subcommand, "--package=sim", "--package=scenarios"];
         words.extend(["--package=features", "--features=scenarios/turmoil"]);
         words.extend(units.iter().map(String::as_str));

@@ -14,7 +14,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::environment::EngineHandle;
 
-/// The crates whose events are captured.
+/// The crates whose events are captured, besides the layers of `node`.
 const CRATES: [&str; 3] = ["node", "storage", "net"];
 
 /// A log line with a field `event`.
@@ -63,7 +63,8 @@ impl Subscriber for CaptureSubscriber {
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let source = metadata.target().split("::").next().unwrap_or_default();
-        metadata.is_event() && *metadata.level() <= Level::INFO && CRATES.contains(&source)
+        let is_of_product = CRATES.contains(&source) || source.starts_with("node_");
+        metadata.is_event() && *metadata.level() <= Level::INFO && is_of_product
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
@@ -132,7 +133,7 @@ mod tests {
         let (control, capture) = (engine.control(), LogCapture::default());
         let logs = async {
             control.sleep(Duration::from_millis(5)).await;
-            tracing::info!(target: "node::replication", event = "snapshot_installed", group = 3, "installed a snapshot");
+            tracing::info!(target: "node_raftstore::replication", event = "snapshot_installed", group = 3, "installed a snapshot");
             tracing::info!(target: "node::replication", "without a name");
             tracing::debug!(target: "node::replication", event = "detail", "below info");
             tracing::info!(target: "other::crate", event = "foreign", "of another crate");

@@ -7,10 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
+use crate::layers::LAYERS;
 use crate::shell::{Shell, word};
-
-/// The code that is measured.
-pub(super) const SOURCES: &str = "node/src/";
 
 /// The sum of the profiles of all programs that run in one shell.
 pub(super) struct Profile {
@@ -57,13 +55,15 @@ impl Profile {
 pub(super) struct Lines(BTreeMap<String, BTreeMap<usize, bool>>);
 
 impl Lines {
-    /// Reads the files below [`SOURCES`] from a report in the format of lcov.
+    /// Reads the files of `node` and its layers from a report in the format of lcov.
     fn parse(report: &str) -> Result<Self> {
         let mut files: BTreeMap<String, BTreeMap<usize, bool>> = BTreeMap::new();
         let mut current = None;
         for line in report.lines() {
             if let Some(path) = line.strip_prefix("SF:") {
-                let file = path.rfind(SOURCES).map(|start| path[start..].to_owned());
+                let mut crates = LAYERS.iter().chain(&["node"]);
+                let start = crates.find_map(|directory| path.rfind(&format!("{directory}/src/")));
+                let file = start.map(|start| path[start..].to_owned());
                 current = file.map(|file| files.entry(file).or_default());
             } else if let (Some(lines), Some(counter)) = (&mut current, line.strip_prefix("DA:")) {
                 let (number, count) = counter

@@ -9,12 +9,9 @@ use serde::Deserialize;
 
 use super::instrument;
 use super::sample::{self, Compiled, Compiler, Location};
-use super::sites::Mutant;
+use super::sites::{DIRECTORIES, Mutant};
 use crate::scratch::Scratch;
 use crate::shell::{Shell, root};
-
-/// The roots of the crates that are mutated.
-const CRATE_ROOTS: [&str; 2] = ["node/src/lib.rs", "storage/src/lib.rs"];
 
 /// A line of `cargo --message-format=json`.
 #[derive(Deserialize)]
@@ -100,7 +97,9 @@ impl Cargo<'_> {
         for (file, mutants) in files {
             fs::write(self.scratch.tree().join(file), instrument::file(&read(file)?, &mutants))?;
         }
-        for file in CRATE_ROOTS {
+        for directory in DIRECTORIES {
+            let (source, _module) = directory.rsplit_once('/').expect("a module of a crate");
+            let file = &format!("{source}/lib.rs");
             fs::write(
                 self.scratch.tree().join(file),
                 instrument::crate_root(&read(file)?, sample.len()),

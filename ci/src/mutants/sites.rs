@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::{Range, RangeInclusive};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{BinOp, Expr, Lit, Stmt};
@@ -16,7 +16,7 @@ use super::operator::Operator;
 use crate::shell::{Shell, root};
 
 /// The code that is mutated.
-const DIRECTORIES: [&str; 6] = [
+pub(super) const DIRECTORIES: [&str; 6] = [
     "node/src/access",
     "node/src/cluster",
     "node/src/replication",
@@ -52,7 +52,13 @@ pub(super) struct Mutant {
 /// If a file cannot be read or parsed.
 pub(super) fn all(shell: &Shell) -> Result<Vec<Mutant>> {
     let listed = shell.read(&[&["git", "ls-files", "-co", "--exclude-standard"][..], &DIRECTORIES].concat())?;
-    let is_test = |file: &str| file.split('/').any(|part| matches!(part, "tests" | "tests.rs"));
+    for directory in DIRECTORIES {
+        ensure!(listed.contains(directory), "{directory} has no files");
+    }
+    let is_test = |file: &str| {
+        file.split('/')
+            .any(|part| matches!(part, "tests" | "tests.rs" | "testing.rs"))
+    };
     let mut mutants = Vec::new();
     for file in listed.lines() {
         if file.ends_with(".rs") && !is_test(file) && root().join(file).is_file() {

@@ -15,13 +15,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each crate with the crates that it may depend on.
-const DEPENDENCY_RULES: [(&str, &[&str]); 13] = [
+use ci::layers::LAYERS;
+
+/// Each crate outside of `node` with the crates that it may depend on.
+const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("storage", &[]),
     ("storage/rocks", &["storage", "ci/compilers"]),
     ("storage/s3", &["storage"]),
     ("net", &[]),
-    ("node", &["net", "storage"]),
     (
         "holdfast",
         &["ci/harness", "net", "node", "storage", "storage/rocks", "storage/s3"],
@@ -35,12 +36,35 @@ const DEPENDENCY_RULES: [(&str, &[&str]); 13] = [
     ("ci/features", &[]),
 ];
 
+/// The layers, and `node` above them.
+fn node_crates() -> Vec<&'static str> {
+    [LAYERS, &["node"]].concat()
+}
+
+/// Each crate with the crates that it may depend on.
+fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
+    let others = DEPENDENCY_RULES.iter().map(|(name, below)| (*name, below.to_vec()));
+    let mut rules = BTreeMap::from_iter(others);
+    for (height, layer) in node_crates().into_iter().enumerate() {
+        let outside: &[&str] = if layer == "node/model" {
+            &[]
+        } else {
+            &["net", "storage"]
+        };
+        rules.insert(layer, [outside, &LAYERS[..height]].concat());
+    }
+    rules
+}
+
 /// The crates that run in production.
-const PRODUCT: &[&str] = &["holdfast", "net", "node", "storage", "storage/rocks", "storage/s3"];
+fn product() -> Vec<&'static str> {
+    let others = vec!["holdfast", "net", "storage", "storage/rocks", "storage/s3"];
+    [node_crates(), others].concat()
+}
 
 /// They and the simulator, which must be as deterministic.
 fn product_and_sim() -> Vec<&'static str> {
-    [PRODUCT, &["sim"]].concat()
+    [product(), vec!["sim"]].concat()
 }
 
 fn root() -> PathBuf {
@@ -52,9 +76,7 @@ fn root() -> PathBuf {
 
 fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    let Ok(entries) = fs::read_dir(folder) else {
-        return files;
-    };
+    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     for entry in entries {
         let path = entry.expect("a readable folder").path();
         if path.is_dir() {
@@ -82,6 +104,11 @@ fn relative(path: &Path) -> String {
 
 fn assert_none(broken: Vec<String>, instead: &str) {
     assert!(broken.is_empty(), "\n{}\n  instead: {instead}\n", broken.join("\n"));
+}
+
+fn manifest(directory: &str) -> toml::Table {
+    let text = fs::read_to_string(root().join(directory).join("Cargo.toml"));
+    text.expect("a manifest").parse().expect("valid TOML")
 }
 
 /// All dependencies in a manifest, each with its table. A renamed one is listed by its own name, too, and a path by its folder.
@@ -119,21 +146,21 @@ fn dependencies(manifest: &toml::Table, workspace: &toml::Table) -> Vec<(String,
 
 #[test]
 fn crates_depend_only_on_permitted_crates() {
-    let crates: BTreeSet<&str> = DEPENDENCY_RULES.iter().map(|(package, _)| *package).collect();
-    let allowed: BTreeMap<&str, &[&str]> = DEPENDENCY_RULES.into_iter().collect();
-    let workspace = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace has a manifest");
-    let workspace: toml::Table = workspace.parse().expect("valid TOML");
+    let allowed = dependency_rules();
+    let crates: BTreeSet<&str> = allowed.keys().copied().collect();
+    let workspace = manifest(".");
     let members = workspace["workspace"]["members"].as_array().expect("a list of members");
     let members: BTreeSet<&str> = members.iter().filter_map(|member| member.as_str()).collect();
-    assert_eq!(crates, members, "DEPENDENCY_RULES lacks a crate, or has too many");
+    assert_eq!(
+        crates, members,
+        "DEPENDENCY_RULES and LAYERS lack a crate, or have too many"
+    );
     let shared = workspace["workspace"]["dependencies"]
         .as_table()
         .expect("a table of dependencies");
     let mut broken = Vec::new();
     for package in &crates {
-        let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).expect("every crate has a manifest");
-        let manifest: toml::Table = manifest.parse().expect("valid TOML");
-        for (section, name) in dependencies(&manifest, shared) {
+        for (section, name) in dependencies(&manifest(package), shared) {
             if crates.contains(name.as_str()) && name != *package && !allowed[package].contains(&name.as_str()) {
                 broken.push(format!("{package}/Cargo.toml [{section}] names {name}"));
             }
@@ -165,8 +192,7 @@ fn dependencies_are_found_in_every_table_and_under_every_name() {
 
 #[test]
 fn scenarios_depends_on_the_simulator_only_with_its_feature() {
-    let manifest = fs::read_to_string(root().join("scenarios/Cargo.toml")).expect("a manifest");
-    let manifest: toml::Table = manifest.parse().expect("valid TOML");
+    let manifest = manifest("scenarios");
     for package in ["sim", "net", "node"] {
         assert_eq!(
             manifest["dependencies"][package]
@@ -178,8 +204,28 @@ fn scenarios_depends_on_the_simulator_only_with_its_feature() {
     }
 }
 
+#[test]
+fn every_layer_is_tested_by_default_and_simulated_with_its_assertions() {
+    let workspace = manifest(".");
+    let tested = workspace["workspace"]["default-members"].as_array().expect("a list");
+    let profile = &workspace["profile"]["sim"];
+    for directory in node_crates().into_iter().chain(["storage"]) {
+        assert!(tested.contains(&directory.into()), "default-members lacks {directory}");
+        let own = profile["package"].get(directory.replace('/', "-"));
+        let setting = own.and_then(|own| own.get("debug-assertions"));
+        assert_eq!(
+            setting.unwrap_or(&profile["debug-assertions"]),
+            &true.into(),
+            "{directory}"
+        );
+    }
+}
+
 /// Checks that `words` occur in the code of these crates only in files below `exceptions`.
 fn only_in(crates: &[&str], words: &[&str], exceptions: &[&str], instead: &str) {
+    for exception in exceptions {
+        assert!(root().join(exception).exists(), "{exception} does not exist");
+    }
     let mut broken = Vec::new();
     for package in crates {
         for path in rust_files(&root().join(package).join("src")) {
@@ -210,7 +256,7 @@ fn only_replication_uses_openraft() {
 #[test]
 fn only_http_uses_status_codes() {
     only_in(
-        &["node"],
+        &node_crates(),
         &["StatusCode"],
         &["node/src/http/"],
         "return a value; http/response.rs renders it",
@@ -229,13 +275,13 @@ fn only_storage_rocks_uses_rocksdb() {
 
 #[test]
 fn only_storage_s3_uses_the_aws_sdk() {
-    only_in(PRODUCT, &["aws_"], &["storage/s3/src/"], "use the trait Cold");
+    only_in(&product(), &["aws_"], &["storage/s3/src/"], "use the trait Cold");
 }
 
 #[test]
 fn the_product_has_no_switch_for_simulation() {
     only_in(
-        PRODUCT,
+        &product(),
         &["cfg(sim", "madsim", "turmoil", "feature = \"sim\"", "cfg!(sim"],
         &[],
         "pass the difference in through Environment or the engine of net::rt",
@@ -348,7 +394,7 @@ fn a_macro_permitted_for_a_whole_crate_is_used_in_one_place() {
 #[test]
 fn every_source_file_begins_with_a_description() {
     let mut broken = Vec::new();
-    for (package, _) in DEPENDENCY_RULES {
+    for package in dependency_rules().into_keys() {
         for path in rust_files(&root().join(package)) {
             let text = fs::read_to_string(&path).expect("a readable file");
             if !text.starts_with("//!") && !text.starts_with("#!") {
@@ -362,7 +408,7 @@ fn every_source_file_begins_with_a_description() {
 #[test]
 fn no_file_has_a_name_without_meaning() {
     let mut broken = Vec::new();
-    for (package, _) in DEPENDENCY_RULES {
+    for package in dependency_rules().into_keys() {
         for path in rust_files(&root().join(package)) {
             let stem = path.file_stem().and_then(|s| s.to_str()).unwrap_or_default();
             if ["utils", "util", "common", "helpers", "helper", "misc"].contains(&stem) {
@@ -376,7 +422,7 @@ fn no_file_has_a_name_without_meaning() {
 #[test]
 fn the_code_has_no_unfinished_parts() {
     let mut broken = Vec::new();
-    for (package, _) in DEPENDENCY_RULES {
+    for package in dependency_rules().into_keys() {
         for path in rust_files(&root().join(package)) {
             if relative(&path) == "ci/tests/integration/tidy.rs" {
                 continue;
@@ -424,7 +470,7 @@ const IGNORED: &[(&str, &str, &str)] = &[
 #[test]
 fn every_ignored_test_is_run_by_something_else() {
     let mut found = Vec::new();
-    for (package, _) in DEPENDENCY_RULES {
+    for package in dependency_rules().into_keys() {
         for path in rust_files(&root().join(package)) {
             let name = relative(&path);
             // This file has the attribute in strings.

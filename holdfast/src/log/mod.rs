@@ -2,6 +2,7 @@
 //!
 //! With `log.format = "json"` each notice is an object like a line of the log, with a stable `event`.
 
+mod filter;
 mod queue;
 
 use std::{
@@ -17,13 +18,12 @@ use node::config::{Log, LogFormat};
 use queue::LineQueue;
 use serde_json::{Value, json};
 use tracing::Level;
-use tracing_subscriber::{
-    filter::{EnvFilter, LevelFilter, ParseError},
-    fmt::{
-        format::Writer,
-        time::{FormatTime, SystemTime},
-    },
+use tracing_subscriber::fmt::{
+    format::Writer,
+    time::{FormatTime, SystemTime},
 };
+
+pub(crate) use filter::{FilterError, filter};
 
 /// The most bytes queued for the reader of standard error: some ten thousand lines.
 const QUEUE_BYTES_MAX: usize = 2 << 20;
@@ -153,62 +153,6 @@ pub(crate) fn flush() {
     STDERR.flush(STALL_TIMEOUT);
 }
 
-/// Modules of 0.1.0 with other names now: directives of `log.filter` may still name them.
-const RENAMED_MODULES: [(&str, &[&str]); 5] = [
-    ("node::raft", &["node::replication"]),
-    ("node::cold", &["node::objects", "node::tiering", "node::backup"]),
-    ("node::restore", &["node::backup::restore"]),
-    ("node::start", &["node::server"]),
-    ("node::door", &["node::server"]),
-];
-
-/// A directive for today's modules.
-fn current_directives(directive: &str) -> String {
-    let renamed = RENAMED_MODULES.iter().find_map(|(former, current)| {
-        let rest = directive.strip_prefix(former)?;
-        rest.starts_with([':', '=', '[']).then_some((current, rest))
-    });
-    match renamed {
-        Some((current, rest)) => {
-            let directives: Vec<String> = current.iter().map(|module| format!("{module}{rest}")).collect();
-            directives.join(",")
-        }
-        None => directive.to_owned(),
-    }
-}
-
-/// Why `log.filter` is invalid.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum FilterError {
-    #[error(
-        "log.filter: unknown level {0:?}: use error, warn, info, debug or trace, optionally per module, such as \
-         \"info,node::replication=debug\""
-    )]
-    UnknownLevel(String),
-    #[error("log.filter: {0}")]
-    Directive(#[from] ParseError),
-}
-
-/// Builds the filter of the log.
-///
-/// # Errors
-/// If `log.filter` is invalid.
-pub(crate) fn filter(log: &Log) -> Result<EnvFilter, FilterError> {
-    let directives = &log.filter;
-    // The filter takes a mistyped level for the name of a module, and drops every line.
-    let is_level = |word: &str| word.is_empty() || word.parse::<LevelFilter>().is_ok();
-    let mut each = directives.split(',').map(str::trim);
-    if let Some(word) = each.find(|word| !word.contains(['=', '[']) && !is_level(word)) {
-        return Err(FilterError::UnknownLevel(word.to_owned()));
-    }
-    let directives: Vec<String> = directives
-        .split(',')
-        .map(|one| current_directives(one.trim()))
-        .collect();
-    // openraft logs every step. Later directives override this one.
-    Ok(EnvFilter::try_new(format!("openraft=error,{}", directives.join(",")))?)
-}
-
 /// Starts the log on standard error.
 ///
 /// # Errors
@@ -237,26 +181,5 @@ impl Write for LineWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_filter_for_modules_of_the_first_release_still_works() {
-        for (directive, current) in [
-            ("node::raft=debug", "node::replication=debug"),
-            ("node::raft::log=trace", "node::replication::log=trace"),
-            (
-                "node::cold=warn",
-                "node::objects=warn,node::tiering=warn,node::backup=warn",
-            ),
-            ("node::rafting=debug", "node::rafting=debug"),
-            ("info", "info"),
-        ] {
-            assert_eq!(current_directives(directive), current);
-        }
     }
 }

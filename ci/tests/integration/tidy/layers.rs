@@ -9,7 +9,7 @@ use std::{
 
 use syn::visit::{self, Visit};
 
-use super::{DEPENDENCY_RULES, assert_none, root, rust_files};
+use super::{assert_none, dependency_rules, root, rust_files};
 
 /// Directories whose submodules are checked, at every depth. The top-level modules of all crates are always checked.
 const LAYERED: &[&str] = &[
@@ -232,7 +232,7 @@ impl Crate {
 fn modules_import_each_other_without_cycles() {
     let mut broken = Vec::new();
     let mut unseen = BTreeSet::from_iter(LAYERED.iter().copied());
-    for (package, _) in DEPENDENCY_RULES {
+    for package in dependency_rules().into_keys() {
         let source = root().join(package).join("src");
         let read = |path: std::path::PathBuf| {
             let name = path.strip_prefix(&source).expect("a file of the crate").display();

@@ -1,0 +1,9 @@
+//! The crates of which `node` consists.
+
+/// Their directories, lowest first. Each may depend only on those before it.
+pub const LAYERS: &[&str] = &[];
+
+/// The names of their packages, and `node`.
+pub fn packages() -> impl Iterator<Item = String> {
+    LAYERS.iter().chain(&["node"]).map(|layer| layer.replace('/', "-"))
+}
