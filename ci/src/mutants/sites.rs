@@ -21,7 +21,7 @@ pub(super) const DIRECTORIES: [&str; 6] = [
     "node/src/cluster",
     "node/src/replication",
     "node/src/service",
-    "node/src/stream",
+    "node/model/src/stream",
     "storage/src/journal",
 ];
 

@@ -291,7 +291,7 @@ fn the_product_has_no_switch_for_simulation() {
 #[test]
 fn the_stream_state_machine_is_pure() {
     let mut broken = Vec::new();
-    for path in rust_files(&root().join("node/src/stream")) {
+    for path in rust_files(&root().join("node/model/src/stream")) {
         let text = code(&path);
         for word in [
             "async ",

@@ -133,7 +133,7 @@ impl StreamName {
     }
 
     /// Whether this is the bucket of the reserved streams.
-    pub(crate) fn is_reserved_bucket(bucket: &str) -> bool {
+    pub fn is_reserved_bucket(bucket: &str) -> bool {
         bucket == RESERVED
     }
 

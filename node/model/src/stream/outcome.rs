@@ -31,7 +31,7 @@ pub struct StreamPosition {
 
 impl StreamPosition {
     /// Whether this is of the same incarnation as `other`, and lacks an append, a trim or the close that `other` has.
-    pub(crate) fn is_behind(self, other: Self) -> bool {
+    pub fn is_behind(self, other: Self) -> bool {
         self.incarnation == other.incarnation
             && (self.tail < other.tail || self.earliest < other.earliest || other.closed && !self.closed)
     }

@@ -12,7 +12,7 @@ const ERA_DAYS: i64 = 146_097;
 const DAY_MS: i64 = 86_400_000;
 
 /// Unix milliseconds of a date and time with its offset from UTC, from 1970 to 9999.
-pub(crate) fn parse(text: &str) -> Option<u64> {
+pub fn parse(text: &str) -> Option<u64> {
     if text.len() > LEN_MAX || !text.is_ascii() {
         return None;
     }
@@ -46,7 +46,7 @@ pub(crate) fn parse(text: &str) -> Option<u64> {
 }
 
 /// A timestamp in UTC with milliseconds: 24 characters up to the year 9999.
-pub(crate) fn format(unix_ms: u64) -> String {
+pub fn format(unix_ms: u64) -> String {
     let unix_ms = i64::try_from(unix_ms).unwrap_or(i64::MAX);
     let (days, in_day) = (unix_ms / DAY_MS, unix_ms % DAY_MS);
     let (year, month, day) = date_after(days);

@@ -54,7 +54,7 @@ pub mod subscription;
 #[cfg(test)]
 mod tests;
 mod tiered;
-pub(crate) mod versioned;
+pub mod versioned;
 
 pub use apply::{LogPosition, RowChange, StateRead, StoredBody, Transition, apply};
 pub use bucket::{

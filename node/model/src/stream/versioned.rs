@@ -43,7 +43,7 @@ pub enum BadFormat {
 }
 
 /// The version byte, then the value.
-pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
+pub fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     // Most values fit. Their vector has no spare capacity, so it becomes `Bytes` without a second allocation.
     let mut short = [version; 256];
     match postcard::to_slice(value, &mut short[1..]).map(|encoded| encoded.len()) {
@@ -53,7 +53,7 @@ pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
 }
 
 /// The value after a version byte, which must be `version`. Bytes after the value are an error.
-pub(crate) fn decode<T: DeserializeOwned>(what: &'static str, version: u8, bytes: &[u8]) -> Result<T, BadFormat> {
+pub fn decode<T: DeserializeOwned>(what: &'static str, version: u8, bytes: &[u8]) -> Result<T, BadFormat> {
     let (&found, rest) = bytes.split_first().ok_or(BadFormat::Empty { what })?;
     if found != version {
         let known = version;
@@ -68,6 +68,7 @@ pub(crate) fn decode<T: DeserializeOwned>(what: &'static str, version: u8, bytes
 }
 
 /// Gives a stored type its methods `encode` and `decode`: `stored!(Type, version byte, "name in errors")`.
+#[macro_export]
 macro_rules! stored {
     ($type:ty, $version:literal, $what:literal) => {
         impl $type {
@@ -87,4 +88,4 @@ macro_rules! stored {
         }
     };
 }
-pub(crate) use stored;
+pub use stored;
