@@ -22,12 +22,10 @@
 //! one process, as in the simulator. It is handed its disk, index, object store, clock and random numbers ([`Environment`]), takes
 //! sockets and tasks from [`net::rt`], and doesn't know whether they are real.
 
-pub mod access;
 mod admin;
 pub mod admin_api;
 pub mod backup;
 pub mod cluster;
-pub mod config;
 mod control_tasks;
 mod eviction;
 mod http;
@@ -45,10 +43,10 @@ mod subscription_repair;
 mod ticks;
 mod tiering;
 pub mod traces;
-pub mod webhook;
 
 pub use admin::{ProcessFigures, credential_warnings};
 use node_model::timestamp;
 pub use node_model::{ids, lock_labels, stream};
+pub use node_policy::{access, config, webhook};
 pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};
 pub use service::NodeStatus;

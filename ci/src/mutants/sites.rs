@@ -17,7 +17,7 @@ use crate::shell::{Shell, root};
 
 /// The code that is mutated.
 pub(super) const DIRECTORIES: [&str; 6] = [
-    "node/src/access",
+    "node/policy/src/access",
     "node/src/cluster",
     "node/src/replication",
     "node/src/service",

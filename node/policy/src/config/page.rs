@@ -36,7 +36,7 @@ fn reference() -> String {
 
 #[test]
 fn the_page_about_configuration_has_every_setting_as_in_the_table() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../../docs/configuration.md");
     let found = page.find("\n## [").map_or("", |begin| &page[begin..]);
     let reference = reference();
     let differs = reference
@@ -51,7 +51,7 @@ fn the_page_about_configuration_has_every_setting_as_in_the_table() {
 
 #[test]
 fn the_page_about_ursula_has_every_translated_name() {
-    let page = include_str!("../../../docs/from-ursula.md");
+    let page = include_str!("../../../../docs/from-ursula.md");
     let rows: Vec<(&str, &str)> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "))

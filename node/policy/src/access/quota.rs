@@ -4,11 +4,11 @@ use super::{limits::Limits, scope::Scope};
 
 /// How many streams some scopes may have, and how many bytes these may store. `None`: any amount.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Quota {
+pub struct Quota {
     /// No stream is in two of them.
-    pub(crate) scopes: Vec<Scope>,
-    pub(crate) streams: Option<u64>,
-    pub(crate) stored: Option<u64>,
+    pub scopes: Vec<Scope>,
+    pub streams: Option<u64>,
+    pub stored: Option<u64>,
 }
 
 impl Quota {

@@ -138,7 +138,7 @@ impl Grant {
     }
 
     /// Its permissions and the anonymous ones, as a scope claim spells them. Some may be repeated.
-    pub(crate) fn permissions(&self) -> impl Iterator<Item = String> {
+    pub fn permissions(&self) -> impl Iterator<Item = String> {
         self.all_rights().map(|(right, scope)| match scope {
             None => right.name().to_owned(),
             Some(scope) => format!("{}:{scope}", right.name()),

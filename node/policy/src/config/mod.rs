@@ -35,7 +35,7 @@ pub use choices::{
     CacheScope, ClientCaExempt, ColdBackend, LogFormat, NodeRole, OnSnapshot, PlainConnections, ReadConsistency,
     S3Addressing, S3Encryption, WriteRouting,
 };
-pub(crate) use class::{is_conflict, shared_duration};
+pub use class::{is_conflict, shared_duration};
 pub use problem::{ConfigProblem, Location};
 pub use settings::{
     Access, Cache, Cluster, Cold, Http, Index, Journal, Log, Raft, S3, Server, Subscriptions, Tls, Traces,
@@ -55,7 +55,7 @@ pub const VOTERS_DEFAULT: usize = 3;
 pub const VOTER_COUNTS: [usize; 4] = [3, 5, 7, 9];
 
 /// The largest `http.max_body`. A journal record and a peer message hold up to 1 GiB, with the header and the rest of the command.
-pub(crate) const BODY_MAX: u64 = 512 << 20;
+pub const BODY_MAX: u64 = 512 << 20;
 
 /// The version of the file's format.
 pub const VERSION: u64 = 1;
@@ -141,7 +141,7 @@ pub struct Refused {
 
 impl Config {
     /// Whether clients must prove who they are, by a token or a certificate.
-    pub(crate) fn authenticates_clients(&self) -> bool {
+    pub fn authenticates_clients(&self) -> bool {
         self.access.has_rules() || self.tls.client_ca.is_some()
     }
 

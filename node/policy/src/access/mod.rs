@@ -40,7 +40,7 @@ use jwt::{KeySet, Verified};
 use key_refresh::KeyRefresh;
 pub use limits::{Account, Accounts, LimitReached, Limits, Usage};
 pub use policy::Policy;
-pub(crate) use quota::Quota;
+pub use quota::Quota;
 pub use revoke::{RevokeError, without_token};
 pub use rules::{NewToken, Rules};
 pub use rules_error::{EntryError, RulesError, TemplateError};
@@ -96,7 +96,7 @@ pub struct Access {
     changed: Notify,
     key_refresh: KeyRefresh,
     /// Usage of each limit.
-    pub(crate) accounts: Accounts,
+    pub accounts: Accounts,
 }
 
 /// Rules and keys, with the tokens that were verified under them.
@@ -329,7 +329,7 @@ impl Access {
     }
 
     /// The rate limits of an account, if it has any.
-    pub(crate) fn limits_of(&self, account: &Account) -> Option<Limits> {
+    pub fn limits_of(&self, account: &Account) -> Option<Limits> {
         let rules = &self.state().rules;
         let limits = match account {
             Account::Subject(_) => Some(rules.subjects),
@@ -339,7 +339,7 @@ impl Access {
     }
 
     /// The quotas of a write, sorted and distinct. A write that only the anonymous permissions allow counts as anonymous.
-    pub(crate) fn write_quotas(&self, grant: &Grant, right: Right, stream: &StreamName) -> Vec<Quota> {
+    pub fn write_quotas(&self, grant: &Grant, right: Right, stream: &StreamName) -> Vec<Quota> {
         let writer = match &grant.anonymous {
             Some(anonymous) if !grant.allows_itself(right, Target::stream(stream)) => anonymous,
             _ => grant,

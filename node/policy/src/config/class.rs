@@ -51,7 +51,7 @@ impl Config {
 }
 
 /// Whether two values of a [shared](Config::shared) setting must not occur in one cluster.
-pub(crate) fn is_conflict(key: &str, one: &str, other: &str) -> bool {
+pub fn is_conflict(key: &str, one: &str, other: &str) -> bool {
     let is_off = |value| shared_duration(value) == Some(Duration::ZERO);
     let setting = SETTINGS.iter().find(|setting| setting.key == key);
     match setting.map(|setting| setting.class) {
@@ -62,7 +62,7 @@ pub(crate) fn is_conflict(key: &str, one: &str, other: &str) -> bool {
 }
 
 /// The value of a [shared](Config::shared) setting that is a duration.
-pub(crate) fn shared_duration(value: &str) -> Option<Duration> {
+pub fn shared_duration(value: &str) -> Option<Duration> {
     parse_time(value.trim_matches('"'))
 }
 

@@ -248,7 +248,7 @@ impl Accounts {
     }
 
     /// The live readers on this node, over all accounts.
-    pub(crate) fn readers(&self) -> u64 {
+    pub fn readers(&self) -> u64 {
         self.all().values().map(|used| used.own.readers).sum()
     }
 

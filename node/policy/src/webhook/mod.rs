@@ -17,8 +17,7 @@ mod transport;
 mod url;
 
 pub use address::{InvalidNetwork, Network};
-pub(crate) use key_ring::KeyRing;
-pub use key_ring::Rotation;
+pub use key_ring::{KeyRing, Rotation};
 pub use policy::AddressPolicy;
 pub use sender::{DeliveryError, Reply, Sender};
 pub use signature::{InvalidSignature, Jwk, Jwks};

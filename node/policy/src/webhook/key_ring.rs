@@ -28,7 +28,7 @@ pub struct Rotation {
 }
 
 /// One version of the keys. It has no `Debug`, so that it cannot be logged.
-pub(crate) struct KeyRing {
+pub struct KeyRing {
     version: u64,
     /// Not empty; ordered by start time.
     keys: Vec<Key>,
@@ -66,7 +66,7 @@ impl Key {
 
 impl KeyRing {
     /// The first version. Its key signs at once.
-    pub(crate) fn first(seed: Seed) -> Self {
+    pub fn first(seed: Seed) -> Self {
         Self {
             version: 1,
             keys: vec![Key::new(seed, 0)],
@@ -74,7 +74,7 @@ impl KeyRing {
     }
 
     /// Parses a stored line. There is no error message, because it might quote a key.
-    pub(crate) fn from_line(line: &[u8]) -> Option<Self> {
+    pub fn from_line(line: &[u8]) -> Option<Self> {
         let stored: StoredRing = serde_json::from_slice(line).ok()?;
         let key = |key: &StoredKey| {
             Some(Key::new(
@@ -88,7 +88,7 @@ impl KeyRing {
     }
 
     /// The stored form, with its line feed.
-    pub(crate) fn to_line(&self) -> String {
+    pub fn to_line(&self) -> String {
         let keys = self.keys.iter().map(|key| StoredKey {
             d: BASE64.encode(key.seed),
             signs_from_ms: key.signs_from_ms,
@@ -100,27 +100,27 @@ impl KeyRing {
         serde_json::to_string(&stored).expect("strings and integers are serializable") + "\n"
     }
 
-    pub(crate) fn version(&self) -> u64 {
+    pub fn version(&self) -> u64 {
         self.version
     }
 
     /// The id of the key that signs at this time.
-    pub(crate) fn kid(&self, now_ms: u64) -> &str {
+    pub fn kid(&self, now_ms: u64) -> &str {
         &self.keys[self.position_at(now_ms)].signing.public.kid
     }
 
     /// The value of `Webhook-Signature`.
-    pub(crate) fn sign(&self, body: &[u8], now_ms: u64) -> String {
+    pub fn sign(&self, body: &[u8], now_ms: u64) -> String {
         self.keys[self.position_at(now_ms)].signing.sign(body, now_ms)
     }
 
-    pub(crate) fn jwks(&self, now_ms: u64) -> Jwks {
+    pub fn jwks(&self, now_ms: u64) -> Jwks {
         let keys = self.published(now_ms).map(|key| key.signing.public.clone()).collect();
         Jwks { keys }
     }
 
     /// The rotation whose new key does not sign yet.
-    pub(crate) fn pending_rotation(&self, now_ms: u64) -> Option<Rotation> {
+    pub fn pending_rotation(&self, now_ms: u64) -> Option<Rotation> {
         let [.., previous, next] = &self.keys[..] else {
             return None;
         };
@@ -133,7 +133,7 @@ impl KeyRing {
     }
 
     /// The next version: with a new key, and without the withdrawn ones. No rotation may be pending.
-    pub(crate) fn rotated(&self, seed: Seed, now_ms: u64) -> Self {
+    pub fn rotated(&self, seed: Seed, now_ms: u64) -> Self {
         let kept = self.published(now_ms).map(|key| Key::new(key.seed, key.signs_from_ms));
         let added = Key::new(seed, now_ms.saturating_add(PUBLISHED_AHEAD_MS));
         Self {

@@ -14,10 +14,10 @@ pub(super) const SUBSCRIPTIONS: &str = "__ds";
 /// subscriptions whose ids start with a prefix (`__ds/chat-`), or one subscription (`=__ds/mailer`).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scope {
-    pub(crate) bucket: String,
-    pub(crate) prefix: String,
+    pub bucket: String,
+    pub prefix: String,
     /// Whether `prefix` is the whole name.
-    pub(crate) exact: bool,
+    pub exact: bool,
 }
 
 /// Why a scope is invalid.
