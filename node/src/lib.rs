@@ -25,16 +25,13 @@
 mod admin;
 pub mod admin_api;
 pub mod backup;
-pub mod cluster;
 mod control_tasks;
 mod eviction;
 mod http;
-pub mod identity;
 pub mod keys;
 mod listener;
 pub mod objects;
 pub mod operations;
-pub mod peer;
 pub mod recovery;
 pub mod replication;
 pub mod server;
@@ -45,6 +42,7 @@ mod tiering;
 pub mod traces;
 
 pub use admin::{ProcessFigures, credential_warnings};
+pub use node_membership::{cluster, identity, peer};
 use node_model::timestamp;
 pub use node_model::{ids, lock_labels, stream};
 pub use node_policy::{access, config, webhook};

@@ -18,7 +18,7 @@ use crate::shell::{Shell, root};
 /// The code that is mutated.
 pub(super) const DIRECTORIES: [&str; 6] = [
     "node/policy/src/access",
-    "node/src/cluster",
+    "node/membership/src/cluster",
     "node/src/replication",
     "node/src/service",
     "node/model/src/stream",

@@ -5,7 +5,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, filter::ParseError};
 
 /// The crates that have the modules of `node`.
-const CRATES: &[&str] = &["node", "node_model", "node_policy"];
+const CRATES: &[&str] = &["node", "node_membership", "node_model", "node_policy"];
 
 /// Earlier names of modules, oldest first, and what has become of each.
 const RENAMED_MODULES: &[(&str, &[&str])] = &[

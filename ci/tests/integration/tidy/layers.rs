@@ -18,7 +18,7 @@ const LAYERED: &[&str] = &[
     "node/src/keys",
     "node/src/listener",
     "node/src/operations",
-    "node/src/peer",
+    "node/membership/src/peer",
     "node/src/replication",
     "node/src/server",
     "node/src/tiering",

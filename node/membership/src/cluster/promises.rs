@@ -45,12 +45,12 @@ impl Promises {
 
 impl ClusterMembership {
     /// The longest lease that the other members' promises cover now.
-    pub(crate) fn lease_limit(&self) -> Duration {
+    pub fn lease_limit(&self) -> Duration {
         self.promises().lease_limit(Instant::now())
     }
 
     /// Forgets a longer promise of an earlier start once it has expired, so that the next start need not wait for it.
-    pub(crate) async fn expire_earlier_promise(self) {
+    pub async fn expire_earlier_promise(self) {
         let own = self.0.settings.shared.promise();
         if self.earlier_promise() <= own {
             return;

@@ -42,7 +42,7 @@ pub(super) fn codec(payload_bytes_max: usize) -> LengthDelimitedCodec {
 
 /// Detaches bytes that outlive their message from the read buffer, if they are short: they would keep all of it in
 /// memory, which may be hundreds of times as much.
-pub(crate) fn detach_short(bytes: Bytes) -> Bytes {
+pub fn detach_short(bytes: Bytes) -> Bytes {
     if bytes.len() < COPY_TO_KEEP_BYTES {
         return Bytes::copy_from_slice(&bytes);
     }

@@ -9,7 +9,7 @@ const RETURN_MS: u64 = 600_000;
 
 impl Roster {
     /// The restart that is under way.
-    pub(crate) fn restart(&self) -> Option<(u64, &Operation)> {
+    pub fn restart(&self) -> Option<(u64, &Operation)> {
         let is_running = |operation: &Operation| operation.state == OperationState::Running;
         self.open()
             .filter(|(_, open)| is_running(open) && matches!(open.order, Order::Restart { .. }))
@@ -28,7 +28,7 @@ impl Roster {
 
     /// Gives the turn to the next node, or ends the operation if there is none. `leader`, the node that calls this, comes last. If the one
     /// whose turn it is doesn't come back, the operation is paused.
-    pub(crate) fn next_turn(&mut self, number: u64, leader: NodeId, now_ms: u64) -> Result<(), OrderError> {
+    pub fn next_turn(&mut self, number: u64, leader: NodeId, now_ms: u64) -> Result<(), OrderError> {
         let all: Vec<NodeId> = self.nodes.keys().copied().collect();
         let operation = self.open_restart(number)?;
         if let Some(turn) = operation.turn {
@@ -58,7 +58,7 @@ impl Roster {
     }
 
     /// Notes that the process of the node whose turn it is ends now.
-    pub(crate) fn leave_for_restart(&mut self, number: u64, process: u32, now_ms: u64) -> Result<(), OrderError> {
+    pub fn leave_for_restart(&mut self, number: u64, process: u32, now_ms: u64) -> Result<(), OrderError> {
         let operation = self.open_restart(number)?;
         if let Some(turn) = &mut operation.turn {
             turn.process = Some(process);
@@ -70,13 +70,7 @@ impl Roster {
     }
 
     /// Pauses the operation because `node` would not start again. When it is resumed, the node gets another turn.
-    pub(crate) fn decline_restart(
-        &mut self,
-        number: u64,
-        node: NodeId,
-        reason: &str,
-        now_ms: u64,
-    ) -> Result<(), OrderError> {
+    pub fn decline_restart(&mut self, number: u64, node: NodeId, reason: &str, now_ms: u64) -> Result<(), OrderError> {
         let operation = self.open_restart(number)?;
         if operation.turn.take_if(|turn| turn.node == node).is_some() {
             operation.state = OperationState::Paused;
@@ -89,7 +83,7 @@ impl Roster {
     }
 
     /// Notes that the node whose turn it was has come back with this version. If another one was asked for, the operation is paused.
-    pub(crate) fn return_from_restart(&mut self, number: u64, runs: &str, now_ms: u64) -> Result<(), OrderError> {
+    pub fn return_from_restart(&mut self, number: u64, runs: &str, now_ms: u64) -> Result<(), OrderError> {
         let operation = self.open_restart(number)?;
         let Some(turn) = operation.turn.take() else {
             return Ok(());

@@ -15,19 +15,17 @@
 
 mod operation;
 mod placement;
-pub(crate) mod quorum;
+pub mod quorum;
 mod restart;
-#[cfg(test)]
-pub(crate) mod testing;
+pub mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use operation::{Operation, list};
-pub use operation::{OperationState, Order, OrderError, Turn};
-pub use placement::MoveReason;
-pub(crate) use placement::{GroupPlacement, Move, Placement};
+pub use operation::{Operation, OperationState, Order, OrderError, Turn, list};
+pub(crate) use placement::Placement;
+pub use placement::{GroupPlacement, Move, MoveReason};
 
 use crate::config::{VOTER_COUNTS, VOTERS_DEFAULT};
 use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
@@ -38,46 +36,46 @@ const OPERATIONS_MAX: usize = 100;
 
 /// The nodes and operations of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Roster {
+pub struct Roster {
     /// The cluster's id.
-    pub(crate) cluster: UniqueId,
+    pub cluster: UniqueId,
     /// Counts changes.
-    pub(crate) version: u64,
+    pub version: u64,
     /// How many nodes vote in each group, if there are as many.
-    pub(crate) voters: usize,
+    pub voters: usize,
     /// The nodes, by number.
-    pub(crate) nodes: BTreeMap<NodeId, RosterNode>,
+    pub nodes: BTreeMap<NodeId, RosterNode>,
     /// Data directories that must not come back, and the number of their node.
-    pub(crate) former: BTreeMap<UniqueId, NodeId>,
+    pub former: BTreeMap<UniqueId, NodeId>,
     /// Groups that a certain node is to lead, as long as it can, by its number.
     #[serde(default)]
-    pub(crate) leaders: BTreeMap<GroupId, NodeId>,
+    pub leaders: BTreeMap<GroupId, NodeId>,
     /// By number, the oldest first.
-    pub(crate) operations: BTreeMap<u64, Operation>,
+    pub operations: BTreeMap<u64, Operation>,
     /// Where the replicas are. `None`: every node has every group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) placement: Option<Placement>,
+    pub placement: Option<Placement>,
 }
 
 /// A node of the roster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RosterNode {
+pub struct RosterNode {
     /// Its id as a member of the groups.
-    pub(crate) member: MemberId,
+    pub member: MemberId,
     /// The id of its data directory.
-    pub(crate) data: UniqueId,
+    pub data: UniqueId,
     /// Where it can be reached.
-    pub(crate) address: String,
+    pub address: String,
     /// What it is to do.
-    pub(crate) role: Role,
+    pub role: Role,
     /// Its zone, and which replicas it holds.
     #[serde(default, skip_serializing_if = "Profile::is_default")]
-    pub(crate) profile: Profile,
+    pub profile: Profile,
 }
 
 impl RosterNode {
     /// Whether it may be given voting replicas.
-    pub(crate) fn takes_replicas(&self) -> bool {
+    pub fn takes_replicas(&self) -> bool {
         self.role == Role::Active && self.profile.role.is_storage()
     }
 }
@@ -96,17 +94,17 @@ pub enum Role {
 
 /// A data directory that may become a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Applicant {
+pub struct Applicant {
     /// Its id.
-    pub(crate) data: UniqueId,
+    pub data: UniqueId,
     /// Where its node can be reached.
-    pub(crate) address: String,
+    pub address: String,
     /// The damaged directory of the same node whose place it asks for.
-    pub(crate) replaces: Option<UniqueId>,
+    pub replaces: Option<UniqueId>,
     /// The zone and the role of its node.
-    pub(crate) profile: Profile,
+    pub profile: Profile,
     /// The newest log format that its node reads.
-    pub(crate) log_format: u8,
+    pub log_format: u8,
 }
 
 impl Roster {
@@ -149,7 +147,7 @@ impl Roster {
 
     /// What a stored roster means to the member with this directory. `first` has the members that it knows without one.
     /// `None`: the roster is from before that member was added, which has yet to catch up.
-    pub(crate) fn for_member(self, member: MemberId, data: UniqueId, first: Self) -> Option<Self> {
+    pub fn for_member(self, member: MemberId, data: UniqueId, first: Self) -> Option<Self> {
         if self.knows(data) {
             return Some(self);
         }
@@ -171,14 +169,14 @@ impl Roster {
     }
 
     /// The open operation.
-    pub(crate) fn open(&self) -> Option<(u64, &Operation)> {
+    pub fn open(&self) -> Option<(u64, &Operation)> {
         let found = self.operations.iter().find(|(_, operation)| operation.state.is_open());
         found.map(|(number, operation)| (*number, operation))
     }
 
     /// Without a placement: members that may vote, and all members that a group should have. A node that leaves keeps its copy of the roster's group until it
     /// has handed everything over, or it would not know that it has to.
-    pub(crate) fn wanted(&self, has_roster: bool) -> (BTreeSet<MemberId>, BTreeMap<MemberId, String>) {
+    pub fn wanted(&self, has_roster: bool) -> (BTreeSet<MemberId>, BTreeMap<MemberId, String>) {
         let stays = self
             .nodes
             .values()
@@ -208,7 +206,7 @@ impl Roster {
     ///
     /// # Errors
     /// When the order makes no sense, or another operation is open.
-    pub(crate) fn order(&mut self, order: Order, applicant: Option<Applicant>, now_ms: u64) -> Result<u64, OrderError> {
+    pub fn order(&mut self, order: Order, applicant: Option<Applicant>, now_ms: u64) -> Result<u64, OrderError> {
         if let Some((number, open)) = self.open() {
             let order = open.order.clone();
             return Err(OrderError::Busy { number, order });
@@ -289,7 +287,7 @@ impl Roster {
     ///
     /// # Errors
     /// When there is none of that number, or it has ended.
-    pub(crate) fn set_state(&mut self, number: u64, state: OperationState, now_ms: u64) -> Result<(), OrderError> {
+    pub fn set_state(&mut self, number: u64, state: OperationState, now_ms: u64) -> Result<(), OrderError> {
         let operation = self
             .operations
             .get_mut(&number)
@@ -360,7 +358,7 @@ impl Roster {
     }
 
     /// Removes a node; its data directory must not come back.
-    pub(crate) fn forget(&mut self, number: NodeId) {
+    pub fn forget(&mut self, number: NodeId) {
         if let Some(node) = self.nodes.remove(&number) {
             self.former.insert(node.data, number);
         }

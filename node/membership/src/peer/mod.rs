@@ -41,9 +41,9 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use batching::Batching;
+pub use batching::Batching;
 pub use error::{ConnectError, NotExecuted, PeerError, PeerErrorKind};
-pub(crate) use frame::detach_short;
+pub use frame::detach_short;
 pub(crate) use handshake::identify;
 pub use handshake::{HandshakePolicy, HandshakeRefusal};
 pub use inbound::{Handler, Reply};

@@ -46,7 +46,7 @@ impl StoreName {
 
 /// The object store of another node, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeclaredStore {
+pub enum DeclaredStore {
     /// It has not connected, or its version does not report one.
     Unreported,
     /// It has no S3 bucket.
@@ -61,14 +61,14 @@ pub(crate) enum DeclaredStore {
 
 impl DeclaredStore {
     /// Whether the node is known to have an S3 bucket.
-    pub(crate) fn is_bucket(self) -> bool {
+    pub fn is_bucket(self) -> bool {
         !matches!(self, Self::Unreported | Self::None)
     }
 }
 
 impl ClusterMembership {
     /// The mark of this start.
-    pub(crate) fn mark(&self) -> Mark {
+    pub fn mark(&self) -> Mark {
         Mark {
             data: self.identity().data,
             start: self.start().token,
@@ -76,12 +76,12 @@ impl ClusterMembership {
     }
 
     /// Tells peers that the mark of this start is in its object store.
-    pub(crate) fn set_marked(&self) {
+    pub fn set_marked(&self) {
         self.observed().is_marked = true;
     }
 
     /// The other members that may hold replicas, and so need the object store, with what they have declared.
-    pub(crate) fn store_users(&self) -> Vec<(MemberId, DeclaredStore)> {
+    pub fn store_users(&self) -> Vec<(MemberId, DeclaredStore)> {
         let (record, me) = (self.bootstrap_record(), self.member_id());
         let observed = self.observed();
         let ours = observed.store.as_ref().unwrap_or(&StoreName::Private);
@@ -94,7 +94,7 @@ impl ClusterMembership {
 
     /// A running member that has no object store, and would exit at the first entry that refers to an object. One whose version does
     /// not report its store is trusted if the cluster has objects already.
-    pub(crate) fn member_without_store(&self, reachable: &BTreeSet<MemberId>, has_objects: bool) -> Option<NodeId> {
+    pub fn member_without_store(&self, reachable: &BTreeSet<MemberId>, has_objects: bool) -> Option<NodeId> {
         let lacks = |(member, store): &(MemberId, DeclaredStore)| {
             reachable.contains(member) && (*store == DeclaredStore::None || !store.is_bucket() && !has_objects)
         };

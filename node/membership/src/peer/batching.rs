@@ -11,14 +11,14 @@ use net::rt;
 
 /// Whether a task has yielded.
 #[derive(Default)]
-pub(crate) struct Batching {
+pub struct Batching {
     yielded: bool,
 }
 
 impl Batching {
     /// Whether to put off the work of this turn; `has_work` tells whether there may be any. If so, the task is woken
     /// again after those that are ready, and does not yield a second time.
-    pub(crate) fn should_yield(&mut self, has_work: bool, cx: &Context<'_>) -> bool {
+    pub fn should_yield(&mut self, has_work: bool, cx: &Context<'_>) -> bool {
         self.yielded = has_work && !self.yielded && rt::may_others_run();
         if self.yielded {
             cx.waker().wake_by_ref();

@@ -4,7 +4,7 @@ use super::{Applicant, Roster};
 use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
 use crate::ids::MemberId;
 
-pub(crate) fn roster(nodes: u64) -> Roster {
+pub fn roster(nodes: u64) -> Roster {
     let member = |number| {
         let data = UniqueId(u128::from(number) * 11);
         let address = format!("n{number}:1");
@@ -16,7 +16,7 @@ pub(crate) fn roster(nodes: u64) -> Roster {
     })
 }
 
-pub(crate) fn applicant(data: u128) -> Option<Applicant> {
+pub fn applicant(data: u128) -> Option<Applicant> {
     let address = format!("a{data}:1");
     Some(Applicant {
         data: UniqueId(data),

@@ -4,13 +4,13 @@ use crate::ids::MemberId;
 use std::collections::BTreeSet;
 
 /// How many more of the `available` members may fail before the quorum is lost. `None`: they are no quorum.
-pub(crate) fn tolerated_failures(voters: &[BTreeSet<MemberId>], available: &BTreeSet<MemberId>) -> Option<usize> {
+pub fn tolerated_failures(voters: &[BTreeSet<MemberId>], available: &BTreeSet<MemberId>) -> Option<usize> {
     let spare = |set: &BTreeSet<MemberId>| set.intersection(available).count().checked_sub(set.len() / 2 + 1);
     voters.iter().map(spare).min().flatten()
 }
 
 /// Whether these members are a quorum.
-pub(crate) fn has_quorum(voters: &[BTreeSet<MemberId>], members: &BTreeSet<MemberId>) -> bool {
+pub fn has_quorum(voters: &[BTreeSet<MemberId>], members: &BTreeSet<MemberId>) -> bool {
     tolerated_failures(voters, members).is_some()
 }
 

@@ -12,38 +12,38 @@ use crate::ids::{GroupId, MemberId, NodeId};
 
 /// Where the replicas of all groups belong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Placement {
+pub struct Placement {
     /// By group.
-    pub(crate) groups: Vec<GroupPlacement>,
+    pub groups: Vec<GroupPlacement>,
     /// Whether replicas move to even out the nodes. Set when the nodes change, and cleared when they are even, so that a move by an
     /// operator is not undone.
-    pub(crate) is_balancing: bool,
+    pub is_balancing: bool,
 }
 
 /// Where the replicas of one group belong. Learner nodes are not listed: they have every group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GroupPlacement {
+pub struct GroupPlacement {
     /// The nodes that vote once `moving` has finished. One that would make their number even may remain a learner.
-    pub(crate) voters: BTreeSet<NodeId>,
+    pub voters: BTreeSet<NodeId>,
     /// The preferred leader, unless [`Roster::leaders`] names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) leader: Option<NodeId>,
+    pub leader: Option<NodeId>,
     /// The last change of `voters`, until the group has followed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) moving: Option<Move>,
+    pub moving: Option<Move>,
 }
 
 /// A replica that moves, is added, or is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Move {
+pub struct Move {
     /// The node that loses its replica. `None`: the group grows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) from: Option<NodeId>,
+    pub from: Option<NodeId>,
     /// The node that gets one. `None`: the group shrinks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) to: Option<NodeId>,
+    pub to: Option<NodeId>,
     /// Why.
-    pub(crate) reason: MoveReason,
+    pub reason: MoveReason,
 }
 
 /// Why a replica moves.
@@ -84,7 +84,7 @@ impl MoveReason {
 
 impl GroupPlacement {
     /// Changes the voters.
-    pub(crate) fn begin(&mut self, change: Move) {
+    pub fn begin(&mut self, change: Move) {
         self.voters.retain(|node| Some(*node) != change.from);
         self.voters.extend(change.to);
         self.moving = Some(change);
@@ -98,25 +98,25 @@ impl GroupPlacement {
 
 impl Roster {
     /// The placement of a group. `None`: every node has every group.
-    pub(crate) fn placement_of(&self, group: GroupId) -> Option<&GroupPlacement> {
+    pub fn placement_of(&self, group: GroupId) -> Option<&GroupPlacement> {
         self.placement.as_ref()?.groups.get(group.index())
     }
 
     /// The moves in progress.
-    pub(crate) fn moves(&self) -> impl Iterator<Item = (GroupId, Move)> + '_ {
+    pub fn moves(&self) -> impl Iterator<Item = (GroupId, Move)> + '_ {
         let groups = self.placement.iter().flat_map(|placement| &placement.groups);
         let numbered = (0..).map(GroupId).zip(groups);
         numbered.filter_map(|(number, group)| Some((number, group.moving?)))
     }
 
     /// Whether some node should not have a voting replica of every group.
-    pub(crate) fn needs_placement(&self) -> bool {
+    pub fn needs_placement(&self) -> bool {
         let staying = || self.nodes.values().filter(|node| node.role != Role::Leaving);
         staying().count() > self.voters || staying().any(|node| !node.profile.role.is_storage())
     }
 
     /// Gives the roster a placement, for good, in which each group keeps the voters that it has. Does nothing if it has one.
-    pub(crate) fn place(&mut self, voters: &[BTreeSet<MemberId>]) {
+    pub fn place(&mut self, voters: &[BTreeSet<MemberId>]) {
         if self.placement.is_some() {
             return;
         }
@@ -141,7 +141,7 @@ impl Roster {
     }
 
     /// With a placement: the members of a group that may vote, and all that it should have, with their addresses.
-    pub(crate) fn placed_members(&self, group: &GroupPlacement) -> (BTreeSet<MemberId>, BTreeMap<MemberId, String>) {
+    pub fn placed_members(&self, group: &GroupPlacement) -> (BTreeSet<MemberId>, BTreeMap<MemberId, String>) {
         // If the target of a move was removed, the source keeps its replica until the planner has chosen another.
         let is_orphaned = |moving: &Move| moving.to.is_some_and(|to| !self.nodes.contains_key(&to));
         let kept = group.moving.filter(is_orphaned).and_then(|moving| moving.from);
@@ -159,20 +159,20 @@ impl Roster {
     }
 
     /// The member that is to lead a group whenever it can.
-    pub(crate) fn preferred_leader(&self, group: GroupId) -> Option<MemberId> {
+    pub fn preferred_leader(&self, group: GroupId) -> Option<MemberId> {
         let planned = self.placement_of(group).and_then(|group| group.leader);
         let number = self.leaders.get(&group).copied().or(planned)?;
         Some(self.nodes.get(&number)?.member)
     }
 
     /// Whether a node has a voting replica of any group, gets one, or is giving one up.
-    pub(crate) fn is_named_by_placement(&self, node: NodeId) -> bool {
+    pub fn is_named_by_placement(&self, node: NodeId) -> bool {
         let mut groups = self.placement.iter().flat_map(|placement| &placement.groups);
         groups.any(|group| group.names(node))
     }
 
     /// How many of `voters`, other than `without`, are in the zone of `node`.
-    pub(crate) fn zone_peers(&self, node: NodeId, voters: &BTreeSet<NodeId>, without: Option<NodeId>) -> usize {
+    pub fn zone_peers(&self, node: NodeId, voters: &BTreeSet<NodeId>, without: Option<NodeId>) -> usize {
         let zone_of = |number: &NodeId| self.nodes.get(number)?.profile.zone.as_ref();
         let Some(zone) = zone_of(&node) else { return 0 };
         let others = voters.iter().filter(|other| Some(**other) != without);
@@ -180,26 +180,26 @@ impl Roster {
     }
 
     /// Whether no move may begin or go on, because an operation that changes members is paused.
-    pub(crate) fn holds_moves(&self) -> bool {
+    pub fn holds_moves(&self) -> bool {
         let open = self.open();
         open.is_some_and(|(_, open)| open.state == OperationState::Paused && open.order.changes_members())
     }
 
     /// Whether moves for zones and for balance wait, because a restart or a transfer of leadership is open.
-    pub(crate) fn holds_optional_moves(&self) -> bool {
+    pub fn holds_optional_moves(&self) -> bool {
         let open = self.open();
         open.is_some_and(|(_, open)| !open.order.changes_members())
     }
 
     /// Replaces the placement of a group.
-    pub(crate) fn set_placement(&mut self, group: GroupId, placed: GroupPlacement) {
+    pub fn set_placement(&mut self, group: GroupId, placed: GroupPlacement) {
         if let Some(placement) = &mut self.placement {
             placement.groups[group.index()] = placed;
         }
     }
 
     /// Starts or stops the rebalance.
-    pub(crate) fn set_balancing(&mut self, is_balancing: bool) {
+    pub fn set_balancing(&mut self, is_balancing: bool) {
         if let Some(placement) = &mut self.placement {
             placement.is_balancing = is_balancing;
         }

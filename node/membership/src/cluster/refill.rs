@@ -42,7 +42,7 @@ impl ClusterMembership {
     ///
     /// # Errors
     /// When the data must stay, or the disk fails.
-    pub(crate) async fn order_quarantine(&self, peers: &Peers) -> Result<(), QuarantineError> {
+    pub async fn order_quarantine(&self, peers: &Peers) -> Result<(), QuarantineError> {
         let disk = self.0.disk.clone();
         let listed = rt::offload(async move { disk.list(FOLDER).await }).await;
         let quarantined = listed.map_err(io::Error::other).flatten().map_err(IdentityError::Io)?;

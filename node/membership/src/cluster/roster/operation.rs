@@ -88,7 +88,7 @@ impl Order {
     }
 
     /// Whether groups get other members by it.
-    pub(crate) fn changes_members(&self) -> bool {
+    pub fn changes_members(&self) -> bool {
         !matches!(self, Self::Transfer { .. } | Self::Restart { .. })
     }
 }
@@ -116,31 +116,31 @@ impl fmt::Display for Order {
 
 /// An operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Operation {
+pub struct Operation {
     /// What was ordered.
     #[serde(flatten)]
-    pub(crate) order: Order,
+    pub order: Order,
     /// How far it is.
-    pub(crate) state: OperationState,
+    pub state: OperationState,
     /// When it was ordered, in Unix milliseconds.
-    pub(crate) began_ms: u64,
+    pub began_ms: u64,
     /// When it last made a step.
-    pub(crate) changed_ms: u64,
+    pub changed_ms: u64,
     /// Why it was paused, if the cluster did that itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) note: Option<String>,
+    pub note: Option<String>,
     /// The node before, to which a cancelled operation returns. `None`: it was not there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) before: Option<RosterNode>,
+    pub before: Option<RosterNode>,
     /// The number of voters before, to which a cancelled [`Order::Set`] returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) voters_before: Option<usize>,
     /// Nodes that were restarted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) restarted: Vec<NodeId>,
+    pub restarted: Vec<NodeId>,
     /// The node that restarts now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) turn: Option<Turn>,
+    pub turn: Option<Turn>,
 }
 
 impl Operation {
@@ -185,7 +185,7 @@ pub enum OperationState {
 
 impl OperationState {
     /// Whether it goes on.
-    pub(crate) fn is_open(self) -> bool {
+    pub fn is_open(self) -> bool {
         matches!(self, Self::Running | Self::Paused)
     }
 
@@ -302,7 +302,7 @@ pub enum OrderError {
 }
 
 /// Nodes, separated by commas.
-pub(crate) fn list(nodes: &[NodeId]) -> String {
+pub fn list(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     nodes.join(", ")
 }

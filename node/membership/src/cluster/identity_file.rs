@@ -89,14 +89,14 @@ pub(super) enum Refill {
 /// A forced recovery that the next start completes; see `crate::recovery`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PendingRecovery {
+pub struct PendingRecovery {
     /// The directories of the former members, and the numbers of their nodes.
-    pub(crate) former: BTreeMap<UniqueId, NodeId>,
+    pub former: BTreeMap<UniqueId, NodeId>,
     /// The generation of the backups that have the history of this directory.
-    pub(crate) backup_generation: u64,
+    pub backup_generation: u64,
     /// Present until the groups of other directories are copied: the groups whose replicas here are incomplete until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) importing: Option<BTreeSet<GroupId>>,
+    pub importing: Option<BTreeSet<GroupId>>,
 }
 
 /// How a data directory differs from the configuration, and what to do.
@@ -341,7 +341,7 @@ impl ClusterMembership {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) async fn stop_for_good(disk: Arc<dyn Disk>, why: String) -> io::Result<()> {
+    pub async fn stop_for_good(disk: Arc<dyn Disk>, why: String) -> io::Result<()> {
         // The reason first: the new name of the identity is what marks the directory.
         write_new(&*disk, STOP_REASON, why + "\n").await?;
         disk.rename(NAME, STOPPED).await?;

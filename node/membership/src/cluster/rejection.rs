@@ -88,6 +88,6 @@ pub enum Rejection {
 }
 
 /// The message for a node whose configuration does not fit into the cluster.
-pub(crate) fn not_admitted(node: NodeId, reason: &str) -> String {
+pub fn not_admitted(node: NodeId, reason: &str) -> String {
     format!("node {node} is not admitted: {reason}; correct its configuration and restart it")
 }

@@ -161,7 +161,7 @@ impl ClusterMembership {
     }
 
     /// Whether the directory had no identity. It must be persisted before a journal is created.
-    pub(crate) fn is_new(&self) -> bool {
+    pub fn is_new(&self) -> bool {
         self.0.stored.is_none()
     }
 
@@ -243,12 +243,12 @@ impl ClusterMembership {
     }
 
     /// For how long an earlier start of this node may have promised its vote to a leader.
-    pub(crate) fn earlier_promise(&self) -> Duration {
+    pub fn earlier_promise(&self) -> Duration {
         self.0.earlier_promise
     }
 
     /// This node's settings that are compared with those of others.
-    pub(crate) fn shared_settings(&self) -> SharedSettings {
+    pub fn shared_settings(&self) -> SharedSettings {
         let mut shared = self.0.settings.shared.clone();
         if self.is_member() {
             // Its configuration may omit the number.
@@ -306,12 +306,12 @@ impl ClusterMembership {
     }
 
     /// The last restore or forced recovery of the cluster.
-    pub(crate) fn last_restore(&self) -> Option<Restore> {
+    pub fn last_restore(&self) -> Option<Restore> {
         self.0.restore.get().copied()
     }
 
     /// Whether this node belongs to a cluster.
-    pub(crate) fn is_member(&self) -> bool {
+    pub fn is_member(&self) -> bool {
         self.identity().bootstrap.is_some()
     }
 
@@ -348,7 +348,7 @@ impl ClusterMembership {
     }
 
     /// The id of this node as a member of its groups.
-    pub(crate) fn member_id(&self) -> MemberId {
+    pub fn member_id(&self) -> MemberId {
         self.0.started_with.0
     }
 
@@ -359,18 +359,18 @@ impl ClusterMembership {
     }
 
     /// The newest format of commands that may go into the log: every member reads it, this node included.
-    pub(crate) fn log_format(&self) -> u8 {
+    pub fn log_format(&self) -> u8 {
         let formats = self.agreement().mine();
         formats.agreed.min(formats.supported)
     }
 
     /// Whether every member supports membership changes.
-    pub(crate) fn supports_membership_changes(&self) -> bool {
+    pub fn supports_membership_changes(&self) -> bool {
         self.log_format() >= LOG_FORMAT_MEMBERSHIP_CHANGES
     }
 
     /// The other nodes that are not known to support membership changes.
-    pub(crate) fn nodes_without_membership_changes(&self) -> Vec<NodeId> {
+    pub fn nodes_without_membership_changes(&self) -> Vec<NodeId> {
         let members = self
             .bootstrap_record()
             .into_iter()
@@ -410,7 +410,7 @@ impl ClusterMembership {
     }
 
     /// Whether the owner of the S3 bucket with this id is this cluster, as far as this node knows.
-    pub(crate) fn is_member_directory(&self, data: UniqueId) -> bool {
+    pub fn is_member_directory(&self, data: UniqueId) -> bool {
         // The survivor of a forced recovery keeps its directory, which its former peers know, so it claims the bucket under another id.
         if let Some(restore) = self.last_restore() {
             return restore.origin == data;

@@ -174,12 +174,12 @@ impl Peers {
     }
 
     /// How many of them there are.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.connections().links.len()
     }
 
     /// Whether the connection to a node is established.
-    pub(crate) fn is_connected(&self, id: MemberId) -> bool {
+    pub fn is_connected(&self, id: MemberId) -> bool {
         self.link(id).is_ok_and(|link| link.is_connected())
     }
 

@@ -10,7 +10,7 @@ use crate::config::{is_conflict, shared_duration};
 /// The name and value of each setting, as in a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct SharedSettings(pub(crate) BTreeMap<String, String>);
+pub struct SharedSettings(pub BTreeMap<String, String>);
 
 impl SharedSettings {
     /// The settings that both nodes have, with different values: the name, this node's value, and the other's.

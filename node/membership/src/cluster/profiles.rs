@@ -14,12 +14,12 @@ use crate::stream::LOG_FORMAT_PLACEMENT;
 
 impl ClusterMembership {
     /// The zone and the role of this node.
-    pub(crate) fn profile(&self) -> Profile {
+    pub fn profile(&self) -> Profile {
         self.observed().profile.clone()
     }
 
     /// The zone of a member, if it has one, and is this node or has connected since it started.
-    pub(crate) fn zone_of(&self, member: MemberId) -> Option<String> {
+    pub fn zone_of(&self, member: MemberId) -> Option<String> {
         if member == self.member_id() {
             return self.profile().zone;
         }
@@ -27,17 +27,17 @@ impl ClusterMembership {
     }
 
     /// Whether every member supports groups that are not on every node.
-    pub(crate) fn supports_placement(&self) -> bool {
+    pub fn supports_placement(&self) -> bool {
         self.log_format() >= LOG_FORMAT_PLACEMENT && self.nodes_behind(LOG_FORMAT_PLACEMENT).is_empty()
     }
 
     /// Whether the first roster has a placement, and so is followed before any is stored.
-    pub(crate) fn has_layout(&self) -> bool {
+    pub fn has_layout(&self) -> bool {
         self.identity().first_layout().is_some()
     }
 
     /// The roster of a cluster that has stored none. `None`: this node belongs to no cluster yet.
-    pub(crate) fn first_roster(&self) -> Option<Roster> {
+    pub fn first_roster(&self) -> Option<Roster> {
         let identity = self.identity().clone();
         let record = identity.bootstrap.as_ref()?;
         if let Some(layout) = identity.first_layout() {

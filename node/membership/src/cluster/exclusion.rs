@@ -84,7 +84,7 @@ impl ClusterMembership {
     }
 
     /// Waits until this node can no longer be a member, and returns the reason.
-    pub(crate) async fn wait_for_exclusion(&self) -> Excluded {
+    pub async fn wait_for_exclusion(&self) -> Excluded {
         loop {
             if let Some(excluded) = self.excluded() {
                 self.disable_directory(&excluded).await;

@@ -18,12 +18,12 @@ const FENCED: &str =
 
 /// The identity of another member's data directory.
 #[derive(Debug, Clone)]
-pub(crate) struct FormerMember {
-    pub(crate) id: MemberId,
-    pub(crate) data: UniqueId,
-    pub(crate) cluster: UniqueId,
+pub struct FormerMember {
+    pub id: MemberId,
+    pub data: UniqueId,
+    pub cluster: UniqueId,
     /// The addresses of the members that it knew.
-    pub(crate) addresses: Vec<String>,
+    pub addresses: Vec<String>,
     restore: Option<Restore>,
     /// It is the survivor of another recovery.
     is_recovering: bool,
@@ -34,7 +34,7 @@ impl FormerMember {
     ///
     /// # Errors
     /// If the identity is corrupt, or the directory was stopped for another reason than [`FormerMember::fence`].
-    pub(crate) async fn read(disk: Arc<dyn Disk>) -> Result<Option<Self>, IdentityError> {
+    pub async fn read(disk: Arc<dyn Disk>) -> Result<Option<Self>, IdentityError> {
         let reading = rt::offload(async move {
             match Identity::read(&*disk).await {
                 Err(IdentityError::Stopped(why)) if why == FENCED => Identity::read_stopped(&*disk).await,
@@ -59,7 +59,7 @@ impl FormerMember {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) async fn fence(disk: Arc<dyn Disk>) -> io::Result<()> {
+    pub async fn fence(disk: Arc<dyn Disk>) -> io::Result<()> {
         let fencing = rt::offload(async move {
             match Identity::read(&*disk).await {
                 Err(IdentityError::Stopped(_)) => disk.sync_dir("").await,
@@ -72,7 +72,7 @@ impl FormerMember {
 
 impl ClusterMembership {
     /// Whether no restore or recovery separates another directory of this cluster from this one, so that their logs can be compared.
-    pub(crate) fn has_history_of(&self, other: &FormerMember) -> bool {
+    pub fn has_history_of(&self, other: &FormerMember) -> bool {
         let identity = self.identity();
         if let Some(pending) = &identity.recovery {
             let count = other.restore.map_or(0, |restore| restore.count);
@@ -92,7 +92,7 @@ impl ClusterMembership {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) async fn recover(
+    pub async fn recover(
         &self,
         restore: Restore,
         backup_generation: u64,
@@ -140,7 +140,7 @@ impl ClusterMembership {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) async fn finish_import(&self) -> io::Result<()> {
+    pub async fn finish_import(&self) -> io::Result<()> {
         self.replace(|mut identity| {
             if let Some(pending) = &mut identity.recovery {
                 pending.importing = None;
@@ -151,7 +151,7 @@ impl ClusterMembership {
     }
 
     /// The forced recovery that this node has yet to complete.
-    pub(crate) fn pending_recovery(&self) -> Option<PendingRecovery> {
+    pub fn pending_recovery(&self) -> Option<PendingRecovery> {
         self.identity().recovery.clone()
     }
 }

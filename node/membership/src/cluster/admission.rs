@@ -42,13 +42,13 @@ pub(super) struct Admission {
 
 /// A request to join, with what decides whether the node may.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JoinRequest {
-    pub(crate) applicant: Applicant,
+pub struct JoinRequest {
+    pub applicant: Applicant,
     /// Why its settings do not fit into this cluster, if so.
-    pub(crate) conflict: Option<String>,
-    pub(crate) store: DeclaredStore,
+    pub conflict: Option<String>,
+    pub store: DeclaredStore,
     /// The mark of its start, and whether that is in its object store yet. `None`: its version puts none.
-    pub(crate) mark: Option<(Mark, bool)>,
+    pub mark: Option<(Mark, bool)>,
 }
 
 struct Screening {
@@ -88,7 +88,7 @@ impl ClusterMembership {
     ///
     /// # Errors
     /// If the disk fails.
-    pub(crate) async fn follow_roster(&self, roster: &Roster, peers: &Peers) -> io::Result<()> {
+    pub async fn follow_roster(&self, roster: &Roster, peers: &Peers) -> io::Result<()> {
         let data = self.identity().data;
         let edges = roster.nodes.iter().filter(|(number, node)| {
             node.profile.role == NodeRole::Edge && roster.placement.is_some() && !roster.is_named_by_placement(**number)
@@ -117,7 +117,7 @@ impl ClusterMembership {
     }
 
     /// Whether this node has joined later, and has yet to learn which nodes were members before.
-    pub(crate) fn awaits_roster(&self) -> bool {
+    pub fn awaits_roster(&self) -> bool {
         let member = self.member_id();
         member.epoch() > 0 && self.last_restore().is_none() && !self.observed().admission.has_roster
     }
@@ -178,14 +178,14 @@ impl ClusterMembership {
     }
 
     /// The request of a node, if that runs at this address and belongs to no cluster.
-    pub(crate) async fn join_request_at(&self, node: NodeId, address: &str) -> Option<JoinRequest> {
+    pub async fn join_request_at(&self, node: NodeId, address: &str) -> Option<JoinRequest> {
         let peer = self.identify(address).await.ok()?;
         let is_new = peer.hello.bootstrap.is_none() && peer.hello.member_id.node() == node;
         is_new.then(|| self.join_request(&peer.hello, &peer.extension))
     }
 
     /// The nodes that ask to join, by number, and whether each has been found fit to.
-    pub(crate) fn join_requests(&self) -> BTreeMap<NodeId, (JoinRequest, bool)> {
+    pub fn join_requests(&self) -> BTreeMap<NodeId, (JoinRequest, bool)> {
         let mut observed = self.observed();
         let requests = observed.admission.current().iter();
         requests
@@ -194,13 +194,13 @@ impl ClusterMembership {
     }
 
     /// The directories that ask to join, by node number, whether or not they may.
-    pub(crate) fn applicants(&self) -> BTreeMap<NodeId, Applicant> {
+    pub fn applicants(&self) -> BTreeMap<NodeId, Applicant> {
         let requests = self.join_requests().into_iter();
         requests.map(|(number, (it, _))| (number, it.applicant)).collect()
     }
 
     /// Records the decision on a request, unless the node has sent another one meanwhile. Returns whether it is new.
-    pub(crate) fn decide_join_request(&self, node: NodeId, request: &JoinRequest, result: Result<(), String>) -> bool {
+    pub fn decide_join_request(&self, node: NodeId, request: &JoinRequest, result: Result<(), String>) -> bool {
         let mut observed = self.observed();
         let screening = observed.admission.current().get_mut(&node);
         let screening = screening.filter(|it| it.request == *request);
@@ -208,7 +208,7 @@ impl ClusterMembership {
     }
 
     /// A message for each node that asks to join and is rejected.
-    pub(crate) fn not_admitted(&self) -> BTreeMap<NodeId, String> {
+    pub fn not_admitted(&self) -> BTreeMap<NodeId, String> {
         let mut observed = self.observed();
         let requests = observed.admission.current().iter();
         requests

@@ -9,23 +9,23 @@ use net::rt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 /// For `serialize_with`: people are shown the number of a node, not its id as a member.
-pub(crate) mod numbers {
+pub mod numbers {
     use serde::Serializer;
 
     use crate::ids::MemberId;
 
-    pub(crate) fn one<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
+    pub fn one<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_u64(member.node().0)
     }
 
-    pub(crate) fn optional<S: Serializer>(member: &Option<MemberId>, serializer: S) -> Result<S::Ok, S::Error> {
+    pub fn optional<S: Serializer>(member: &Option<MemberId>, serializer: S) -> Result<S::Ok, S::Error> {
         match member {
             Some(member) => serializer.serialize_some(&member.node()),
             None => serializer.serialize_none(),
         }
     }
 
-    pub(crate) fn all<S: Serializer>(members: &[MemberId], serializer: S) -> Result<S::Ok, S::Error> {
+    pub fn all<S: Serializer>(members: &[MemberId], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(members.iter().copied().map(MemberId::node))
     }
 }
@@ -166,11 +166,11 @@ pub struct Restore {
 
 /// Identifies an empty object that one start of a node puts into its object store. A node that finds it uses the same store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub struct Mark {
     /// The id of the node's data directory.
-    pub(crate) data: UniqueId,
+    pub data: UniqueId,
     /// The random token of the start, so that an earlier copy of the store lacks the mark.
-    pub(crate) start: u64,
+    pub start: u64,
 }
 
 /// Why a node can never be a member with its data directory again.
@@ -195,7 +195,7 @@ pub struct LogFormats {
 }
 
 /// The format that every program reads.
-pub(crate) const FIRST_FORMAT: u8 = 1;
+pub const FIRST_FORMAT: u8 = 1;
 
 impl Default for LogFormats {
     fn default() -> Self {
