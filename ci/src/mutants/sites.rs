@@ -19,7 +19,7 @@ use crate::shell::{Shell, root};
 pub(super) const DIRECTORIES: [&str; 6] = [
     "node/policy/src/access",
     "node/membership/src/cluster",
-    "node/src/replication",
+    "node/raftstore/src/replication",
     "node/src/service",
     "node/model/src/stream",
     "storage/src/journal",

@@ -248,7 +248,7 @@ fn only_replication_uses_openraft() {
         &product_and_sim(),
         &["openraft"],
         // The filter of the log.
-        &["node/src/replication/", "holdfast/src/log/"],
+        &["node/raftstore/src/replication/", "holdfast/src/log/"],
         "ask `node::replication::Groups`",
     );
 }

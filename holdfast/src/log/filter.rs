@@ -5,7 +5,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, filter::ParseError};
 
 /// The crates that have the modules of `node`.
-const CRATES: &[&str] = &["node", "node_membership", "node_model", "node_policy"];
+const CRATES: &[&str] = &["node", "node_membership", "node_model", "node_policy", "node_raftstore"];
 
 /// Earlier names of modules, oldest first, and what has become of each.
 const RENAMED_MODULES: &[(&str, &[&str])] = &[
@@ -86,8 +86,11 @@ mod tests {
             };
             with_default(tracing_subscriber::registry().with(filter(&log).unwrap()), || {
                 let modules = [
-                    ("log", enabled!(target: "node::replication::log", Level::DEBUG)),
-                    ("objects", enabled!(target: "node::objects", Level::DEBUG)),
+                    (
+                        "log",
+                        enabled!(target: "node_raftstore::replication::log", Level::DEBUG),
+                    ),
+                    ("objects", enabled!(target: "node_raftstore::objects", Level::DEBUG)),
                     ("tiering", enabled!(target: "node::tiering", Level::DEBUG)),
                     ("listener", enabled!(target: "node::listener", Level::DEBUG)),
                     ("server", enabled!(target: "node::server", Level::DEBUG)),

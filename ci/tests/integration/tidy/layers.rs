@@ -15,11 +15,11 @@ use super::{assert_none, dependency_rules, root, rust_files};
 const LAYERED: &[&str] = &[
     "node/src/admin",
     "node/src/http",
-    "node/src/keys",
+    "node/raftstore/src/keys",
     "node/src/listener",
     "node/src/operations",
     "node/membership/src/peer",
-    "node/src/replication",
+    "node/raftstore/src/replication",
     "node/src/server",
     "node/src/tiering",
 ];

@@ -1,0 +1,53 @@
+//! Object store client: reads verified blocks through two caches, puts objects, and checks which cluster they belong to.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `envelope` | what every object begins with |
+//! | `object` | the format and name of an object of old bytes |
+//! | `packing` | chunks become runs, and runs an object |
+//! | `store`, `blocks` | verified reads; each block fetched once for all readers, and the next ones ahead |
+//! | `refetch` | when bytes that fail verification are fetched again |
+//! | `calls` | put, list and delete, with retries |
+//! | `error` | the errors of those calls |
+//! | `blocking` | an adapter for stores whose calls block |
+//! | `cache`, `disk_cache` | blocks in memory and on the node's own disk |
+//! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
+//! | `garbage_report` | what will be deleted or rewritten, for operators |
+//! | `owner` | which cluster the objects belong to |
+//! | `marks` | objects by which nodes recognise that they use the same store |
+//!
+//! An object is put under a name that no other node can choose (cluster, group, term, sequence), then a
+//! [`Tiered`](crate::stream::Tiered) is committed, and only then, when the index is durable, may the segments of the journal
+//! go. A crash in between leaves an object that nothing refers to, never a hole.
+
+mod blocking;
+mod blocks;
+mod cache;
+mod calls;
+mod disk_cache;
+mod envelope;
+mod error;
+mod garbage_report;
+mod marks;
+mod names;
+mod object;
+mod owner;
+mod packing;
+mod refetch;
+mod store;
+
+pub use blocking::Blocking;
+pub use calls::Put;
+pub use envelope::{BadObject, Kind};
+pub use error::StoreError;
+pub use garbage_report::{GarbageReport, ToDelete, ToRewrite, first_listed};
+pub use marks::MARK_PREFIX;
+pub use names::{Name, Names};
+pub use object::{Directory, Packed, RunEntry, key_of, named, object_of, prefix_of};
+pub use owner::{
+    HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, Owner, heartbeat_every, heartbeat_prefix, is_taken_over, packed,
+    wait_for_new_owner,
+};
+pub use packing::{ObjectBuilder, StreamChunk, next_run};
+pub(crate) use store::ReadAhead;
+pub use store::{ColdReadError, Options, READS_MAX, Store, Traffic, TrafficNow, count};

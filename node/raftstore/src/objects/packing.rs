@@ -1,0 +1,184 @@
+//! Packing: chunks become runs, and runs an object.
+
+use bytes::Bytes;
+
+use super::object::{Directory, Packed, RunEntry};
+use crate::ids::GroupId;
+use crate::stream::{Offset, PIECE_BYTES, TieredRun};
+use crate::{keys::Chunk, stream::ObjectId};
+
+/// The longest run: it is read and verified at once.
+const RUN_BYTES: u64 = PIECE_BYTES as u64;
+
+/// Rows that one command replaces, about: applying it holds up the group. A longer run goes alone.
+const ROWS_TOLD: usize = 1024;
+
+/// A chunk, and the offset of the stream after it.
+pub type StreamChunk = (Offset, Chunk);
+
+/// An object that is being filled.
+#[derive(Debug, Default)]
+pub struct ObjectBuilder {
+    runs: Vec<RunEntry>,
+    data: Vec<Bytes>,
+    bytes: u64,
+}
+
+impl ObjectBuilder {
+    /// Whether nothing is in it yet.
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    /// Bytes of streams in it.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Adds consecutive chunks of a stream as one run, with their bytes.
+    pub fn add(&mut self, incarnation: u64, run: &[StreamChunk], bytes: Bytes) {
+        let Some(((first_end, first), (end, _))) = run.first().zip(run.last()) else {
+            return;
+        };
+        let start = first_end.0 - u64::from(first.len);
+        let mut before = start;
+        let ends = run.iter().flat_map(|(end, chunk)| chunk.append_ends(*end));
+        let lens = ends.map(|end| (end.0 - std::mem::replace(&mut before, end.0)) as u32);
+        let len = end.0 - start;
+        self.runs.push(RunEntry {
+            incarnation,
+            start,
+            len: len as u32,
+            crc32c: crc32c::crc32c(&bytes),
+            lens: lens.collect(),
+        });
+        self.data.push(bytes);
+        self.bytes += len;
+    }
+
+    /// The object, and where each run is in it, in as many lists as there are commands.
+    pub fn packed(&self, cluster: u128, group: GroupId, object: ObjectId, nonce: u64) -> (Packed, Vec<Vec<TieredRun>>) {
+        let directory = Directory {
+            cluster,
+            group,
+            object,
+            nonce,
+            runs: self.runs.clone(),
+        };
+        let packed = Packed::new(&directory, self.data.clone());
+        let mut at = packed.head.len() as u64;
+        let (mut run_lists, mut rows) = (Vec::<Vec<TieredRun>>::new(), ROWS_TOLD);
+        for run in &self.runs {
+            rows += run.lens.len() + 1;
+            if rows > ROWS_TOLD {
+                rows = run.lens.len() + 1;
+                run_lists.push(Vec::new());
+            }
+            run_lists
+                .last_mut()
+                .expect("the first run begins a list")
+                .push(TieredRun {
+                    incarnation: run.incarnation,
+                    start: Offset(run.start),
+                    len: run.len,
+                    at,
+                    crc32c: run.crc32c,
+                });
+            at += u64::from(run.len);
+        }
+        (packed, run_lists)
+    }
+}
+
+/// The first chunks, as many as make a run, and the rest; `None` if there are none.
+pub fn next_run(chunks: &[StreamChunk]) -> Option<(&[StreamChunk], &[StreamChunk])> {
+    let mut bytes = 0;
+    let most = chunks.iter().position(|(_, chunk)| {
+        bytes += u64::from(chunk.len);
+        bytes > RUN_BYTES
+    });
+    let (run, rest) = chunks.split_at(most.unwrap_or(chunks.len()).max(1).min(chunks.len()));
+    (!run.is_empty()).then_some((run, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::journal::Position;
+
+    use super::*;
+    use crate::keys::Location;
+
+    fn chunk(end: u64, len: u32) -> StreamChunk {
+        let location = Location::Journal(Position {
+            segment: 1,
+            offset: end,
+        });
+        let chunk = Chunk {
+            location,
+            len,
+            crc32c: 0,
+            ends: true,
+            cuts: vec![],
+            times: crate::keys::CommitTimes::default(),
+        };
+        (Offset(end), chunk)
+    }
+
+    #[test]
+    fn runs_have_whole_chunks_and_a_bounded_length_and_miss_nothing() {
+        let lens = [1_u32, 100_000, 200_000, 256 << 10, 5, (256 << 10) - 5, 1];
+        let mut end = 10;
+        let chunks: Vec<_> = lens
+            .iter()
+            .map(|len| {
+                end += u64::from(*len);
+                chunk(end, *len)
+            })
+            .collect();
+        let (mut rest, mut counts) = (&chunks[..], Vec::new());
+        while let Some((run, left)) = next_run(rest) {
+            let bytes: u64 = run.iter().map(|(_, chunk)| u64::from(chunk.len)).sum();
+            assert!(bytes <= RUN_BYTES);
+            counts.push(run.len());
+            rest = left;
+        }
+        assert_eq!(counts, [2, 1, 1, 2, 1]);
+    }
+
+    #[test]
+    fn a_command_replaces_few_rows_except_for_one_long_run() {
+        let mut builder = ObjectBuilder::default();
+        for (incarnation, rows) in [(0, 700), (1, 300), (2, 100), (3, 2000), (4, 1)] {
+            let run: Vec<_> = (1..=rows).map(|end| chunk(end, 1)).collect();
+            builder.add(incarnation, &run, Bytes::from(vec![0; run.len()]));
+        }
+        let (_, run_lists) = builder.packed(1, GroupId(0), ObjectId { term: 1, sequence: 0 }, 5);
+        let run_lists: Vec<Vec<u64>> = run_lists
+            .iter()
+            .map(|runs| runs.iter().map(|run| run.incarnation).collect())
+            .collect();
+        assert_eq!(run_lists, [vec![0, 1], vec![2], vec![3], vec![4]]);
+    }
+
+    #[test]
+    fn an_object_says_where_its_runs_are() {
+        let mut builder = ObjectBuilder::default();
+        builder.add(7, &[chunk(3, 3), chunk(5, 2)], Bytes::from("abcde"));
+        builder.add(9, &[chunk(4, 4)], Bytes::from("fghi"));
+        let object = ObjectId { term: 1, sequence: 0 };
+        let (packed, run_lists) = builder.packed(1, GroupId(0), object, 5);
+        let whole = packed.pieces().concat();
+        let shown: Vec<(u64, u64, &[u8])> = run_lists
+            .iter()
+            .flatten()
+            .map(|run| {
+                let at = run.at as usize;
+                let bytes = &whole[at..at + run.len as usize];
+                assert_eq!(crc32c::crc32c(bytes), run.crc32c);
+                (run.incarnation, run.start.0, bytes)
+            })
+            .collect();
+        assert_eq!(shown, [(7, 0, &b"abcde"[..]), (9, 0, b"fghi")]);
+        assert_eq!((builder.bytes(), whole.len()), (9, packed.head.len() + 9));
+    }
+}

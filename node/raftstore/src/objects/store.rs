@@ -1,0 +1,475 @@
+//! Object store client: verified reads through the caches.
+//!
+//! Reads go by [`blocks`](super::blocks). A call that fails is repeated until a deadline; a slow one is hedged with a
+//! second. Bytes are checked against the checksum of their run before they are returned. Bytes that do not match are
+//! fetched again; if the object itself is corrupt, that is logged, and they are never served.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use net::rt::{self, Backoff, Either, Instant, Mutex, MutexGuard};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use storage::cold::ColdStore;
+use storage::disk::Disk;
+use storage::error::ColdError;
+use tokio::sync::Semaphore;
+
+use super::blocks::InFlight;
+use super::cache::{BlockId, Cache};
+use super::disk_cache::DiskCache;
+use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
+use super::garbage_report::GarbageReport;
+use super::object::{Directory, OBJECT, key_of};
+use super::owner::OwnershipClaim;
+use super::refetch::Refetch;
+use crate::config;
+use crate::ids::GroupId;
+use crate::keys::ObjectLocation;
+
+/// Blocks for which a large call gets more time before it is hedged.
+const MOST_AT_ONCE: u64 = 64;
+
+/// Calls that read at one time: each is a connection, and holds what has arrived. Others wait for a permit.
+pub const READS_MAX: usize = 256;
+
+/// Whether a read prefetches the blocks after its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadAhead {
+    IfSequential,
+    Never,
+}
+
+/// Settings of the client.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// Bytes of a block.
+    pub block_bytes: u64,
+    /// Bytes of blocks in memory.
+    pub cache_bytes: usize,
+    /// Blocks that a sequential read fetches ahead.
+    pub read_ahead: u64,
+    /// The timeout of a read, with all its attempts.
+    pub patience: Duration,
+    /// After this time a second, equal call is made.
+    pub hedge_after: Duration,
+}
+
+impl Options {
+    /// The settings of a configuration.
+    #[must_use]
+    pub fn of(cold: &config::Cold) -> Self {
+        Self {
+            block_bytes: cold.block,
+            cache_bytes: usize::try_from(cold.cache).unwrap_or(usize::MAX),
+            read_ahead: cold.read_ahead,
+            patience: cold.patience,
+            hedge_after: cold.hedge_after,
+        }
+    }
+}
+
+/// Why bytes could not be read. The message names the object.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ColdReadError {
+    /// The store did not answer in time.
+    #[error("cannot read object {key} from the object store: {because}")]
+    Unreachable {
+        /// The object.
+        key: Arc<str>,
+        /// What the last attempt met.
+        because: String,
+    },
+    /// There is no such object: it was deleted by another program.
+    #[error("object {key} is missing from the object store; restore it from a copy of the S3 bucket")]
+    Missing {
+        /// The object.
+        key: Arc<str>,
+    },
+    /// It is too short, or its bytes do not match their checksum. Never served.
+    #[error("object {key} is corrupt at byte {offset}; restore it from a copy of the S3 bucket")]
+    Damaged {
+        /// The object.
+        key: Arc<str>,
+        /// The first byte of the run that does not match.
+        offset: u64,
+    },
+    /// The file is not an object of Holdfast.
+    #[error("object {key}: {bad}")]
+    Bad {
+        /// The object.
+        key: Arc<str>,
+        /// What is wrong.
+        bad: BadObject,
+    },
+    /// The node does not know its cluster yet, and so not the names of its objects.
+    #[error("this node has not joined a cluster yet")]
+    NoCluster,
+}
+
+impl ColdReadError {
+    /// Whether the object itself is lost or damaged: no node can read it, now or later.
+    pub fn is_for_good(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Damaged { .. } | Self::Bad { .. })
+    }
+}
+
+/// Defines each counter once: for counting, and for showing.
+macro_rules! traffic {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// Counters of the calls to the store since the start; see [`TrafficNow`].
+        #[derive(Debug, Default)]
+        pub struct Traffic {
+            $(pub $name: AtomicU64,)*
+        }
+
+        /// The calls to the store, as of one moment.
+        #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+        pub struct TrafficNow {
+            $($(#[$doc])* pub $name: u64,)*
+        }
+
+        impl Traffic {
+            /// As of now.
+            #[must_use]
+            pub fn now(&self) -> TrafficNow {
+                TrafficNow {
+                    $($name: self.$name.load(Ordering::Relaxed),)*
+                }
+            }
+        }
+    };
+}
+
+traffic! {
+    /// Objects put, each attempt counted.
+    puts,
+    /// Bytes of those that were stored.
+    put_bytes,
+    /// Bodies that were uploaded ahead of the log.
+    ahead,
+    /// Ranges read, each attempt counted.
+    gets,
+    /// Bytes received.
+    get_bytes,
+    /// Blocks found in memory.
+    hits,
+    /// Blocks found on the node's own disk.
+    disk_hits,
+    /// Calls that failed, each attempt counted.
+    failures,
+    /// Second calls made because the first was slow.
+    hedges,
+    /// Reads that did not match their checksum or could not be decoded.
+    damaged,
+    /// Reads of objects that do not exist.
+    missing,
+    /// Objects deleted.
+    deletes,
+    /// Pages of names listed.
+    lists,
+}
+
+/// The object store, as a node uses it.
+pub struct Store {
+    pub(crate) backend: Arc<dyn ColdStore>,
+    pub options: Options,
+    state: Mutex<State>,
+    /// Permits for calls that read.
+    read_permits: Semaphore,
+    /// Blocks on the node's own disk, if there is a cache for them.
+    pub(super) on_disk: Option<Arc<DiskCache>>,
+    pub(crate) traffic: Traffic,
+    /// Whether this is known to be the store that the other members use. Otherwise nothing of the cluster is put or deleted.
+    is_verified: AtomicBool,
+    /// The claim that is made before the first upload, if clusters are restored from here.
+    pub(crate) ownership_claim: Option<OwnershipClaim>,
+}
+
+pub(crate) struct State {
+    /// The cluster whose objects these are, once it is known.
+    cluster: Option<u128>,
+    pub(super) cache: Cache,
+    /// Blocks that are being fetched.
+    pub(super) in_flight: BTreeMap<BlockId, InFlight>,
+    /// The garbage reports of the groups that this node leads.
+    report: BTreeMap<GroupId, GarbageReport>,
+}
+
+/// The pauses between attempts at a call that failed.
+pub(super) fn retries(deadline: Instant) -> Backoff {
+    Backoff::new(Duration::from_millis(20), Duration::from_secs(2), deadline)
+}
+
+pub fn count(counter: &AtomicU64, by: u64) {
+    counter.fetch_add(by, Ordering::Relaxed);
+}
+
+impl Store {
+    /// A client of this store.
+    #[must_use]
+    pub fn new(backend: Arc<dyn ColdStore>, options: Options) -> Self {
+        let state = State {
+            cluster: None,
+            cache: Cache::new(options.cache_bytes),
+            in_flight: BTreeMap::new(),
+            report: BTreeMap::new(),
+        };
+        Self {
+            backend,
+            options,
+            state: Mutex::new(state),
+            read_permits: Semaphore::new(READS_MAX),
+            on_disk: None,
+            traffic: Traffic::default(),
+            is_verified: AtomicBool::new(true),
+            ownership_claim: None,
+        }
+    }
+
+    /// The same with a cache of so many bytes on this disk.
+    #[must_use]
+    pub fn caching_on(mut self, disk: Arc<dyn Disk>, bytes: u64) -> Self {
+        self.on_disk = DiskCache::new(disk, bytes, self.options.block_bytes).map(Arc::new);
+        self
+    }
+
+    /// Block fetches, reads and disk cache writes in flight.
+    pub fn reservations(&self) -> [(&'static str, u64); 4] {
+        let permits = READS_MAX - self.read_permits.available_permits();
+        let disk_writes = self.on_disk.as_ref().map_or(0, |cache| cache.writes_in_flight());
+        let disk_slots = self.on_disk.as_ref().map_or(0, |cache| cache.reserved_slots());
+        [
+            ("block fetches in flight", self.state().in_flight.len() as u64),
+            ("object store reads", permits as u64),
+            ("disk cache writes", disk_writes as u64),
+            ("disk cache slots", disk_slots),
+        ]
+    }
+
+    /// Sets the cluster whose objects these are. The first call counts.
+    pub fn set_cluster(&self, cluster: u128) {
+        self.state().cluster.get_or_insert(cluster);
+    }
+
+    /// Allows or forbids changes to the objects of the cluster.
+    pub fn set_verified(&self, is_verified: bool) {
+        self.is_verified.store(is_verified, Ordering::Relaxed);
+    }
+
+    /// Whether the objects of the cluster may be changed through this client.
+    pub fn is_verified(&self) -> bool {
+        self.is_verified.load(Ordering::Relaxed)
+    }
+
+    /// Of which cluster the objects are, once that is known.
+    #[must_use]
+    pub fn cluster(&self) -> Option<u128> {
+        self.state().cluster
+    }
+
+    /// What went to and fro.
+    #[must_use]
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
+    }
+
+    /// Updates the garbage report of a group that this node leads.
+    pub fn update_report(&self, group: GroupId, change: impl FnOnce(&mut GarbageReport)) {
+        change(self.state().report.entry(group).or_default());
+    }
+
+    /// Removes the garbage report of a group that this node no longer leads.
+    pub fn remove_report(&self, group: GroupId) {
+        self.state().report.remove(&group);
+    }
+
+    /// The first entry of a group that is not in the backup, as far as this node has seen as its leader.
+    #[must_use]
+    pub fn recorded(&self, group: GroupId) -> u64 {
+        let state = self.state();
+        let report = state.report.get(&group);
+        report.map_or(0, |report| report.recorded_entries)
+    }
+
+    /// The garbage report of a group, if this node leads it.
+    #[must_use]
+    pub fn report(&self, group: GroupId) -> Option<GarbageReport> {
+        self.state().report.get(&group).cloned()
+    }
+
+    /// Bytes of blocks in memory.
+    #[must_use]
+    pub fn cached_bytes(&self) -> usize {
+        self.state().cache.bytes()
+    }
+
+    #[track_caller]
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.acquire()
+    }
+
+    /// Reads a run and verifies it.
+    ///
+    /// # Errors
+    /// When it cannot be had; see [`ColdReadError`].
+    pub async fn read(
+        self: &Arc<Self>,
+        group: GroupId,
+        location: ObjectLocation,
+        len: u32,
+        crc32c: u32,
+    ) -> Result<Bytes, ColdReadError> {
+        self.read_with(ReadAhead::IfSequential, group, location, len, crc32c)
+            .await
+    }
+
+    /// As [`Store::read`], with the choice whether to prefetch the next blocks.
+    pub(crate) async fn read_with(
+        self: &Arc<Self>,
+        read_ahead: ReadAhead,
+        group: GroupId,
+        location: ObjectLocation,
+        len: u32,
+        crc32c: u32,
+    ) -> Result<Bytes, ColdReadError> {
+        let cluster = self.cluster().ok_or(ColdReadError::NoCluster)?;
+        let key: Arc<str> = key_of(cluster, group, location.object).into();
+        let range = location.offset..location.offset + u64::from(len);
+        let mut refetch = Refetch::default();
+        for attempt in 0.. {
+            let bytes = self.range(&key, range.clone(), read_ahead).await?;
+            if bytes.len() == len as usize && crc32c::crc32c(&bytes) == crc32c {
+                return Ok(bytes);
+            }
+            count(&self.traffic.damaged, 1);
+            tracing::warn!(%key, offset = location.offset, len, attempt, "checksum mismatch in data from the object store");
+            self.forget(&key, &range);
+            if !refetch.should_retry(&[&bytes]) {
+                break;
+            }
+        }
+        tracing::error!(%key, offset = location.offset, len, "object is corrupt");
+        Err(ColdReadError::Damaged {
+            key,
+            offset: location.offset,
+        })
+    }
+
+    /// The directory of an object.
+    ///
+    /// # Errors
+    /// When it cannot be read; see [`ColdReadError`].
+    pub async fn directory(&self, key: &Arc<str>) -> Result<Directory, ColdReadError> {
+        self.head(OBJECT, key).await
+    }
+
+    /// Counts a fetch that could not be decoded. Succeeds if it is to be repeated.
+    fn retry_or_fail(
+        &self,
+        key: &Arc<str>,
+        refetch: &mut Refetch,
+        fetched: &[&[u8]],
+        bad: BadObject,
+    ) -> Result<(), ColdReadError> {
+        count(&self.traffic.damaged, 1);
+        match refetch.should_retry(fetched) {
+            true => Ok(()),
+            false => Err(ColdReadError::Bad { key: key.clone(), bad }),
+        }
+    }
+
+    /// Fetches a range, past the caches, and decodes it. `decode` verifies the checksums.
+    pub async fn decoded<T>(
+        &self,
+        key: &Arc<str>,
+        range: Range<u64>,
+        decode: impl Fn(&Bytes) -> Result<T, BadObject>,
+    ) -> Result<T, ColdReadError> {
+        let mut refetch = Refetch::default();
+        loop {
+            let bytes = self.get(key, range.clone()).await?;
+            match decode(&bytes) {
+                Ok(decoded) => return Ok(decoded),
+                Err(bad) => self.retry_or_fail(key, &mut refetch, &[&bytes], bad)?,
+            }
+        }
+    }
+
+    pub async fn head<T: DeserializeOwned>(&self, kind: Kind, key: &Arc<str>) -> Result<T, ColdReadError> {
+        let mut refetch = Refetch::default();
+        loop {
+            // The header has no checksum of its own, so it is fetched again with the head.
+            let header = |bytes: &Bytes| Ok((kind.header(bytes)?, bytes.clone()));
+            let ((len, crc32c), header) = self.decoded(key, 0..HEADER_BYTES, header).await?;
+            let encoded = self.get(key, HEADER_BYTES..HEADER_BYTES + len).await?;
+            match decode_head(&encoded, crc32c) {
+                Ok(head) => return Ok(head),
+                Err(bad) => self.retry_or_fail(key, &mut refetch, &[&header, &encoded], bad)?,
+            }
+        }
+    }
+
+    /// A range of an object, with retries until the timeout.
+    pub(crate) async fn get(&self, key: &Arc<str>, range: Range<u64>) -> Result<Bytes, ColdReadError> {
+        // A large range takes a while on a slow or shared line: a second more for each MiB.
+        let travel = Duration::from_micros((range.end - range.start).saturating_mul(1_000_000) >> 20);
+        let mut backoff = retries(Instant::now() + self.options.patience + travel);
+        loop {
+            let because = match rt::timeout_at(backoff.deadline, self.hedged(key, &range)).await {
+                Ok(Ok(bytes)) => {
+                    count(&self.traffic.get_bytes, bytes.len() as u64);
+                    return Ok(bytes);
+                }
+                Ok(Err(ColdError::NotFound)) => {
+                    count(&self.traffic.missing, 1);
+                    tracing::error!(%key, "object is missing");
+                    return Err(ColdReadError::Missing { key: key.clone() });
+                }
+                Ok(Err(error)) => error.to_string(),
+                Err(rt::Elapsed) => "request timed out".to_owned(),
+            };
+            count(&self.traffic.failures, 1);
+            if !backoff.wait().await {
+                return Err(ColdReadError::Unreachable {
+                    key: key.clone(),
+                    because,
+                });
+            }
+            tracing::debug!(%key, because, "retrying object store read");
+        }
+    }
+
+    /// One attempt: the first answer of a call, or of a second one that is made when the first is slow.
+    async fn hedged(&self, key: &Arc<str>, range: &Range<u64>) -> Result<Bytes, ColdError> {
+        // The semaphore is never closed.
+        let _permit = self.read_permits.acquire().await;
+        let mut first = std::pin::pin!(self.call_get(key, range.clone()));
+        // A larger call may take longer in proportion.
+        let blocks = (range.end - range.start).div_ceil(self.options.block_bytes.max(1));
+        let slow = self.options.hedge_after * u32::try_from(blocks.clamp(1, MOST_AT_ONCE)).unwrap_or(1);
+        if let Ok(answer) = rt::timeout(slow, &mut first).await {
+            return answer;
+        }
+        // While others wait, a second call would slow down all.
+        let Ok(_second_permit) = self.read_permits.try_acquire() else {
+            return first.await;
+        };
+        count(&self.traffic.hedges, 1);
+        let mut second = std::pin::pin!(self.call_get(key, range.clone()));
+        match rt::race(&mut first, &mut second).await {
+            Either::Left(Err(_)) => second.await,
+            Either::Right(Err(_)) => first.await,
+            Either::Left(answer) | Either::Right(answer) => answer,
+        }
+    }
+
+    pub(crate) async fn call_get(&self, key: &Arc<str>, range: Range<u64>) -> Result<Bytes, ColdError> {
+        count(&self.traffic.gets, 1);
+        self.backend.get_range(key, range).await
+    }
+}

@@ -1,0 +1,115 @@
+//! The replicas of stopped nodes as a source of intact data, for a forced recovery. They take the place of the peers in a repair.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use net::rt::{Mutex, MutexGuard};
+
+use crate::ids::{GroupId, MemberId};
+use crate::peer::{Message, NotExecuted, PeerError, PeerErrorKind};
+use crate::replication::{
+    groups::Groups,
+    repair::exchange::{self, read_bytes, read_entry},
+    state_machine::{StateMachine, rows::LocatedChunk},
+    transport::Transport,
+};
+
+/// The replicas of each data directory. The default has none.
+#[derive(Clone, Default)]
+pub struct Copies {
+    pub(super) directories: Vec<BTreeMap<GroupId, Arc<StateMachine>>>,
+    /// What they have supplied so far.
+    pub(super) supplied: Arc<Mutex<BTreeMap<(GroupId, Item), Bytes>>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Item {
+    Entry { term: u64, index: u64 },
+    Chunk { incarnation: u64, end: u64 },
+}
+
+impl Copies {
+    /// Closes the replicas of all directories after the first `count`. What they have supplied stays available.
+    pub fn truncate(&mut self, count: usize) {
+        self.directories.truncate(count);
+    }
+
+    fn supplied(&self) -> MutexGuard<'_, BTreeMap<(GroupId, Item), Bytes>> {
+        self.supplied.acquire()
+    }
+
+    /// The same, and the replicas of groups that run.
+    pub fn with(mut self, groups: &Groups) -> Self {
+        let replicas = groups.ids().map(|group| (group, groups.view(group).machine));
+        self.directories.push(replicas.collect());
+        self
+    }
+
+    fn of_group(&self, group: GroupId) -> Vec<Arc<StateMachine>> {
+        self.directories
+            .iter()
+            .filter_map(|replicas| replicas.get(&group))
+            .cloned()
+            .collect()
+    }
+
+    /// An intact copy of a log entry, encoded.
+    pub(super) async fn entry(&self, group: GroupId, term: u64, index: u64) -> Option<Bytes> {
+        let key = (group, Item::Entry { term, index });
+        for machine in self.of_group(group) {
+            if let Some(pieces) = read_entry(&machine, term, index).await {
+                return Some(self.supplied().entry(key).or_insert(pieces.concat().into()).clone());
+            }
+        }
+        self.supplied().get(&key).cloned()
+    }
+
+    /// A copy of a chunk that matches its checksum.
+    pub(super) async fn chunk(&self, group: GroupId, located: &LocatedChunk) -> Option<Bytes> {
+        let (incarnation, end) = (located.incarnation, located.end.0);
+        let key = (group, Item::Chunk { incarnation, end });
+        for machine in self.of_group(group) {
+            let read = read_bytes(&machine, incarnation, end, located.chunk.len).await;
+            let copy = read.map(|pieces| pieces.concat());
+            if let Some(copy) = copy.filter(|copy| crc32c::crc32c(copy) == located.chunk.crc32c) {
+                return Some(self.supplied().entry(key).or_insert(copy.into()).clone());
+            }
+        }
+        self.supplied().get(&key).cloned()
+    }
+}
+
+impl Transport for Copies {
+    fn call(
+        &self,
+        to: MemberId,
+        kind: u8,
+        group: GroupId,
+        parts: Vec<Bytes>,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+        Box::pin(async move {
+            let unsent = |kind| PeerError { sent: false, kind };
+            let replicas = self
+                .directories
+                .get(to.0 as usize)
+                .filter(|_| kind == Message::Repair.kind());
+            let machine = replicas.ok_or(unsent(PeerErrorKind::NoAddress))?.get(&group);
+            let response = match machine {
+                Some(machine) => exchange::respond(machine, &parts.concat().into()).await,
+                None => Err(NotExecuted(format!("the directory has no copy of group {group}"))),
+            };
+            match response {
+                Ok(parts) => Ok(parts.concat().into()),
+                Err(NotExecuted(reason)) => Err(unsent(PeerErrorKind::NotExecuted(reason))),
+            }
+        })
+    }
+
+    fn peers(&self) -> Vec<MemberId> {
+        (0..self.directories.len() as u64).map(MemberId).collect()
+    }
+}

@@ -1,0 +1,240 @@
+//! Search for leftovers: rows and segments that nothing refers to, and counters that are wrong. For the simulator, once a node is at rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::Groups;
+use crate::ids::GroupId;
+use crate::keys::{Chunk, Key, KeyRange, Location, number};
+use crate::replication::group::{Group, PROPOSALS};
+use crate::replication::read::view::GroupView;
+use crate::replication::state_machine::garbage::next_streams;
+use crate::stream::StreamRow;
+
+/// What the rows of a group are found to hold.
+#[derive(Default)]
+struct Found {
+    /// Streams, and the blobs of their snapshots and uploads.
+    owners: BTreeSet<u64>,
+    /// Where those begin that no fork needs.
+    earliest: BTreeMap<u64, u64>,
+    /// Those of chunks, producers and positions.
+    owned: BTreeMap<u64, &'static str>,
+    /// Bytes that chunks refer to, by segment.
+    live: BTreeMap<u64, u64>,
+    counted_live: BTreeMap<u64, u64>,
+    streams: BTreeMap<String, u64>,
+    counted_streams: BTreeMap<String, u64>,
+    names: BTreeSet<(String, String)>,
+    /// Streams by the deadlines that are waited for.
+    due: BTreeSet<(String, String)>,
+    /// Streams whose rows say that they have such a deadline.
+    with_deadline: BTreeSet<(String, String)>,
+    other: Option<String>,
+}
+
+impl GroupView {
+    fn leftover(&self) -> io::Result<Option<String>> {
+        let (group, generation) = {
+            let state = self.machine.state();
+            (self.machine.group, state.generation)
+        };
+        let mut found = Found::default();
+        let rows = self.machine.rows_of(generation);
+        rows.each(&KeyRange::group(group), |key, value| found.add(key, value, generation))?;
+        let problem = match found.problem() {
+            None => self.subscription_leftover()?,
+            problem => problem,
+        };
+        Ok(problem.map(|problem| format!("group {group}: {problem}")))
+    }
+}
+
+impl Found {
+    fn add(&mut self, key: Key<'_>, value: &[u8], current: u64) -> io::Result<()> {
+        let mut leave = |what: String| {
+            self.other.get_or_insert(what);
+        };
+        match key {
+            Key::Stream {
+                bucket,
+                name,
+                generation,
+                ..
+            } if generation == current => {
+                let row = StreamRow::decode(value)?;
+                self.owners.insert(row.incarnation);
+                if row.refs == 0 {
+                    self.earliest.insert(row.incarnation, row.earliest.0);
+                }
+                if row.deadline_key_ms.is_some() {
+                    self.with_deadline.insert((bucket.to_owned(), name.to_owned()));
+                }
+                self.owners.extend(row.snapshot.map(|snapshot| snapshot.blob));
+                *self.streams.entry(bucket.to_owned()).or_default() += 1;
+                self.names.insert((bucket.to_owned(), name.to_owned()));
+            }
+            Key::Producer {
+                incarnation,
+                generation,
+                ..
+            } if generation == current => drop(self.owned.insert(incarnation, "a producer")),
+            Key::Hot {
+                incarnation,
+                generation,
+                ..
+            } if generation == current && incarnation != u64::MAX => {
+                self.owned.insert(incarnation, "a journal position");
+            }
+            Key::Chunk {
+                incarnation,
+                generation,
+                end,
+                ..
+            } if generation == current => {
+                if self
+                    .earliest
+                    .get(&incarnation)
+                    .is_some_and(|earliest| end.0 <= *earliest)
+                {
+                    leave(format!("trimmed data of stream {incarnation} before {end:?}"));
+                }
+                self.owned.insert(incarnation, "bytes");
+                let chunk = Chunk::decode(value)?;
+                if let Location::Journal(at) = chunk.location {
+                    *self.live.entry(at.segment).or_default() += u64::from(chunk.len);
+                }
+            }
+            Key::SegmentLive {
+                segment, generation, ..
+            } if generation == current => {
+                self.counted_live.insert(segment, number::decode(value)?);
+            }
+            Key::BucketCount { name, generation, .. } if generation == current => {
+                self.counted_streams.insert(name.to_owned(), number::decode(value)?);
+            }
+            Key::Deadline {
+                bucket,
+                name,
+                generation,
+                ..
+            } if generation == current => {
+                self.due.insert((bucket.to_owned(), name.to_owned()));
+            }
+            Key::Garbage {
+                incarnation,
+                generation,
+                ..
+            } if generation == current => leave(format!("uncollected garbage of stream {incarnation}")),
+            Key::Blob { blob, generation, .. } if generation == current => {
+                self.owners.insert(blob);
+            }
+            Key::Stream { generation, .. }
+            | Key::Producer { generation, .. }
+            | Key::Chunk { generation, .. }
+            | Key::SegmentLive { generation, .. }
+            | Key::Subscription { generation, .. }
+                if generation != current =>
+            {
+                leave(format!(
+                    "rows of generation {generation}, but the current generation is {current}"
+                ));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn problem(mut self) -> Option<String> {
+        if let Some(other) = self.other {
+            return Some(other);
+        }
+        let lost = self.owned.iter().find(|(owner, _)| !self.owners.contains(owner));
+        if let Some((owner, what)) = lost {
+            return Some(format!("{what} of nonexistent stream {owner}"));
+        }
+        self.counted_live.retain(|_, bytes| *bytes > 0);
+        if self.live != self.counted_live {
+            let (live, counted) = (self.live, self.counted_live);
+            return Some(format!(
+                "live bytes per segment are {live:?}, but the counters are {counted:?}"
+            ));
+        }
+        self.counted_streams.retain(|_, count| *count > 0);
+        if self.streams != self.counted_streams {
+            let (streams, counted) = (self.streams, self.counted_streams);
+            return Some(format!(
+                "streams per bucket are {streams:?}, but the counters are {counted:?}"
+            ));
+        }
+        if let Some((_, name)) = self.with_deadline.difference(&self.due).next() {
+            return Some(format!("stream `{name}` without its deadline row"));
+        }
+        let due = self.due.difference(&self.names).next();
+        due.map(|(_, name)| format!("a deadline row of nonexistent stream `{name}`"))
+    }
+}
+
+impl Groups {
+    /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
+    pub fn reservations(&self) -> [(&'static str, u64); 10] {
+        let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
+        [
+            (
+                "proposals",
+                sum(|group| PROPOSALS - group.proposals.available_permits()),
+            ),
+            ("pinned journal segments", sum(|group| group.machine.state().pins.len())),
+            (
+                "deleted streams that are being read",
+                sum(|group| group.machine.state().retained.len()),
+            ),
+            (
+                "bytes of the tail cache beyond its limit",
+                self.shared.tail.excess() as u64,
+            ),
+            (
+                "bytes of proposals",
+                (self.shared.settings.body_permits() - self.group(GroupId(0)).body_bytes.available_permits()) as u64,
+            ),
+            ("reads waiting for a read index", sum(Group::waiting_reads)),
+            ("read index rounds", sum(|group| group.is_confirming().into())),
+            (
+                "outgoing Raft snapshots",
+                sum(|group| group.machine.retention.transfers_in_progress()),
+            ),
+            (
+                "incoming Raft snapshots",
+                sum(|group| group.snapshots.incoming().is_some().into()),
+            ),
+            (
+                "rows of the row cache beyond its limit",
+                sum(|group| group.machine.state().row_cache.excess()),
+            ),
+        ]
+    }
+
+    /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion would collect it.
+    #[must_use]
+    pub fn has_unscheduled_garbage(&self, group: GroupId) -> bool {
+        let state = self.group(group).machine.state();
+        !state.has_garbage && next_streams(&state).is_ok_and(|streams| !streams.is_empty())
+    }
+
+    /// The first thing on this node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask
+    /// again.
+    ///
+    /// # Errors
+    /// If the index can't be read.
+    pub fn leftover(&self) -> io::Result<Option<String>> {
+        for group in self.ids() {
+            if let Some(leftover) = self.view(group).leftover()? {
+                return Ok(Some(leftover));
+            }
+        }
+        let segments = self.journal().segments().into_iter().filter(|segment| segment.sealed);
+        let is_needed = |segment| self.ids().any(|group| self.view(group).machine.needs_segment(segment));
+        let unused = segments.map(|segment| segment.id).find(|segment| !is_needed(*segment));
+        Ok(unused.map(|segment| format!("unreferenced journal segment {segment}")))
+    }
+}

@@ -1,0 +1,93 @@
+//! Which groups this node reads from its own replicas, and how current a replica must be to answer its reads.
+
+use std::sync::atomic::Ordering;
+
+use net::rt::{self, Either};
+
+use super::Groups;
+use crate::ids::GroupId;
+use crate::replication::{error::GroupError, group::residence::Tenure};
+
+impl Groups {
+    /// `Some` while reads may use the replica on this node. What is read from [`Groups::view`] counts only if the tenure is the same
+    /// before and after: the replica may be released at any time.
+    #[must_use]
+    pub fn tenure(&self, group: GroupId) -> Option<Tenure> {
+        self.group(group).residence.tenure()
+    }
+
+    /// Whether reads may use the replica on this node.
+    #[must_use]
+    pub fn is_local(&self, group: GroupId) -> bool {
+        self.tenure(group).is_some()
+    }
+
+    /// Waits until [`Groups::tenure`] differs from `seen`.
+    pub async fn tenure_changed(&self, group: GroupId, seen: Option<Tenure>) {
+        self.group(group).residence.tenure_changed(seen).await;
+    }
+
+    /// How many entries a replica must have applied to answer this node's reads, so that they never go back. All of them are committed.
+    #[must_use]
+    pub fn read_floor(&self, group: GroupId) -> u64 {
+        let group = self.group(group);
+        let floor = group.residence.floor.load(Ordering::SeqCst);
+        match group.residence.tenure() {
+            Some(_) => floor,
+            None => floor.max(group.machine.applied_lower_bound()),
+        }
+    }
+
+    /// Raises [`Groups::read_floor`] to this number of entries.
+    pub fn raise_read_floor(&self, group: GroupId, applied_next: u64) {
+        let floor = &self.group(group).residence.floor;
+        floor.fetch_max(applied_next, Ordering::SeqCst);
+    }
+
+    /// A lower bound of the number of entries that the group has committed.
+    pub fn committed_lower_bound(&self, group: GroupId) -> u64 {
+        let replica = self.group(group);
+        if self.is_local(group) {
+            return replica.machine.applied_lower_bound();
+        }
+        let announced = replica.residence.announced().as_ref().map(|known| known.committed);
+        self.read_floor(group).max(announced.unwrap_or(0))
+    }
+
+    /// Makes sure that later reads on this node see a committed entry: waits until the local replica has applied it, or raises the floor.
+    ///
+    /// # Errors
+    /// If the node has failed.
+    pub async fn wait_readable(&self, group: GroupId, index: u64) -> Result<(), GroupError> {
+        if let tenure @ Some(_) = self.tenure(group)
+            && let Either::Left(applied) =
+                rt::race(self.wait_applied(group, index), self.tenure_changed(group, tenure)).await
+        {
+            return applied;
+        }
+        self.raise_read_floor(group, index + 1);
+        Ok(())
+    }
+
+    /// Whether a read on this node could miss the entry of this index. For assertions, which must not wait.
+    pub fn may_miss(&self, group: GroupId, index: u64) -> bool {
+        self.read_floor(group) <= index && self.view(group).visibly_lacks(index)
+    }
+
+    /// Sets whether the roster moves a replica of a group. The compaction of released replicas waits for the end of all moves.
+    pub fn set_moving(&self, group: GroupId, is_moving: bool) {
+        self.group(group)
+            .residence
+            .is_moving
+            .store(is_moving, Ordering::Relaxed);
+    }
+
+    /// Sets whether the roster places a group on other nodes only. If so, the replica here is deleted once the leader has confirmed that
+    /// this node is no member.
+    pub fn set_unwanted(&self, group: GroupId, is_unwanted: bool) {
+        let residence = &self.group(group).residence;
+        if residence.is_unwanted.swap(is_unwanted, Ordering::Relaxed) != is_unwanted {
+            residence.attention.notify_one();
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! What live reads need of a group: a row with the log position at which it holds, and the tail cache.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+
+use super::view::GroupView;
+use crate::{
+    replication::log::codec::next_index,
+    stream::{Offset, StreamName, StreamPosition, StreamRow},
+};
+
+/// A stream as of one position in the log of its group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sighting {
+    pub row: Option<Arc<StreamRow>>,
+    /// One past the index of the last entry that was applied.
+    pub applied_next: u64,
+    /// The group's time as of that entry, in Unix milliseconds.
+    pub now_ms: u64,
+}
+
+impl Sighting {
+    /// The position of the stream. A tombstone has none.
+    pub fn position(&self) -> Option<StreamPosition> {
+        let row = self.row.as_deref().filter(|row| !row.is_tombstone);
+        row.map(StreamRow::position)
+    }
+
+    /// The row, unless the stream is deleted or has expired.
+    pub fn live_row(&self) -> Option<&Arc<StreamRow>> {
+        let is_live = |row: &&Arc<StreamRow>| !row.is_tombstone && !row.is_expired(self.now_ms);
+        self.row.as_ref().filter(is_live)
+    }
+}
+
+impl GroupView {
+    /// A stream as of the last entry applied here.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn sighting(&self, name: &StreamName) -> io::Result<Sighting> {
+        let mut state = self.machine.state();
+        Ok(Sighting {
+            row: self.machine.row(&mut state, name)?,
+            applied_next: next_index(state.position.applied),
+            now_ms: state.position.last_now_ms,
+        })
+    }
+
+    /// Adds committed bytes from another node to the tail cache, with their commit time if all of them have the same.
+    pub fn cache_run(&self, incarnation: u64, from: Offset, bytes: Bytes, time_ms: Option<u64>) {
+        let machine = &self.machine;
+        machine
+            .tail
+            .put_timed(machine.group, incarnation, from.0, bytes, time_ms);
+    }
+
+    /// The commit times that the tail cache has of the bytes from `from` on, at most up to `to`: the end and the time of each run.
+    pub fn recent_times(&self, incarnation: u64, from: Offset, to: Offset) -> Vec<(Offset, Option<u64>)> {
+        let mut runs = Vec::new();
+        let mut at = from;
+        while at < to
+            && let Some((end, time_ms)) = self.machine.tail.time(self.machine.group, incarnation, at.0)
+        {
+            at = Offset(end).min(to);
+            runs.push((at, Some(time_ms)));
+        }
+        runs
+    }
+}

@@ -1,0 +1,447 @@
+//! Group view: rows from memory or the index, and verified bytes from memory or their tier.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+
+use crate::ids::MemberId;
+use crate::keys::{Chunk, Key, KeyRange};
+use crate::objects::ReadAhead;
+
+use crate::replication::{
+    log::codec::next_index,
+    read::{chunks::OnCorruption, error::ReadError},
+    state_machine::{StateMachine, rows::next_key},
+};
+use crate::stream::{BlobRow, BucketRow, Offset, PIECE_BYTES, ProducerState, StreamName, StreamRow};
+
+/// Chunks looked up at once.
+const CHUNKS: usize = 64;
+
+/// Bytes read at once, and up to one chunk more.
+const READ_BYTES: u64 = 1 << 20;
+
+/// The state of a group, for reading. Cheap to clone.
+#[derive(Clone)]
+pub struct GroupView {
+    pub(crate) machine: Arc<StateMachine>,
+}
+
+/// Keeps the bytes of a stream, or of a snapshot, while it lives: also when the stream is deleted or trimmed, or the snapshot replaced.
+pub struct RetentionGuard {
+    machine: Arc<StateMachine>,
+    incarnation: u64,
+}
+
+impl RetentionGuard {
+    /// The stream or snapshot whose bytes it keeps.
+    pub fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+}
+
+impl Drop for RetentionGuard {
+    fn drop(&mut self) {
+        let mut state = self.machine.state();
+        debug_assert!(
+            state.retained.contains_key(&self.incarnation),
+            "incarnation {} is not retained",
+            self.incarnation
+        );
+        if let Some(guards) = state.retained.get_mut(&self.incarnation) {
+            *guards -= 1;
+            if *guards == 0 {
+                state.retained.remove(&self.incarnation);
+                state.has_garbage = true;
+            }
+        }
+    }
+}
+
+impl GroupView {
+    /// The row of a stream, if it exists.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn row(&self, name: &StreamName) -> io::Result<Option<Arc<StreamRow>>> {
+        let mut state = self.machine.state();
+        self.machine.row(&mut state, name)
+    }
+
+    /// Whether the replica was released, so that it has no rows.
+    #[must_use]
+    pub fn is_vacant(&self) -> bool {
+        self.machine.is_vacant()
+    }
+
+    /// The group's time as of the last entry applied here, in Unix milliseconds.
+    pub fn now_ms(&self) -> u64 {
+        self.machine.state().position.last_now_ms
+    }
+
+    /// The members of the group as of the last entry applied here: the sets of voters, and all members.
+    pub fn members(&self) -> (Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>) {
+        let state = self.machine.state();
+        let membership = state.position.membership.membership();
+        let all = membership.nodes().map(|(member, _)| *member).collect();
+        (membership.get_joint_config().clone(), all)
+    }
+
+    /// The row of a stream, if it exists, and the state of one of its producers.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn producer(&self, name: &StreamName, id: &str) -> io::Result<Option<(Arc<StreamRow>, Option<ProducerState>)>> {
+        let mut state = self.machine.state();
+        let Some(row) = self.machine.row(&mut state, name)? else {
+            return Ok(None);
+        };
+        let rows = self.machine.rows(&state);
+        let producer = rows.get(&rows.producer_key(row.incarnation, id), ProducerState::decode)?;
+        Ok(Some((row, producer)))
+    }
+
+    /// The row of a bucket, and the index of the last entry applied here by then. (In group 0.)
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn bucket(&self, name: &str) -> io::Result<(Option<BucketRow>, u64)> {
+        let state = self.machine.state();
+        let row = self.machine.rows(&state).bucket(name)?;
+        Ok((row, next_index(state.position.applied).saturating_sub(1)))
+    }
+
+    /// How many stream rows of a bucket the group holds.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn streams_in(&self, bucket: &str) -> io::Result<u64> {
+        self.machine.rows(&self.machine.state()).streams_in(bucket)
+    }
+
+    /// Up to `limit` streams of a bucket whose names begin with `prefix` and sort behind `after`, by name.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn list(
+        &self,
+        bucket: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> io::Result<Vec<(String, StreamRow)>> {
+        let group = self.machine.group;
+        loop {
+            let generation = self.machine.state().generation;
+            let mut range = KeyRange::streams_of(group, generation, bucket, prefix);
+            if let Some(name) = after {
+                let after = Key::Stream {
+                    group,
+                    generation,
+                    bucket,
+                    name,
+                };
+                range.from = range.from.max(next_key(&after.encode()));
+            }
+            if range.from >= range.to {
+                return Ok(Vec::new());
+            }
+            let page = self.machine.index.scan(&range.from, &range.to, limit)?;
+            if self.machine.state().generation != generation {
+                // A snapshot has replaced the rows meanwhile.
+                continue;
+            }
+            let mut found = Vec::with_capacity(page.len());
+            for (key, value) in page {
+                if let Key::Stream { name, .. } = Key::decode(&key)? {
+                    found.push((name.to_owned(), StreamRow::decode(&value)?));
+                }
+            }
+            return Ok(found);
+        }
+    }
+
+    /// Up to `limit` buckets whose names begin with `prefix` and sort behind `after`, by name, without those that are being deleted. (In
+    /// group 0.)
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn buckets(&self, prefix: &str, after: Option<&str>, limit: usize) -> io::Result<Vec<String>> {
+        let generation = self.machine.state().generation;
+        let mut range = KeyRange::buckets_of(generation, prefix);
+        let mut found = Vec::new();
+        if let Some(after) = after {
+            range.from = range.from.max(next_key(&KeyRange::buckets_of(generation, after).from));
+        }
+        while found.len() < limit && range.from < range.to {
+            let rows = self.machine.index.scan(&range.from, &range.to, limit - found.len())?;
+            let Some((last, _)) = rows.last() else { break };
+            range.from = next_key(last);
+            for (key, row) in &rows {
+                if let Key::Bucket { name, .. } = Key::decode(key)?
+                    && BucketRow::decode(row)?.deleting.is_none()
+                {
+                    found.push(name.to_owned());
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// One past the index of the last entry applied here, or a little less. Doesn't wait for a lock.
+    pub fn applied_lower_bound(&self) -> u64 {
+        self.machine.applied_lower_bound()
+    }
+
+    /// Whether the entry of this index is not applied here yet; `false` while the state is locked. For assertions, which must not wait.
+    pub fn visibly_lacks(&self, index: u64) -> bool {
+        self.machine.visibly_lacks(index)
+    }
+
+    /// One past the index of the last entry applied here.
+    pub fn applied_next(&self) -> u64 {
+        next_index(self.machine.state().position.applied)
+    }
+
+    /// The bytes of a stream from `from` on, up to `to` and about a MiB: at least one byte. All of them must be between the stream's
+    /// earliest byte and its tail.
+    ///
+    /// # Errors
+    /// If they are gone or damaged, or the disk fails.
+    pub async fn read(&self, incarnation: u64, from: Offset, to: Offset) -> Result<Vec<Bytes>, ReadError> {
+        self.read_or(OnCorruption::Repair, incarnation, from, to).await
+    }
+
+    /// As [`GroupView::read`], with the choice whether to wait for a repair.
+    pub(crate) async fn read_or(
+        &self,
+        on_corruption: OnCorruption,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        self.read_with(on_corruption, ReadAhead::IfSequential, incarnation, from, to)
+            .await
+    }
+
+    /// As [`GroupView::read`], for a reader that moves backwards: nothing is prefetched from the object store.
+    pub async fn read_without_read_ahead(
+        &self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        self.read_with(OnCorruption::Repair, ReadAhead::Never, incarnation, from, to)
+            .await
+    }
+
+    async fn read_with(
+        &self,
+        on_corruption: OnCorruption,
+        read_ahead: ReadAhead,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let cached = self.cached(incarnation, from.0, to.0);
+        if !cached.is_empty() {
+            return Ok(cached);
+        }
+        for _ in 0..3 {
+            let (generation, start, chunks) = self.find(incarnation, from.0, to.0)?;
+            if chunks.is_empty() {
+                if self.machine.state().generation == generation {
+                    return Err(ReadError::Gone);
+                }
+                continue;
+            }
+            let mut pieces = match self.machine.read_chunks_or(on_corruption, read_ahead, &chunks).await {
+                Ok(pieces) => pieces,
+                // A snapshot may have replaced the rows meanwhile.
+                Err(ReadError::Gone) => continue,
+                Err(error) => return Err(error),
+            };
+            debug_assert!(
+                pieces
+                    .iter()
+                    .map(Bytes::len)
+                    .eq(chunks.iter().map(|chunk| chunk.len as usize)),
+                "the bytes read do not match their chunks"
+            );
+            let mut at = start;
+            for piece in &mut pieces {
+                let end = at + piece.len() as u64;
+                piece.truncate((end.min(to.0) - at) as usize);
+                piece.advance(from.0.saturating_sub(at) as usize);
+                at = end;
+            }
+            return Ok(pieces);
+        }
+        Err(ReadError::Gone)
+    }
+
+    /// The bytes of chunks that follow each other, in one piece.
+    ///
+    /// # Errors
+    /// If they are gone or damaged, or the disk fails.
+    pub async fn run_bytes(&self, incarnation: u64, run: &[(Offset, Chunk)]) -> Result<Bytes, ReadError> {
+        if let Some(bytes) = self.cached_run(incarnation, run) {
+            return Ok(bytes);
+        }
+        let chunks: Vec<Chunk> = run.iter().map(|(_, chunk)| chunk.clone()).collect();
+        let mut pieces = self.machine.read_chunks(&chunks).await?;
+        match pieces.len() {
+            1 => Ok(pieces.remove(0)),
+            _ => Ok(pieces.concat().into()),
+        }
+    }
+
+    /// The same, if all of it is in memory and matches the checksums.
+    fn cached_run(&self, incarnation: u64, run: &[(Offset, Chunk)]) -> Option<Bytes> {
+        let ((first_end, first), (end, _)) = run.first().zip(run.last())?;
+        let start = Offset(first_end.0.saturating_sub(first.len.into()));
+        let bytes = self.recent(incarnation, start, *end)?.concat();
+        let mut rest = &bytes[..];
+        let is_valid = run.iter().all(|(_, chunk)| {
+            let (piece, more) = rest.split_at(rest.len().min(chunk.len as usize));
+            rest = more;
+            crc32c::crc32c(piece) == chunk.crc32c
+        });
+        is_valid.then(|| bytes.into())
+    }
+
+    /// The bytes of a stream from `from` to `to`, if all of them are in memory and less than a MiB.
+    pub fn recent(&self, incarnation: u64, from: Offset, to: Offset) -> Option<Vec<Bytes>> {
+        let pieces = self.cached(incarnation, from.0, to.0);
+        let found: usize = pieces.iter().map(Bytes::len).sum();
+        (found as u64 == to.0.saturating_sub(from.0)).then_some(pieces)
+    }
+
+    /// The row of a stream, if it exists, and guards that keep its bytes and those of its newest snapshot. (A Raft snapshot that this node
+    /// installs may still delete them.)
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn hold(&self, name: &StreamName) -> io::Result<Option<(Arc<StreamRow>, Vec<RetentionGuard>)>> {
+        let mut state = self.machine.state();
+        let Some(row) = self.machine.row(&mut state, name)? else {
+            return Ok(None);
+        };
+        let blob = row.snapshot.as_ref().map(|snapshot| snapshot.blob);
+        let guard = |incarnation| {
+            *state.retained.entry(incarnation).or_default() += 1;
+            let machine = self.machine.clone();
+            RetentionGuard { machine, incarnation }
+        };
+        let guards = [Some(row.incarnation), blob].into_iter().flatten().map(guard).collect();
+        Ok(Some((row, guards)))
+    }
+
+    /// The blobs of the group that are being uploaded.
+    pub fn uploads(&self) -> Vec<(u64, BlobRow)> {
+        let state = self.machine.state();
+        state.uploads.iter().map(|(blob, row)| (*blob, row.clone())).collect()
+    }
+
+    /// Where appends end among the bytes `from..to`, which must exist: the next ones, and up to which offset these are all.
+    ///
+    /// # Errors
+    /// If the bytes are gone, or the index fails.
+    pub fn append_ends(&self, incarnation: u64, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), ReadError> {
+        let mut ends = Vec::new();
+        let known = self.visit_chunks(incarnation, from, to, |end, chunk| {
+            ends.extend(chunk.append_ends(end).filter(|end| *end > from));
+        })?;
+        Ok((ends, known))
+    }
+
+    /// Visits the next chunks of the bytes `from..to`, each with its end. Returns the end of the last one.
+    pub(super) fn visit_chunks(
+        &self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+        mut visit: impl FnMut(Offset, &Chunk),
+    ) -> Result<Offset, ReadError> {
+        let rows = self.machine.rows(&self.machine.state());
+        let mut chunks = rows.chunks(rows.chunks_from(incarnation, from), CHUNKS).take(CHUNKS);
+        let mut known = from;
+        while known < to
+            && let Some(chunk) = chunks.next()
+        {
+            let (end, chunk) = chunk?;
+            if end.0.saturating_sub(chunk.len.into()) > known.0 {
+                break;
+            }
+            visit(end, &chunk);
+            known = end;
+        }
+        if known == from {
+            return Err(ReadError::Gone);
+        }
+        Ok(known)
+    }
+
+    /// The end of the append that the byte at `offset` belongs to, if that byte exists.
+    ///
+    /// # Errors
+    /// If the index fails.
+    pub fn append_end(&self, incarnation: u64, offset: Offset) -> io::Result<Option<Offset>> {
+        let rows = self.machine.rows(&self.machine.state());
+        let mut last = None;
+        for chunk in rows.chunks(rows.chunks_from(incarnation, offset), CHUNKS) {
+            let (end, chunk) = chunk?;
+            // In the cold store, one chunk may hold several appends.
+            if let Some(append_end) = chunk.append_ends(end).find(|end| *end > offset) {
+                return Ok(Some(append_end));
+            }
+            last = Some(end);
+        }
+        Ok(last)
+    }
+
+    /// The bytes from `from` on that are in the tail cache, up to `to` and about a MiB.
+    pub fn cached(&self, incarnation: u64, from: u64, to: u64) -> Vec<Bytes> {
+        let (mut pieces, mut at) = (Vec::new(), from);
+        while at < to && at - from < READ_BYTES {
+            let Some(mut piece) = self.machine.tail.get(self.machine.group, incarnation, at) else {
+                break;
+            };
+            piece.truncate(usize::try_from(to - at).unwrap_or(usize::MAX));
+            at += piece.len() as u64;
+            pieces.push(piece);
+        }
+        pieces
+    }
+
+    /// The chunks that hold these bytes, without a gap: their generation, the offset at which the first begins, and they.
+    fn find(&self, incarnation: u64, from: u64, to: u64) -> Result<(u64, u64, Vec<Chunk>), ReadError> {
+        let rows = self.machine.rows(&self.machine.state());
+        // Rows are keyed by their end. Without this bound, a read of one long chunk would scan a whole page of them.
+        let far = rows.chunks_from(incarnation, Offset(to.saturating_add(PIECE_BYTES as u64)));
+        let near = KeyRange {
+            to: far.from.clone(),
+            ..rows.chunks_from(incarnation, Offset(from))
+        };
+        let mut found = rows.chunks(near, CHUNKS).chain(rows.chunks(far, 1)).take(CHUNKS);
+        let (mut start, mut chunks, mut at) = (from, Vec::new(), from);
+        while at < to
+            && at - from < READ_BYTES
+            && let Some(chunk) = found.next()
+        {
+            let (end, chunk) = chunk?;
+            let begins = end.0.saturating_sub(chunk.len.into());
+            if begins > at {
+                break;
+            }
+            if chunks.is_empty() {
+                start = begins;
+            }
+            chunks.push(chunk);
+            at = end.0;
+        }
+        Ok((rows.generation, start, chunks))
+    }
+}
