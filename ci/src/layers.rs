@@ -1,7 +1,13 @@
 //! The crates of which `node` consists.
 
 /// Their directories, lowest first. Each may depend only on those before it.
-pub const LAYERS: &[&str] = &["node/model", "node/policy", "node/membership", "node/raftstore"];
+pub const LAYERS: &[&str] = &[
+    "node/model",
+    "node/policy",
+    "node/membership",
+    "node/raftstore",
+    "node/dataplane",
+];
 
 /// The names of their packages, and `node`.
 pub fn packages() -> impl Iterator<Item = String> {

@@ -23,7 +23,6 @@
 //! sockets and tasks from [`net::rt`], and doesn't know whether they are real.
 
 mod admin;
-pub mod admin_api;
 pub mod backup;
 mod control_tasks;
 mod http;
@@ -31,11 +30,11 @@ mod listener;
 pub mod operations;
 pub mod recovery;
 pub mod server;
-pub mod service;
 mod tiering;
 pub mod traces;
 
 pub use admin::{ProcessFigures, credential_warnings};
+pub use node_dataplane::{admin_api, service};
 pub use node_membership::{cluster, identity, peer};
 use node_model::timestamp;
 pub use node_model::{ids, lock_labels, stream};

@@ -20,7 +20,7 @@ pub(super) const DIRECTORIES: [&str; 6] = [
     "node/policy/src/access",
     "node/membership/src/cluster",
     "node/raftstore/src/replication",
-    "node/src/service",
+    "node/dataplane/src/service",
     "node/model/src/stream",
     "storage/src/journal",
 ];

@@ -5,7 +5,14 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, filter::ParseError};
 
 /// The crates that have the modules of `node`.
-const CRATES: &[&str] = &["node", "node_membership", "node_model", "node_policy", "node_raftstore"];
+const CRATES: &[&str] = &[
+    "node",
+    "node_dataplane",
+    "node_membership",
+    "node_model",
+    "node_policy",
+    "node_raftstore",
+];
 
 /// Earlier names of modules, oldest first, and what has become of each.
 const RENAMED_MODULES: &[(&str, &[&str])] = &[

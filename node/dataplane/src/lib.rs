@@ -1,0 +1,16 @@
+//! What a request does, on this node or through the leader of its group.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`service`] | the execution of requests |
+//! | [`admin_api`] | the requests and responses of `/cluster/…`, shared with clients |
+
+#![allow(missing_docs, reason = "many items are public only for the layers above")]
+
+pub mod admin_api;
+pub mod service;
+
+use node_membership::{cluster, identity, peer};
+use node_model::{ids, lock_labels, stream};
+use node_policy::{access, config, webhook};
+use node_raftstore::{objects, replication};

@@ -1,0 +1,464 @@
+//! Followers: one reader of a list of streams, or of all streams with a prefix.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `start` | resolves start offsets or a checkpoint |
+//! | `checkpoint` | the positions in all streams, as an event id |
+//! | `ready` | the queue of streams that have changed |
+//!
+//! An idle stream costs a [`Watch`], its row and a position. A change enqueues its stream, and only queued streams are looked up. No data is
+//! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority.
+
+mod checkpoint;
+mod ready;
+mod start;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    task::{Context, Poll, Waker},
+};
+
+use futures_util::future::join_all;
+use net::rt::Instant;
+
+pub use checkpoint::{Checkpoint, Progress};
+pub use ready::Key;
+pub use start::{FollowQuery, Start, StartOffset};
+
+use super::{
+    error::{Broken, ReadError},
+    fork_chain::ForkChain,
+    keep_alive::KeepAlive,
+    listing::{self, Listing},
+    mirror::{Known, Mirrors, PrefixMirror, Watch},
+    read::{Identity, Reading},
+    reader::Reader,
+    view::View,
+    waiters::{Created, PrefixWaiter, TooMany},
+};
+use crate::{
+    ids::GroupId,
+    stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
+};
+use ready::ReadyQueue;
+
+/// Which streams are followed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Selection {
+    /// At least one stream, each once. They need not exist.
+    Streams(Arc<[StreamName]>),
+    /// The streams of a bucket whose names start with a prefix.
+    Prefix { bucket: String, prefix: String },
+}
+
+/// Why a follower cannot start or continue.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FollowError {
+    #[error("the prefix matches more streams than http.follow_streams")]
+    TooManyStreams,
+    #[error("too many waiting readers")]
+    TooManyWaiters,
+    /// The start of one stream cannot be resolved.
+    #[error("{0}: {1}")]
+    Stream(StreamName, ReadError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+impl From<TooMany> for FollowError {
+    fn from(_: TooMany) -> Self {
+        Self::TooManyWaiters
+    }
+}
+
+/// The next thing to report about a stream.
+pub enum Update {
+    /// The incarnation was deleted or has expired.
+    Deleted(IncarnationToken),
+    /// The data from `from` to `earliest` was trimmed, and is skipped.
+    Trimmed {
+        token: IncarnationToken,
+        from: Offset,
+        earliest: Offset,
+    },
+    /// The next data, possibly none. The position moves only with [`Follower::advance`].
+    Data(Box<Reading>),
+}
+
+/// A reader of many streams.
+pub struct Follower {
+    reader: Arc<Reader>,
+    mirrors: Arc<Mirrors>,
+    selection: Selection,
+    local: bool,
+    /// The follower resumed without a barrier, so this node may still apply the creation of a stream whose deletion the client has seen.
+    needs_barrier: bool,
+    streams: BTreeMap<Key, Followed>,
+    next_key: Key,
+    ready: Arc<ReadyQueue>,
+    discovery: Option<Discovery>,
+    /// Incarnations that the client knows, and that were gone at the start.
+    deleted: Vec<IncarnationToken>,
+}
+
+/// The state of following a prefix.
+struct Discovery {
+    waiter: PrefixWaiter,
+    /// Reports the creations in groups that have no replica here.
+    mirror: Option<Arc<PrefixMirror>>,
+    /// The names in [`Follower::streams`].
+    names: BTreeMap<String, Key>,
+    /// Some new streams had to wait until deleted ones are removed.
+    is_incomplete: bool,
+}
+
+struct Followed {
+    waiter: Watch,
+    /// Enqueues the stream.
+    waker: Waker,
+    /// The newest row that was seen, unless the stream was absent.
+    row: Option<Arc<StreamRow>>,
+    known: Known,
+    /// The read floor when the name was last reported or listed. An absence in an older mirror may precede that creation.
+    discovered_at: u64,
+    /// `None` until an incarnation is found, which is then read from its beginning.
+    position: Option<Position>,
+}
+
+/// The position in one incarnation.
+struct Position {
+    incarnation: u64,
+    identity: Identity,
+    next: Offset,
+    /// What the last item reported. `None` before the first: the incarnation is not in the checkpoint yet.
+    reported: Option<Progress>,
+    /// Whether the client has the token, and must learn of a deletion.
+    is_known: bool,
+    _keep_alive: Option<Arc<KeepAlive>>,
+}
+
+/// The result of a lookup.
+enum Presence {
+    Present(Arc<StreamRow>),
+    Absent,
+    /// No row is known, but the mirror is too old to show an absence. The stream is enqueued when that changes.
+    Unknown,
+}
+
+/// The row of a stream that exists as of the read floor.
+async fn live_row(view: &View, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, Broken> {
+    let (row, now_ms) = view.timed_row(stream).await?;
+    Ok(row.filter(|row| !row.is_tombstone && !row.is_expired(now_ms)))
+}
+
+impl Follower {
+    /// The number of followed streams.
+    pub fn stream_count(&self) -> usize {
+        self.streams.len()
+    }
+
+    /// The name of a stream, unless it was removed.
+    pub fn name(&self, key: Key) -> Option<&StreamName> {
+        self.streams.get(&key).map(|stream| stream.waiter.stream())
+    }
+
+    /// Whether the node is shutting down. [`Follower::poll_ready`] wakes its task then.
+    pub fn is_shutting_down(&self) -> bool {
+        self.mirrors.tails.is_over()
+    }
+
+    /// Ready if a stream may have changed or been created.
+    pub fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let has_new = |found: &Discovery| found.is_incomplete || found.waiter.poll_created(cx.waker()).is_ready();
+        if self.discovery.as_ref().is_some_and(has_new) {
+            return Poll::Ready(());
+        }
+        self.ready.poll(cx.waker())
+    }
+
+    /// The number of queued streams. That many calls of [`Follower::pop_ready`] return distinct streams.
+    pub fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
+    /// The next queued stream, which the caller must pass to [`Follower::update`].
+    pub fn pop_ready(&self) -> Option<Key> {
+        self.ready.pop()
+    }
+
+    /// Enqueues the streams that were not reported up to date because the replica was stale.
+    pub fn recheck_stale(&self) {
+        for (key, stream) in &self.streams {
+            let reported = stream.position.as_ref().and_then(|position| position.reported);
+            if self.local && reported == Some(Progress::Behind) {
+                self.ready.push(*key);
+            }
+        }
+    }
+
+    /// The incarnations that were found deleted at the start. They are not in the checkpoint.
+    pub fn take_deleted(&mut self) -> Vec<IncarnationToken> {
+        std::mem::take(&mut self.deleted)
+    }
+
+    /// The text of the [`Checkpoint`] after everything that was reported.
+    pub fn checkpoint(&self) -> String {
+        let positions = self.streams.values().filter_map(|stream| {
+            let position = stream.position.as_ref()?;
+            Some((position.identity.token, position.next, position.reported?))
+        });
+        checkpoint::encode(positions)
+    }
+
+    /// Adds the streams that were created with the prefix.
+    ///
+    /// # Errors
+    /// If there are too many, or the index fails.
+    pub async fn discover(&mut self) -> Result<(), FollowError> {
+        let capacity = self.limit() - self.streams.len();
+        let (Some(discovery), Selection::Prefix { bucket, prefix }) = (&mut self.discovery, &self.selection) else {
+            return Ok(());
+        };
+        let names = match discovery.waiter.take() {
+            Created::Names(names) if !discovery.is_incomplete && names.len() <= capacity => names,
+            // Only a listing shows how many streams exist: some of the created and followed ones may be deleted.
+            _ => {
+                // A replica may have been released.
+                discovery.mirror = self.mirrors.mirror_prefix(bucket, prefix);
+                self.list(bucket, prefix).await?
+            }
+        };
+        let mut new = Vec::new();
+        for name in names {
+            let key = self.discovery.as_ref().and_then(|discovery| discovery.names.get(&name));
+            match key.and_then(|key| self.streams.get_mut(key)) {
+                Some(stream) => stream.discovered_at = self.mirrors.floor(stream.waiter.group()),
+                None => new.push(StreamName::from_parts(bucket, &name)),
+            }
+        }
+        let is_incomplete = new.len() > capacity;
+        if is_incomplete {
+            for key in self.streams.keys() {
+                self.ready.push(*key);
+            }
+        }
+        if let Some(discovery) = &mut self.discovery {
+            discovery.is_incomplete = is_incomplete;
+        }
+        for stream in new.iter().take(capacity) {
+            self.add(stream, None, None)?;
+        }
+        Ok(())
+    }
+
+    /// Looks up a stream, and plans at most `want_bytes` of it. `None` if there is nothing to report.
+    ///
+    /// # Errors
+    /// If this node cannot read the stream.
+    pub async fn update(&mut self, key: Key, want_bytes: u64) -> Result<Option<Update>, ReadError> {
+        let mut presence = self.watch_and_look_up(key)?;
+        let is_new = |stream: &Followed| stream.position.is_none() && stream.row.is_some();
+        if self.needs_barrier && self.streams.get(&key).is_some_and(is_new) {
+            Box::pin(self.prepare_read(false, self.deadline())).await?;
+            self.needs_barrier = false;
+            for stream in self.streams.values_mut().filter(|stream| stream.position.is_none()) {
+                stream.row = None;
+                stream.known = Known::as_of(self.mirrors.floor(stream.waiter.group()));
+            }
+            presence = self.watch_and_look_up(key)?;
+        }
+        let Some(stream) = self.streams.get_mut(&key) else {
+            return Ok(None);
+        };
+        let current = stream.row.as_ref().map(|row| row.incarnation);
+        let gone = stream.position.take_if(|old| Some(old.incarnation) != current);
+        if let Some(gone) = gone.filter(|gone| gone.is_known) {
+            // The successor, if any, is reported in a later round.
+            self.ready.push(key);
+            return Ok(Some(Update::Deleted(gone.identity.token)));
+        }
+        let Presence::Present(row) = presence else {
+            if let (Presence::Absent, Some(discovery)) = (presence, &mut self.discovery) {
+                discovery.names.remove(stream.waiter.stream().name());
+                self.streams.remove(&key);
+            }
+            return Ok(None);
+        };
+        let (name, renews) = (stream.waiter.stream(), self.discovery.is_none());
+        let view = self.reader.views.of(stream.waiter.group());
+        let position = stream.position.get_or_insert_with(|| {
+            if renews && row.lifetime.ttl_ms().is_some() {
+                self.reader.renew_later(name);
+            }
+            let keep_alive = renews.then(|| self.reader.keep_alive(name, row.lifetime)).flatten();
+            Position::new(&row, Identity::of(&view, name, &row), row.earliest, keep_alive)
+        });
+        let (identity, from) = (position.identity, position.next);
+        debug_assert!(from <= row.tail, "a follower stands at {from:?}, beyond the tail");
+        if from < row.earliest {
+            position.report(row.earliest, Progress::Behind);
+            self.ready.push(key);
+            let (token, earliest) = (identity.token, row.earliest);
+            return Ok(Some(Update::Trimmed { token, from, earliest }));
+        }
+        let config = &self.reader.leaders.config;
+        let plan = ReadPlan::of(&row, from, Offset(from.0.saturating_add(want_bytes)).min(row.tail));
+        let chain = if plan.is_empty() || row.base.is_none() {
+            ForkChain::own(view, &row)
+        } else {
+            let deadline = Instant::now() + config.http.request_deadline;
+            Box::pin(self.reader.fork_chain(&view, name, &row, from, deadline)).await?
+        };
+        let reading = Reading::of(chain, row, plan, config.cache.read_piece, identity);
+        Ok(Some(Update::Data(Box::new(reading))))
+    }
+
+    /// Moves a stream to `next`, after the data of `plan` up to there was encoded. Returns what its item reports; `None` if the item
+    /// would have no news.
+    pub fn advance(&mut self, key: Key, plan: &ReadPlan, next: Offset) -> Option<Progress> {
+        let stream = self.streams.get_mut(&key)?;
+        let position = stream.position.as_mut()?;
+        let progress = if plan.closed {
+            Progress::Closed
+        } else if !plan.at_tail {
+            self.ready.push(key);
+            Progress::Behind
+        } else if self.local && self.reader.leaders.is_stale(stream.waiter.stream()) {
+            Progress::Behind
+        } else {
+            Progress::UpToDate
+        };
+        let has_news = next > position.next || Some(progress) > position.reported;
+        has_news.then(|| {
+            position.report(next, progress);
+            progress
+        })
+    }
+
+    /// Whether a stream was deleted or trimmed past its position, which explains a failed read. Its next update reports that.
+    pub async fn is_outdated(&self, key: Key) -> bool {
+        let stream = self.streams.get(&key);
+        let Some((stream, position)) = stream.and_then(|stream| Some((stream, stream.position.as_ref()?))) else {
+            return false;
+        };
+        let is_readable =
+            |row: Arc<StreamRow>| row.incarnation == position.incarnation && row.earliest <= position.next;
+        let view = self.reader.views.of(stream.waiter.group());
+        let row = Box::pin(live_row(&view, stream.waiter.stream())).await;
+        row.is_ok_and(|row| !row.is_some_and(is_readable))
+    }
+
+    /// Updates the row of a stream. Any later change enqueues the stream again.
+    fn watch_and_look_up(&mut self, key: Key) -> Result<Presence, ReadError> {
+        let Some(stream) = self.streams.get_mut(&key) else {
+            return Ok(Presence::Absent);
+        };
+        stream.waiter.last_change();
+        let changed = stream.waiter.poll_change(&mut Context::from_waker(&stream.waker));
+        if changed.is_ready() {
+            self.ready.push(key);
+        }
+        let Some(sighting) = stream.waiter.look(stream.known)? else {
+            return Ok(stream.row.clone().map_or(Presence::Unknown, Presence::Present));
+        };
+        stream.row = sighting.live_row().cloned();
+        if let Some(row) = &stream.row {
+            stream.known = Known::row(row);
+            return Ok(Presence::Present(row.clone()));
+        }
+        stream.known = Known::as_of(sighting.applied_next.max(stream.discovered_at));
+        if sighting.applied_next < stream.discovered_at {
+            // The next lookup asks for a newer mirror.
+            self.ready.push(key);
+            return Ok(Presence::Unknown);
+        }
+        Ok(Presence::Absent)
+    }
+
+    /// Starts to follow a stream, and enqueues it.
+    fn add(
+        &mut self,
+        stream: &StreamName,
+        row: Option<Arc<StreamRow>>,
+        position: Option<Position>,
+    ) -> Result<(), TooMany> {
+        let key = self.next_key;
+        let floor = self.mirrors.floor(self.group(stream));
+        let followed = Followed {
+            waiter: self.mirrors.watch(stream)?,
+            waker: self.ready.waker(key),
+            known: row.as_deref().map_or(Known::as_of(floor), Known::row),
+            row,
+            discovered_at: floor,
+            position,
+        };
+        if let Some(discovery) = &mut self.discovery {
+            discovery.names.insert(stream.name().to_owned(), key);
+        }
+        self.streams.insert(key, followed);
+        self.next_key += 1;
+        self.ready.push(key);
+        Ok(())
+    }
+
+    /// The names with a prefix, as of the read floors.
+    async fn list(&self, bucket: &str, prefix: &str) -> Result<BTreeSet<String>, FollowError> {
+        let groups = &self.reader.leaders.groups;
+        let views: Vec<_> = groups.ids().map(|group| (self.reader.views.of(group), 0)).collect();
+        let listing = Listing {
+            prefix: prefix.to_owned(),
+            after: None,
+            limit: self.limit(),
+            local: true,
+            only: None,
+        };
+        let page = Box::pin(listing::gather(&views, bucket, &listing)).await;
+        let page = page.map_err(ReadError::from)?;
+        if page.has_more {
+            return Err(FollowError::TooManyStreams);
+        }
+        Ok(page.streams.into_keys().collect())
+    }
+
+    /// Waits until this node can serve all groups of the selection, with one barrier per group. Returns their leaders' times.
+    async fn prepare_read(&self, local: bool, deadline: Instant) -> Result<BTreeMap<GroupId, u64>, ReadError> {
+        let leaders = &self.reader.leaders;
+        let groups: BTreeSet<GroupId> = match &self.selection {
+            Selection::Streams(streams) => streams.iter().map(|stream| self.group(stream)).collect(),
+            Selection::Prefix { .. } => leaders.groups.ids().collect(),
+        };
+        let prepare = async |group| Ok((group, leaders.prepare_read(group, local, deadline).await?));
+        join_all(groups.into_iter().map(prepare)).await.into_iter().collect()
+    }
+
+    fn group(&self, stream: &StreamName) -> GroupId {
+        group_of(stream, self.reader.leaders.groups.count())
+    }
+
+    fn limit(&self) -> usize {
+        self.reader.leaders.config.http.follow_streams as usize
+    }
+
+    /// The deadline of work that starts now.
+    pub fn deadline(&self) -> Instant {
+        Instant::now() + self.reader.leaders.config.http.request_deadline
+    }
+}
+
+impl Position {
+    fn new(row: &StreamRow, identity: Identity, next: Offset, keep_alive: Option<Arc<KeepAlive>>) -> Self {
+        Self {
+            incarnation: row.incarnation,
+            identity,
+            next,
+            reported: None,
+            is_known: false,
+            _keep_alive: keep_alive,
+        }
+    }
+
+    fn report(&mut self, next: Offset, progress: Progress) {
+        (self.next, self.reported, self.is_known) = (next, Some(progress), true);
+    }
+}

@@ -1,0 +1,288 @@
+//! Listing of buckets, and of a bucket's streams: by name, a page at a time, gathered from all groups.
+//!
+//! Each group is read after a barrier of its own. So a page shows every stream that existed during the whole call, and none that
+//! didn't exist at all; one that was created or deleted meanwhile may be on it or not. Memory is bounded by the page: few groups are
+//! read at once, each in small steps, and no further than the page still reaches.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::future::join_all;
+use net::rt::Instant;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    buckets::Buckets,
+    error::{Broken, ReadError},
+    view::{Handler, Query, View, WireRow},
+};
+use crate::{
+    replication::GroupView,
+    stream::{REGISTRY_GROUP, StreamName, StreamRow},
+};
+
+pub(super) const QUERIES: &[Handler] = &[Handler::of::<StreamPage>(), Handler::of::<BucketPage>()];
+
+/// Rows that a replica reads at once.
+const ROWS: usize = 256;
+
+/// Streams in the output of one query.
+const STREAMS_MAX: usize = 1024;
+
+/// Groups that are queried at once.
+const GROUPS_AT_ONCE: usize = 4;
+
+/// Which streams are listed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listing {
+    /// Only streams whose names begin so.
+    pub prefix: String,
+    /// Only streams whose names come after this one.
+    pub after: Option<String>,
+    /// At most so many; at least 1.
+    pub limit: usize,
+    /// Whether this node's own state will do.
+    pub local: bool,
+    /// Of buckets: only these; `None` for all.
+    pub only: Option<BTreeSet<String>>,
+}
+
+/// One page.
+#[derive(Debug, Default)]
+pub struct Page {
+    /// By name, each once.
+    pub streams: BTreeMap<String, StreamRow>,
+    /// Whether there are more after the last one.
+    pub has_more: bool,
+}
+
+impl Buckets {
+    /// A page of the streams of a bucket; `None` if there is no such bucket.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn list(&self, bucket: &str, listing: Listing, deadline: Instant) -> Result<Option<Page>, ReadError> {
+        if self.row(bucket, listing.local, deadline).await?.is_none() {
+            return Ok(None);
+        }
+        let ready = async |group| {
+            let leaders_ms = self.leaders.prepare_read(group, listing.local, deadline).await?;
+            Ok::<_, ReadError>((self.views.of(group).until(deadline), leaders_ms))
+        };
+        let views = join_all(self.leaders.groups.ids().map(ready)).await;
+        let views: Vec<(View, u64)> = views.into_iter().collect::<Result<_, _>>()?;
+        Ok(Some(gather(&views, bucket, &listing).await?))
+    }
+
+    /// A page of the buckets, each with the number of its streams, and whether there are more. Each group is counted at a moment of its own.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn list_buckets(
+        &self,
+        listing: Listing,
+        deadline: Instant,
+    ) -> Result<(Vec<(String, u64)>, bool), ReadError> {
+        let ready = async |group| {
+            self.leaders.prepare_read(group, listing.local, deadline).await?;
+            Ok::<_, ReadError>(self.views.of(group).until(deadline))
+        };
+        let views = join_all(self.leaders.groups.ids().map(ready)).await;
+        let views: Vec<View> = views.into_iter().collect::<Result<_, _>>()?;
+        let page = BucketPage {
+            prefix: listing.prefix,
+            after: listing.after,
+            // One to detect a further page, and one for the reserved bucket.
+            limit: listing.limit + 2,
+            only: listing.only,
+        };
+        let mut names = views[REGISTRY_GROUP.index()].query(page).await?;
+        names.retain(|name| !StreamName::is_reserved_bucket(name));
+        let has_more = names.len() > listing.limit;
+        names.truncate(listing.limit);
+        let mut totals = vec![0; names.len()];
+        for views in views.chunks(GROUPS_AT_ONCE) {
+            let mut counting = Vec::new();
+            for view in views {
+                counting.push(view.streams_in(&names));
+            }
+            for counts in join_all(counting).await {
+                for (total, count) in totals.iter_mut().zip(counts?) {
+                    *total += count;
+                }
+            }
+        }
+        Ok((names.into_iter().zip(totals).collect(), has_more))
+    }
+}
+
+/// A page of the streams in these groups. Each has its leader's time, or 0: streams expire by that or by the time of the replica,
+/// whichever is later.
+///
+/// # Errors
+/// If a group cannot be read.
+pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, Broken> {
+    let mut page = Page::default();
+    for views in views.chunks(GROUPS_AT_ONCE) {
+        let last = page.streams.last_key_value().filter(|_| page.has_more);
+        let mut listing_groups = Vec::new();
+        for (view, now_ms) in views {
+            let query = StreamPage {
+                bucket: bucket.to_owned(),
+                prefix: listing.prefix.clone(),
+                after: listing.after.clone(),
+                before: last.map(|(name, _)| name.clone()),
+                limit: listing.limit.saturating_add(1),
+                now_ms: *now_ms,
+            };
+            listing_groups.push(list_group(view, query));
+        }
+        for streams in join_all(listing_groups).await {
+            for (name, row) in streams? {
+                if page.takes(&name, listing.limit) {
+                    page.put(name, Arc::unwrap_or_clone(row.0), listing.limit);
+                }
+            }
+        }
+    }
+    Ok(page)
+}
+
+/// Repeats a query whose limit exceeds [`STREAMS_MAX`].
+async fn list_group(view: &View, mut query: StreamPage) -> Result<Vec<(String, WireRow)>, Broken> {
+    let mut all = Vec::new();
+    loop {
+        let streams = view.query(query.clone()).await?;
+        let is_last = streams.len() < STREAMS_MAX || streams.len() >= query.limit;
+        query.limit = query.limit.saturating_sub(streams.len());
+        query.after = streams.last().map(|(name, _)| name.clone());
+        all.extend(streams);
+        if is_last {
+            return Ok(all);
+        }
+    }
+}
+
+/// The first streams of a group whose names have a prefix and lie between two others, by name.
+#[derive(Clone, Serialize, Deserialize)]
+struct StreamPage {
+    bucket: String,
+    prefix: String,
+    after: Option<String>,
+    before: Option<String>,
+    limit: usize,
+    now_ms: u64,
+}
+
+impl Query for StreamPage {
+    const NAME: &'static str = "stream-page";
+    const SCANS: bool = true;
+    type Output = Vec<(String, WireRow)>;
+
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+        let now_ms = self.now_ms.max(replica.now_ms());
+        let limit = self.limit.min(STREAMS_MAX);
+        let mut after = self.after.clone();
+        let mut found = Vec::new();
+        loop {
+            let rows = replica.list(&self.bucket, &self.prefix, after.as_deref(), ROWS)?;
+            debug_assert!(
+                after
+                    .iter()
+                    .chain(rows.iter().map(|(name, _)| name))
+                    .is_sorted_by(|a, b| a < b),
+                "a group lists its streams out of order"
+            );
+            let is_last = rows.len() < ROWS;
+            after = rows.last().map(|(name, _)| name.clone());
+            for (name, row) in rows {
+                if found.len() >= limit || self.before.as_ref().is_some_and(|before| name >= *before) {
+                    return Ok(found);
+                }
+                // Expired streams are not shown, nor those that are kept for their forks only.
+                if !row.is_tombstone && !row.is_expired(now_ms) {
+                    found.push((name, WireRow(Arc::new(row))));
+                }
+            }
+            if is_last {
+                return Ok(found);
+            }
+        }
+    }
+}
+
+/// The first buckets whose names have a prefix and come after another, by name. There are at most
+/// [`BUCKETS_MAX`](crate::stream::BUCKETS_MAX).
+#[derive(Clone, Serialize, Deserialize)]
+struct BucketPage {
+    prefix: String,
+    after: Option<String>,
+    limit: usize,
+    only: Option<BTreeSet<String>>,
+}
+
+impl Query for BucketPage {
+    const NAME: &'static str = "bucket-page";
+    const SCANS: bool = true;
+    type Output = Vec<String>;
+
+    fn run(&self, registry: &GroupView) -> Result<Vec<String>, Broken> {
+        let (prefix, after) = (&self.prefix, self.after.as_deref());
+        let Some(only) = &self.only else {
+            return Ok(registry.buckets(prefix, after, self.limit)?);
+        };
+        let listed = |name: &&String| name.starts_with(prefix) && after.is_none_or(|after| name.as_str() > after);
+        let exists = |name: &String| Ok(registry.bucket(name)?.0.is_some().then(|| name.clone()));
+        let existing = only.iter().filter(listed).filter_map(|name| exists(name).transpose());
+        existing.take(self.limit).collect()
+    }
+}
+
+impl Page {
+    /// Whether a stream of this name would be on the page as it is.
+    fn takes(&self, name: &str, limit: usize) -> bool {
+        let last = self.streams.last_key_value();
+        self.streams.len() < limit || !self.has_more || last.is_some_and(|(last, _)| name < last.as_str())
+    }
+
+    fn put(&mut self, name: String, row: StreamRow, limit: usize) {
+        self.streams.insert(name, row);
+        if self.streams.len() > limit {
+            self.streams.pop_last();
+            self.has_more = true;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(limit: usize, names: &[&str]) -> (Vec<String>, bool) {
+        let mut page = Page::default();
+        for name in names {
+            if page.takes(name, limit) {
+                page.put((*name).to_owned(), StreamRow::new(1, "a/b".to_owned(), 0), limit);
+            }
+        }
+        (page.streams.into_keys().collect(), page.has_more)
+    }
+
+    #[test]
+    fn a_page_holds_the_first_names_and_tells_whether_there_are_more() {
+        let table: [(usize, &[&str], &[&str], bool); 6] = [
+            (2, &[], &[], false),
+            (2, &["b", "a"], &["a", "b"], false),
+            (2, &["b", "a", "c"], &["a", "b"], true),
+            (2, &["b", "c", "a"], &["a", "b"], true),
+            (2, &["d", "c", "b", "a"], &["a", "b"], true),
+            (1, &["b", "a"], &["a"], true),
+        ];
+        for (limit, names, expected, more) in table {
+            let expected: Vec<String> = expected.iter().map(|name| (*name).to_owned()).collect();
+            assert_eq!(page(limit, names), (expected, more), "{names:?}");
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! What one request does, on this node or through the leader of its group.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `leaders`, `reachability` | read indexes and barriers; groups that this node can't reach |
+//! | `peer_reach`, `quorum_loss` | whether peers reach those groups; whether this node or the cluster has the outage |
+//! | `catch_up`, `free_space` | whether this node is behind its groups; which groups can store appends |
+//! | `view`, `coalesce` | reads of a group, on this node's replica or on a remote one; identical calls that share a response |
+//! | `write` | carries a command to the leader, with retries |
+//! | `log_format` | waits until all members can read a command |
+//! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
+//! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
+//! | `window` | `tail`, `before` and `since`: which records a read covers |
+//! | `follow` | one reader of many streams |
+//! | `keep_alive` | reads that prolong a stream's lifetime |
+//! | `buckets`, `listing` | requests on whole buckets |
+//! | `forks`, `snapshots` | forks and snapshots of streams |
+//! | `retention` | changes the retention policy of a stream |
+//! | `leftovers` | what crashed requests left behind, and since when |
+//! | `quotas` | room for new streams and bytes where those are limited |
+//! | `reservations` | what requests hold |
+//! | `scrub` | scrubs that an operator requests |
+//! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
+//! | `subscriptions` | subscriptions, and the tasks that wake their workers |
+//! | `tasks` | the background tasks of all parts |
+//! | `waiters` | readers that wait for a stream to change |
+//! | `mirror` | live reads of streams whose group has no replica here |
+//!
+//! Each part has the parts that it needs; [`Service`] puts them together. Nothing here knows HTTP.
+//!
+//! As in [`replication`](crate::replication), `debug_assert!` checks assumptions about order, durability and retention, and never waits
+//! for a lock.
+
+pub mod buckets;
+pub mod catch_up;
+mod coalesce;
+pub(crate) mod early_appends;
+pub mod error;
+pub mod follow;
+mod fork_chain;
+pub mod forks;
+mod free_space;
+mod keep_alive;
+pub mod leaders;
+mod leftovers;
+pub mod listing;
+pub mod log_format;
+pub mod mirror;
+pub mod peer_reach;
+pub mod quorum_loss;
+pub mod quotas;
+pub mod reachability;
+pub mod read;
+pub mod reader;
+mod reservations;
+pub mod retention;
+pub(crate) mod scrub;
+pub(crate) mod snapshots;
+pub mod store_check;
+pub mod subscriptions;
+pub mod tasks;
+mod upload_ahead;
+pub(crate) mod view;
+pub mod waiters;
+mod window;
+pub(crate) mod write;
+
+use std::sync::Arc;
+
+use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rt::Instant, serve::Shutdown};
+
+pub use error::{Bound, Broken, ReadError, WriteError};
+pub use reader::{Query, Window};
+
+use crate::{
+    access::Access,
+    cluster::{ClusterMembership, MembershipStatus},
+    config::{Config, WriteRouting},
+    objects,
+    peer::{PeerStatus, Peers},
+    replication::{GroupStatus, Groups},
+    stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders},
+    webhook::{Sender, Webhooks},
+};
+use buckets::{Buckets, Missing};
+use forks::Forks;
+use leaders::Leaders;
+use log_format::UpgradeUnfinished;
+use mirror::Mirrors;
+use quotas::Quotas;
+use reader::Reader;
+use scrub::Scrubs;
+use store_check::StoreCheck;
+use subscriptions::{Subscriptions, keys::Keys};
+use upload_ahead::Uploads;
+use view::Views;
+use waiters::Waiters;
+use write::Writer;
+
+/// The parts of a node that serve requests.
+pub struct Service {
+    pub config: Arc<Config>,
+    pub access: Arc<Access>,
+    pub encryption: Option<Arc<dyn Encryption>>,
+    pub membership: ClusterMembership,
+    pub groups: Groups,
+    pub peers: Peers,
+    pub tails: Arc<Waiters>,
+    /// The object store, if cold data moves there.
+    pub cold: Option<Arc<objects::Store>>,
+    /// What its objects are called.
+    pub names: objects::Names,
+    /// Begins when the node shuts down.
+    pub shutdown: Shutdown,
+    pub leaders: Arc<Leaders>,
+    pub views: Arc<Views>,
+    pub mirrors: Arc<Mirrors>,
+    pub writer: Arc<Writer>,
+    pub buckets: Arc<Buckets>,
+    pub reader: Arc<Reader>,
+    pub forks: Arc<Forks>,
+    pub quotas: Arc<Quotas>,
+    pub scrubs: Arc<Scrubs>,
+    pub store_check: Arc<StoreCheck>,
+    pub subscriptions: Arc<Subscriptions>,
+}
+
+/// What a [`Service`] is built on.
+pub struct Resources {
+    pub config: Config,
+    pub access: Arc<Access>,
+    pub encryption: Option<Arc<dyn Encryption>>,
+    pub membership: ClusterMembership,
+    pub groups: Groups,
+    pub peers: Peers,
+    pub tails: Arc<Waiters>,
+    pub cold: Option<Arc<objects::Store>>,
+    pub names: objects::Names,
+    pub shutdown: Shutdown,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+    pub webhooks: Arc<dyn Webhooks>,
+}
+
+/// A node as an operator sees it.
+#[derive(Debug, Clone, serde::Serialize)]
+pub struct NodeStatus {
+    /// Its place in its cluster.
+    #[serde(flatten)]
+    pub membership: MembershipStatus,
+    /// The other nodes.
+    pub peers: Vec<PeerStatus>,
+    /// Its groups.
+    pub groups: Vec<GroupStatus>,
+}
+
+impl Service {
+    pub fn new(base: Resources) -> Self {
+        let config = Arc::new(base.config);
+        let leaders = Arc::new(Leaders::new(config.clone(), base.groups.clone(), base.peers.clone()));
+        let queries = [
+            forks::QUERIES,
+            listing::QUERIES,
+            quotas::QUERIES,
+            retention::QUERIES,
+            subscriptions::QUERIES,
+            window::QUERIES,
+        ];
+        let views = Arc::new(Views::new(&leaders, &base.membership, &queries, base.clock.now_ms()));
+        let mirrors = Arc::new(Mirrors::new(leaders.clone(), views.clone(), base.tails.clone()));
+        let store_check = StoreCheck::new(leaders.clone(), base.membership.clone(), base.cold.clone());
+        let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
+        let writer = Arc::new(Writer::new(leaders.clone(), base.membership.clone(), uploads));
+        let buckets = Arc::new(Buckets::new(leaders.clone(), views.clone(), writer.clone()));
+        let reader = Arc::new(Reader::new(leaders.clone(), views.clone(), writer.clone()));
+        let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
+        let quotas = Arc::new(Quotas::new(leaders.clone(), reader.clone()));
+        let scrubs = Arc::new(Scrubs::new(
+            base.groups.clone(),
+            base.peers.clone(),
+            base.shutdown.clone(),
+        ));
+        let subscriptions = Arc::new(Subscriptions::new(
+            leaders.clone(),
+            views.clone(),
+            writer.clone(),
+            base.membership.clone(),
+            Keys::new(reader.clone(), writer.clone(), base.clock, base.entropy.clone()),
+            Sender::new(config.subscriptions.address_policy(), base.webhooks),
+            base.entropy,
+        ));
+        Self {
+            config,
+            access: base.access,
+            encryption: base.encryption,
+            membership: base.membership,
+            groups: base.groups,
+            peers: base.peers,
+            tails: base.tails,
+            cold: base.cold,
+            names: base.names,
+            shutdown: base.shutdown,
+            leaders,
+            views,
+            mirrors,
+            writer,
+            buckets,
+            reader,
+            forks,
+            quotas,
+            store_check: Arc::new(store_check),
+            scrubs,
+            subscriptions,
+        }
+    }
+
+    /// Carries a client's command to the leader of its stream's group. `missing` says what a create does without its bucket.
+    ///
+    /// # Errors
+    /// When there is no outcome; see [`WriteError`].
+    pub async fn write(&self, command: Command, missing: Missing, deadline: Instant) -> Result<Outcome, WriteError> {
+        self.write_routed(command, missing, self.config.http.write_routing, deadline)
+            .await
+    }
+
+    /// The same with a routing other than the configured one.
+    ///
+    /// # Errors
+    /// When there is no outcome; see [`WriteError`].
+    pub async fn write_routed(
+        &self,
+        command: Command,
+        missing: Missing,
+        routing: WriteRouting,
+        deadline: Instant,
+    ) -> Result<Outcome, WriteError> {
+        // Boxed: they are rare, and every append would carry the room for them.
+        match &command.op {
+            Op::Create(_) | Op::SequencedCreate(_) => {
+                Box::pin(self.buckets.create(command, missing, routing, deadline)).await
+            }
+            Op::Append(Append {
+                producer: Some(tuple), ..
+            }) if tuple.seq == 0 => Box::pin(self.writer.write_of_new_producer(command, routing, deadline)).await,
+            _ => self.writer.write_routed(command, routing, deadline).await,
+        }
+    }
+
+    /// The sequence headers that apply to a create. They are ignored unless it `appends` data or closes the stream, because the
+    /// first append is then still to come.
+    ///
+    /// # Errors
+    /// If they apply, and some member cannot read a create that has them.
+    pub async fn create_sequence(
+        &self,
+        sequence: SequenceHeaders,
+        appends: bool,
+    ) -> Result<SequenceHeaders, UpgradeUnfinished> {
+        if !appends || sequence.is_empty() {
+            return Ok(SequenceHeaders::default());
+        }
+        log_format::wait_for(&self.membership, LOG_FORMAT_SEQUENCED).await?;
+        Ok(sequence)
+    }
+
+    pub fn status(&self) -> NodeStatus {
+        NodeStatus {
+            membership: self.membership.status(),
+            peers: self.peers.status(),
+            groups: self.groups.status(),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Evidence from peers: whether they reach the groups that this node does not.
+//!
+//! A node cannot tell by itself whether a group has lost its quorum, or only its own link to the leader has failed. While a group is
+//! unreachable, it therefore polls its peers in the background. A healthy node sends nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use net::rt::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::leaders::Leaders;
+use crate::ids::{GroupId, MemberId};
+use crate::peer::Message;
+
+/// The pause between two polls.
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// The response to [`Message::Reach`]. JSON, so that fields can be added.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reach {
+    /// Those of the requested groups for which the peer has just obtained a read index.
+    pub confirmed: BTreeSet<GroupId>,
+    /// The groups that the peer has not reached for longer than elections take.
+    pub unreachable: BTreeSet<GroupId>,
+    /// Whether the peer is ready, apart from those groups.
+    pub takes_clients: bool,
+}
+
+/// The peers that responded to the last poll. `None`: its version does not know [`Message::Reach`].
+pub type PeerReach = BTreeMap<MemberId, Option<Reach>>;
+
+/// The result of the last poll; empty while every group is reachable.
+#[derive(Default)]
+pub(super) struct LastPoll(Mutex<PeerReach>);
+
+impl Leaders {
+    /// What the peers have last reported.
+    pub fn peer_reach(&self) -> PeerReach {
+        self.last_poll.0.acquire().clone()
+    }
+
+    /// Polls the peers whenever a group is unreachable, until it is dropped.
+    pub(super) async fn poll_peers(&self) {
+        let mut is_polling = false;
+        loop {
+            self.groups.ticks().wait(POLL_EVERY).await;
+            let doubted = self.doubted_groups();
+            let was_polling = std::mem::replace(&mut is_polling, !doubted.is_empty());
+            let mut responses = PeerReach::new();
+            if is_polling {
+                let peers = self.peers.known().into_keys();
+                let calls = peers.map(async |peer| Some((peer, self.ask_reach(peer, &doubted).await?)));
+                responses.extend(join_all(calls).await.into_iter().flatten());
+            }
+            if is_polling || was_polling {
+                *self.last_poll.0.acquire() = responses;
+            }
+        }
+    }
+
+    /// `None`: the peer did not respond.
+    async fn ask_reach(&self, peer: MemberId, groups: &[GroupId]) -> Option<Option<Reach>> {
+        let payload = vec![serde_json::to_vec(groups).ok()?.into()];
+        let timeout = self.confirmation_timeout();
+        let response = self.peers.request(peer, Message::Reach, GroupId(0), payload, timeout);
+        match response.await {
+            Ok(reach) => serde_json::from_slice(&reach).ok().map(Some),
+            Err(error) => error.is_unknown_kind().then_some(None),
+        }
+    }
+}

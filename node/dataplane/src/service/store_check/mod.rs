@@ -1,0 +1,305 @@
+//! Verification of the object store: a node changes objects only after it has proved that it uses the store of its cluster.
+//!
+//! Settings cannot prove that: one store can have several names, and one name can mean several stores. So each start of a node puts a
+//! [`Mark`] into its store, and asks the members whether they find it in theirs. A copy of the store lacks the mark, too. `decision` has
+//! the rules.
+
+mod decision;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use net::rt::{self, Instant, Mutex, MutexGuard};
+
+use super::leaders::Leaders;
+use crate::cluster::{ClusterMembership, JoinRequest, roster::quorum::has_quorum};
+use crate::config::{ColdBackend, NodeRole};
+use crate::identity::Mark;
+use crate::ids::{GroupId, MemberId};
+use crate::objects::{Store, StoreError};
+use crate::peer::{Message, NotExecuted};
+use decision::{Poll, Response, Search, Standing};
+pub use decision::{StoreState, Unfit, named};
+
+/// The first pause after a round that has not verified the store, and the longest.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The pause between the rounds of a verified node. They call the store only while members disagree.
+const PAUSE_VERIFIED: Duration = Duration::from_secs(10);
+
+/// How long the first use of a store waits for an unreachable member that may lack it. Longer than a restart takes.
+const ABSENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Most marks to remember as found.
+const FOUND_MAX: usize = 1000;
+
+/// Verifies this node's object store, and those of nodes that ask to join.
+pub struct StoreCheck {
+    leaders: Arc<Leaders>,
+    membership: ClusterMembership,
+    /// The S3 bucket.
+    store: Option<Arc<Store>>,
+    known: Mutex<Known>,
+}
+
+struct Known {
+    state: StoreState,
+    /// Whether the store has objects of the cluster. `None`: it was not listed yet.
+    holds_cluster: Option<bool>,
+    found: BTreeSet<Mark>,
+}
+
+/// What one round passes to the next.
+#[derive(Default)]
+struct Progress {
+    /// Whether the mark is in the store, and no member has missed it since.
+    is_marked: bool,
+    /// Since when each member has not responded.
+    absent_since: BTreeMap<MemberId, Instant>,
+}
+
+impl StoreCheck {
+    pub(super) fn new(leaders: Arc<Leaders>, membership: ClusterMembership, cold: Option<Arc<Store>>) -> Self {
+        let store = cold.filter(|_| leaders.config.cold.backend == ColdBackend::S3);
+        let state = match &store {
+            Some(store) => {
+                store.set_verified(false);
+                StoreState::Pending("the node has just started".into())
+            }
+            None => StoreState::None,
+        };
+        let known = Known {
+            state,
+            holds_cluster: None,
+            found: BTreeSet::new(),
+        };
+        Self {
+            leaders,
+            membership,
+            store,
+            known: Mutex::new(known),
+        }
+    }
+
+    #[track_caller]
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.acquire()
+    }
+
+    /// Whether this node may change the objects of its cluster, and why not.
+    pub fn state(&self) -> StoreState {
+        self.known().state.clone()
+    }
+
+    /// Why this node cannot read cold data that other members can.
+    pub fn lacks_cold_data(&self) -> Option<String> {
+        let state = self.state();
+        let lacks = matches!(state, StoreState::Wrong(_)) && self.leaders.groups.has_objects();
+        state
+            .fault()
+            .filter(|_| lacks)
+            .map(|fault| format!("this node {fault}"))
+    }
+
+    /// Verifies the store again and again, until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let Some(store) = &self.store else { return };
+        let mut progress = Progress::default();
+        let mut pause = PAUSE_MIN;
+        loop {
+            let before = self.members();
+            match self.round(store, &mut progress).await {
+                Ok(state) => self.set_state(store, state),
+                // An outage refutes nothing.
+                Err(_) if !matches!(self.state(), StoreState::Pending(_)) => {}
+                Err(error) => self.set_state(store, StoreState::Pending(error.to_string())),
+            }
+            let until = Instant::now() + if store.is_verified() { PAUSE_VERIFIED } else { pause };
+            pause = (pause * 2).min(PAUSE_MAX);
+            let heartbeat = self.leaders.config.raft.heartbeat;
+            while Instant::now() < until && self.members() == before {
+                if Instant::now() + heartbeat < until {
+                    self.leaders.groups.ticks().wait(heartbeat).await;
+                } else {
+                    rt::sleep_until(until).await;
+                }
+            }
+            if self.members() != before {
+                pause = PAUSE_MIN;
+            }
+        }
+    }
+
+    /// The members that this node reaches; `None` until it is one.
+    fn members(&self) -> Option<BTreeSet<MemberId>> {
+        self.membership.is_member().then(|| self.leaders.reachable())
+    }
+
+    fn set_state(&self, store: &Store, state: StoreState) {
+        let mut known = self.known();
+        if known.state == state {
+            return;
+        }
+        match (&state, state.fault()) {
+            (_, Some(fault)) => tracing::error!(
+                event = "object_store_differs",
+                "this node {fault}. Until then it does not tier, back up or delete objects"
+            ),
+            (StoreState::Verified, _) => tracing::info!(event = "object_store_verified", "object store verified"),
+            _ => tracing::debug!(?state, "the object store is not verified yet"),
+        }
+        store.set_verified(state == StoreState::Verified);
+        known.state = state;
+    }
+
+    async fn round(&self, store: &Store, progress: &mut Progress) -> Result<StoreState, StoreError> {
+        let (cluster, mark) = (self.membership.status().cluster, self.membership.mark());
+        let others = self.membership.store_users();
+        let may_join = cluster.is_none() && self.leaders.config.cluster.is_some();
+        // An applicant cannot tell whether members have missed its mark.
+        if may_join || !others.is_empty() && !progress.is_marked {
+            store.put_mark(mark).await?;
+            self.membership.set_marked();
+            progress.is_marked = true;
+        }
+        let Some(cluster) = cluster.map(|cluster| cluster.0) else {
+            return Ok(StoreState::Pending("the node has not joined a cluster".into()));
+        };
+        store.set_cluster(cluster);
+        if self.known().holds_cluster != Some(true) {
+            let holds_cluster = store.holds_cluster(cluster).await?;
+            self.known().holds_cluster = Some(holds_cluster);
+        }
+        let mut responses = self.ask_others(Some(mark)).await;
+        responses.insert(self.membership.member_id(), self.response(Search::Found));
+        // The mark may have been deleted.
+        progress.is_marked &= responses.values().all(|it| it.search != Search::Missing);
+
+        progress
+            .absent_since
+            .retain(|member, _| !responses.contains_key(member));
+        let absent = others
+            .iter()
+            .filter(|(member, store)| !responses.contains_key(member) && !store.is_bucket());
+        let awaited = absent.filter_map(|(member, _)| {
+            let since = progress.absent_since.entry(*member).or_insert_with(Instant::now);
+            (since.elapsed() < ABSENCE_MAX).then_some(member.node())
+        });
+        let awaited = awaited.min();
+        let can_tell = responses.iter().filter(|(_, it)| it.search != Search::Unknown);
+        let can_tell = can_tell.map(|(member, _)| *member).collect();
+        let groups = &self.leaders.groups;
+        let is_quorum = others.is_empty()
+            || groups
+                .ids()
+                .any(|group| has_quorum(&groups.voter_sets(group), &can_tell));
+
+        let poll = poll_of(responses);
+        let state = poll.own_state(is_quorum, awaited);
+        if state == StoreState::Verified && poll.standing() == Standing::Empty {
+            store.claim_ownership(Instant::now() + store.options.patience).await?;
+            self.known().holds_cluster = Some(true);
+        }
+        Ok(state)
+    }
+
+    /// The responses of the other members that may hold replicas and are running.
+    async fn ask_others(&self, mark: Option<Mark>) -> BTreeMap<MemberId, Response> {
+        let (config, peers) = (&self.leaders.config, &self.leaders.peers);
+        let request = Bytes::from(serde_json::to_vec(&mark).unwrap_or_default());
+        let deadline = config.cold.patience + config.raft.rpc_deadline;
+        let holds_cluster = self.known().holds_cluster == Some(true);
+        let mut others = self.membership.store_users();
+        others.retain(|(member, _)| peers.is_connected(*member));
+        let responses = others.into_iter().map(|(member, declared)| {
+            let asking = peers.request(member, Message::FindMark, GroupId(0), vec![request.clone()], deadline);
+            async move {
+                let response = match asking.await {
+                    Ok(response) => serde_json::from_slice(&response).unwrap_or_default(),
+                    Err(error) if error.is_unknown_kind() => Response::of_earlier_version(declared, holds_cluster),
+                    Err(_) => Response::default(),
+                };
+                (member, response)
+            }
+        });
+        join_all(responses).await.into_iter().collect()
+    }
+
+    fn response(&self, search: Search) -> Response {
+        let has_objects = self.leaders.groups.has_objects();
+        let known = self.known();
+        let standing = match known.holds_cluster {
+            _ if known.state == StoreState::Verified => Standing::Verified,
+            Some(true) => Standing::HoldsCluster,
+            Some(false) | None => Standing::Empty,
+        };
+        Response {
+            search,
+            standing,
+            has_objects,
+        }
+    }
+
+    /// Searches this node's store for a mark.
+    async fn search(&self, mark: Option<Mark>) -> Response {
+        let Some(store) = &self.store else {
+            return self.response(Search::NoStore);
+        };
+        // Without its standing, the result would count for too little.
+        let Some(mark) = mark.filter(|_| self.known().holds_cluster.is_some()) else {
+            return self.response(Search::Unknown);
+        };
+        let is_known = self.known().found.contains(&mark);
+        let search = match if is_known { Ok(true) } else { store.has_mark(mark).await } {
+            Ok(true) => Search::Found,
+            Ok(false) => Search::Missing,
+            Err(_) => Search::Unknown,
+        };
+        if search == Search::Found && !is_known {
+            let found = &mut self.known().found;
+            if found.len() >= FOUND_MAX {
+                found.clear();
+            }
+            found.insert(mark);
+        }
+        self.response(search)
+    }
+
+    /// Responds to [`Message::FindMark`].
+    ///
+    /// # Errors
+    /// If the request is malformed.
+    pub async fn answer(&self, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+        let malformed = |error: serde_json::Error| NotExecuted(format!("malformed request for a mark: {error}"));
+        let response = self.search(serde_json::from_slice(payload).map_err(malformed)?).await;
+        Ok(vec![serde_json::to_vec(&response).map_err(malformed)?.into()])
+    }
+
+    /// Checks that a node which asks to join has the settings and the object store of the cluster.
+    ///
+    /// # Errors
+    /// If it has not, or that is not known yet.
+    pub async fn screen(&self, request: &JoinRequest) -> Result<(), Unfit> {
+        if let Some(conflict) = &request.conflict {
+            return Err(Unfit::Rejected(conflict.clone()));
+        }
+        let is_any_bucket = || self.membership.store_users().iter().any(|(_, store)| store.is_bucket());
+        if request.applicant.profile.role == NodeRole::Edge || self.store.is_none() && !is_any_bucket() {
+            return Ok(());
+        }
+        let mark = request.mark.and_then(|(mark, is_put)| is_put.then_some(mark));
+        let (own, mut responses) = join(self.search(mark), self.ask_others(mark)).await;
+        if self.leaders.config.server.role != NodeRole::Edge {
+            responses.insert(self.membership.member_id(), own);
+        }
+        poll_of(responses).admits(request)
+    }
+}
+
+fn poll_of(responses: BTreeMap<MemberId, Response>) -> Poll {
+    Poll(responses.into_iter().map(|(member, it)| (member.node(), it)).collect())
+}

@@ -1,0 +1,52 @@
+//! Why a request or a step of a subscription fails.
+
+use std::fmt;
+
+use super::keys::KeysError;
+use crate::{
+    service::{ReadError, WriteError, log_format::UpgradeUnfinished},
+    stream::subscription::{BadRequest, SubscriptionRefusal},
+    webhook::UrlRejected,
+};
+
+/// Why a request on a subscription fails. It changed nothing, unless the error says that its outcome is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum SubscriptionError {
+    #[error(transparent)]
+    Refused(#[from] SubscriptionRefusal),
+    #[error("no stream of the subscription has unacknowledged data")]
+    NoPendingWork,
+    #[error("the token is not a wake token of this subscription")]
+    TokenInvalid,
+    #[error("after is not a cursor of this subscription; start again at the first page")]
+    CursorInvalid,
+    #[error(transparent)]
+    UrlRejected(#[from] UrlRejected),
+    #[error(transparent)]
+    UpgradeUnfinished(#[from] UpgradeUnfinished),
+    #[error(transparent)]
+    Keys(#[from] KeysError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+impl SubscriptionError {
+    /// The request may have taken effect.
+    pub(super) fn unknown(because: impl fmt::Display) -> Self {
+        let because = because.to_string();
+        Self::Write(WriteError::Unknown { because })
+    }
+
+    /// A command has an outcome that belongs to another command.
+    pub(super) fn unexpected() -> Self {
+        Self::unknown("unexpected outcome of a subscription command")
+    }
+}
+
+impl From<BadRequest> for SubscriptionError {
+    fn from(bad: BadRequest) -> Self {
+        Self::Refused(SubscriptionRefusal::Invalid(bad))
+    }
+}

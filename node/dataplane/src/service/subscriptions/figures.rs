@@ -1,0 +1,95 @@
+//! The figures of subscriptions that are exported as metrics.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use super::Subscriptions;
+use crate::{ids::GroupId, replication::Leader, stream::subscription::Delivery};
+
+/// Gauges over the groups that this node leads, and counters since it started.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Figures {
+    pub subscriptions: u64,
+    /// Subscriptions whose last delivery failed.
+    pub failing: u64,
+    pub pending_links: u64,
+    pub outbox_rows: u64,
+    /// The age of the oldest entry of an outbox.
+    pub outbox_age_ms: u64,
+    pub webhooks_delivered: u64,
+    pub webhooks_failed: u64,
+    pub wake_events_delivered: u64,
+    pub wake_events_failed: u64,
+    pub leases_expired: u64,
+}
+
+/// Stands for the time of the oldest entry of an empty outbox.
+const NO_ENTRY: u64 = u64::MAX;
+
+/// What the leaders' tasks record.
+#[derive(Default)]
+pub(super) struct Counters {
+    webhooks_delivered: AtomicU64,
+    webhooks_failed: AtomicU64,
+    wake_events_delivered: AtomicU64,
+    wake_events_failed: AtomicU64,
+    leases_expired: AtomicU64,
+    /// By group: the time of the oldest entry in the last pass over its outbox.
+    outbox_since_ms: Vec<AtomicU64>,
+}
+
+impl Counters {
+    pub(super) fn new(groups: u32) -> Self {
+        Self {
+            outbox_since_ms: (0..groups).map(|_| AtomicU64::new(NO_ENTRY)).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn count_delivery(&self, delivery: &Delivery, has_succeeded: bool) {
+        let counter = match (delivery, has_succeeded) {
+            (Delivery::Webhook { .. }, true) => &self.webhooks_delivered,
+            (Delivery::Webhook { .. }, false) => &self.webhooks_failed,
+            (Delivery::PullWake { .. }, true) => &self.wake_events_delivered,
+            (Delivery::PullWake { .. }, false) => &self.wake_events_failed,
+        };
+        counter.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_expired_lease(&self) {
+        self.leases_expired.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn set_outbox_since(&self, group: GroupId, oldest_ms: Option<u64>) {
+        self.outbox_since_ms[group.index()].store(oldest_ms.unwrap_or(NO_ENTRY), Relaxed);
+    }
+}
+
+impl Subscriptions {
+    /// The present figures. Reads no rows.
+    pub fn figures(&self) -> Figures {
+        let counters = &self.counters;
+        let mut figures = Figures {
+            webhooks_delivered: counters.webhooks_delivered.load(Relaxed),
+            webhooks_failed: counters.webhooks_failed.load(Relaxed),
+            wake_events_delivered: counters.wake_events_delivered.load(Relaxed),
+            wake_events_failed: counters.wake_events_failed.load(Relaxed),
+            leases_expired: counters.leases_expired.load(Relaxed),
+            ..Figures::default()
+        };
+        let groups = &self.leaders.groups;
+        for group in groups.ids().filter(|group| groups.leader(*group) == Leader::ThisNode) {
+            let since_ms = counters.outbox_since_ms[group.index()].load(Relaxed);
+            let age_ms = groups.now_ms(group).saturating_sub(since_ms);
+            groups.view(group).subscription_catalog(|catalog| {
+                figures.subscriptions += catalog.subscriptions();
+                figures.failing += catalog.failing();
+                figures.pending_links += catalog.pending_links();
+                figures.outbox_rows += catalog.outbox_rows();
+                if catalog.outbox_rows() > 0 {
+                    figures.outbox_age_ms = figures.outbox_age_ms.max(age_ms);
+                }
+            });
+        }
+        figures
+    }
+}

@@ -1,0 +1,351 @@
+//! Requests that only read: one subscription with a page of its streams, and a page of all subscriptions.
+//!
+//! A stream that matches a pattern has no link until it is appended to. So a page of streams merges the links with a
+//! listing of the streams under the pattern's literal prefix.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use net::rt::Instant;
+
+use super::{
+    Subscriptions,
+    error::SubscriptionError,
+    queries::{BucketNames, Changes, EXAMINED_MAX, Links, SubscriptionPage},
+    router::by_group,
+};
+use crate::{
+    service::{
+        Broken, ReadError,
+        listing::{Listing, gather},
+        view::View,
+    },
+    stream::{
+        REGISTRY_GROUP, StreamName, StreamRow, group_of,
+        subscription::{
+            BATCH_MAX, Link, PageCursor, Secret, SnapshotEntry, Subscription, SubscriptionId, SubscriptionRefusal,
+        },
+    },
+};
+
+/// Groups that are asked for their subscriptions at once.
+const GROUPS_AT_ONCE: usize = 4;
+
+/// A subscription, and a page of its streams.
+pub struct Description {
+    pub row: Subscription,
+    /// By name. A page that is not the last may be short or empty.
+    pub streams: Vec<SnapshotEntry>,
+    /// Where the next page begins.
+    pub next: Option<PageCursor>,
+    /// For a webhook subscription: the key that signs now.
+    pub key_id: Option<String>,
+}
+
+/// The streams of a range of names, from one source.
+#[derive(Default)]
+struct Range {
+    streams: BTreeMap<StreamName, SnapshotEntry>,
+    /// The last name of the range, if there may be streams after it.
+    end: Option<StreamName>,
+}
+
+impl Range {
+    /// The cursor of the next page. `end` may be any name that was examined, so it is never shown.
+    fn cursor(&self, secret: &Secret) -> Option<PageCursor> {
+        let end = self.end.as_ref()?;
+        Some(match self.streams.last_key_value() {
+            Some((last, _)) => PageCursor::Path(last.clone()),
+            None => PageCursor::seal(end, secret),
+        })
+    }
+}
+
+impl Subscriptions {
+    /// A subscription, and its streams after `after`.
+    ///
+    /// # Errors
+    /// See [`SubscriptionError`].
+    pub async fn describe(
+        &self,
+        id: &SubscriptionId,
+        after: Option<PageCursor>,
+        deadline: Instant,
+    ) -> Result<Description, SubscriptionError> {
+        self.require_upgrade().await?;
+        let first = self.router.subscription(id, deadline).await?;
+        let incarnation = first.incarnation;
+        let open = |cursor: PageCursor| cursor.open(&first.secret).ok_or(SubscriptionError::CursorInvalid);
+        let after = after.map(open).transpose()?;
+        let mut matching = Range::default();
+        if first.config.pattern.is_some() {
+            let views = self.router.views(deadline).await?;
+            let matched = matching_streams(&views, &first, after.as_ref()).await;
+            matching = matched.map_err(ReadError::from)?;
+        }
+        // The links last: an entry of an outbox that was cleared before the listing has become a link by now.
+        let (row, links) = self.router.read_subscription(id, Links { after }, deadline).await?;
+        if row.incarnation != incarnation {
+            // It was deleted during the call.
+            return Err(SubscriptionRefusal::NotFound.into());
+        }
+        let page = merge(matching, links);
+        let key_id = match row.config.is_webhook() {
+            true => Some(self.keys.kid(deadline).await?),
+            false => None,
+        };
+        Ok(Description {
+            next: page.cursor(&row.secret),
+            row,
+            streams: page.streams.into_values().collect(),
+            key_id,
+        })
+    }
+
+    /// Up to `limit` subscriptions in any phase whose ids begin with `prefix` and follow `after`, by id; and whether there
+    /// are more. Each group is read at a moment of its own.
+    ///
+    /// # Errors
+    /// See [`SubscriptionError`].
+    pub async fn list(
+        &self,
+        prefix: String,
+        after: Option<SubscriptionId>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<Subscription>, bool), SubscriptionError> {
+        self.require_upgrade().await?;
+        let views = self.router.views(deadline).await?;
+        let query = SubscriptionPage {
+            prefix,
+            after,
+            limit: limit + 1,
+        };
+        let mut page = Vec::new();
+        for views in views.chunks(GROUPS_AT_ONCE) {
+            let mut reads = Vec::new();
+            for (view, _) in views {
+                reads.push(subscriptions_in(view, query.clone()));
+            }
+            for found in join_all(reads).await {
+                page.extend(found.map_err(ReadError::from)?);
+            }
+            page.sort_by(|a, b| a.id.cmp(&b.id));
+            page.truncate(limit + 1);
+        }
+        let has_more = page.len() > limit;
+        page.truncate(limit);
+        Ok((page, has_more))
+    }
+}
+
+/// Repeats a query whose limit exceeds [`BATCH_MAX`].
+async fn subscriptions_in(view: &View, mut query: SubscriptionPage) -> Result<Vec<Subscription>, Broken> {
+    let mut all = Vec::new();
+    loop {
+        let page = view.query(query.clone()).await?;
+        let is_last = page.len() < BATCH_MAX || page.len() >= query.limit;
+        query.limit = query.limit.saturating_sub(page.len());
+        query.after = page.last().map(|row| row.id.clone());
+        all.extend(page);
+        if is_last {
+            return Ok(all);
+        }
+    }
+}
+
+/// The first streams after `after` that match a subscription's pattern, each as its link would be.
+async fn matching_streams(
+    views: &[(View, u64)],
+    subscription: &Subscription,
+    after: Option<&StreamName>,
+) -> Result<Range, Broken> {
+    let mut range = Range::default();
+    let mut examined = 0;
+    for (bucket, prefix) in places(&views[REGISTRY_GROUP.index()].0, subscription, after).await? {
+        let mut listing = Listing {
+            prefix,
+            after: after
+                .filter(|name| name.bucket() == bucket)
+                .map(|name| name.name().to_owned()),
+            limit: BATCH_MAX,
+            local: false,
+            only: None,
+        };
+        loop {
+            let page = gather(views, &bucket, &listing).await?;
+            examined += page.streams.len().max(views.len());
+            let mut matching = Vec::new();
+            for (name, row) in page.streams {
+                let stream = StreamName::from_parts(&bucket, &name);
+                if subscription.config.matches(&stream) {
+                    matching.push((stream, row));
+                }
+                listing.after = Some(name);
+            }
+            for entry in unlinked(views, subscription, matching).await? {
+                range.streams.insert(entry.stream.clone(), entry);
+            }
+            let is_full = range.streams.len() + usize::from(page.has_more) > BATCH_MAX;
+            if is_full || examined >= EXAMINED_MAX {
+                // After a complete bucket, which may be empty, the next page begins with the next one.
+                let last = listing.after.filter(|_| page.has_more);
+                let last = last.unwrap_or_else(|| char::MAX.to_string());
+                range.end = Some(StreamName::from_parts(&bucket, &last));
+                return Ok(range);
+            }
+            if !page.has_more {
+                break;
+            }
+        }
+    }
+    Ok(range)
+}
+
+/// The buckets from that of `after` on in which a pattern may match, in order, each with a prefix of the names.
+async fn places(
+    registry: &View,
+    subscription: &Subscription,
+    after: Option<&StreamName>,
+) -> Result<BTreeMap<String, String>, Broken> {
+    let pattern = subscription.config.pattern.as_ref();
+    let literal = pattern.map_or("", |pattern| pattern.literal_prefix());
+    let first = after.map(StreamName::bucket);
+    let mut places = BTreeMap::new();
+    if literal.is_empty() {
+        let after = first.map(str::to_owned);
+        let buckets = registry.query(BucketNames { after }).await?;
+        let buckets = buckets.into_iter().chain(first.map(str::to_owned));
+        places.extend(buckets.map(|bucket| (bucket, String::new())));
+    } else {
+        // One segment is both the name of a stream in the default bucket, and a bucket.
+        if let Ok(stream) = StreamName::flat(literal) {
+            // `users/1/*` need not examine `users/10`.
+            let separator = if subscription.config.matches(&stream) { "" } else { "/" };
+            places.insert(stream.bucket().to_owned(), format!("{}{separator}", stream.name()));
+        }
+        if !literal.contains('/') {
+            places.insert(literal.to_owned(), String::new());
+        }
+    }
+    places.retain(|bucket, _| Some(bucket.as_str()) >= first);
+    Ok(places)
+}
+
+/// Matching streams, if they have no links: the cursor of each is before its appends in the outbox, or else at its tail.
+async fn unlinked(
+    views: &[(View, u64)],
+    subscription: &Subscription,
+    matching: Vec<(StreamName, StreamRow)>,
+) -> Result<Vec<SnapshotEntry>, Broken> {
+    let names = matching.iter().map(|(stream, _)| stream.clone());
+    let mut reads = Vec::new();
+    for (group, streams) in by_group(names, |stream| group_of(stream, views.len() as u32)) {
+        let subscription = subscription.reference();
+        reads.push(views[group.index()].0.query(Changes { subscription, streams }));
+    }
+    let mut changes = BTreeMap::new();
+    for found in join_all(reads).await {
+        changes.extend(found?);
+    }
+    let entry = |(stream, row): (StreamName, StreamRow)| {
+        let change = changes
+            .get(&stream)
+            .filter(|change| change.incarnation == row.incarnation);
+        SnapshotEntry {
+            acked: change.map_or(row.tail, |change| change.from.min(row.tail)),
+            stream,
+            incarnation: row.incarnation,
+            is_explicit: false,
+            tail: row.tail,
+        }
+    };
+    Ok(matching.into_iter().map(entry).collect())
+}
+
+/// One page from the matching streams and up to [`BATCH_MAX`] + 1 links of the same range.
+fn merge(matching: Range, links: Vec<Link>) -> Range {
+    let Range { mut streams, mut end } = matching;
+    for link in links {
+        let mut entry = SnapshotEntry::from(link);
+        match streams.remove(&entry.stream) {
+            Some(listed) if listed.incarnation == entry.incarnation => entry.tail = entry.tail.max(listed.tail),
+            // The link does not know of this incarnation yet.
+            Some(listed) if listed.incarnation > entry.incarnation => {
+                let is_explicit = entry.is_explicit;
+                entry = SnapshotEntry { is_explicit, ..listed };
+            }
+            Some(_) | None => {}
+        }
+        streams.insert(entry.stream.clone(), entry);
+    }
+    streams.retain(|stream, _| end.as_ref().is_none_or(|end| stream <= end));
+    while streams.len() > BATCH_MAX {
+        streams.pop_last();
+        end = streams.keys().next_back().cloned();
+    }
+    Range { streams, end }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stream::Offset;
+
+    fn name(number: usize) -> StreamName {
+        StreamName::from_parts("chat", &format!("{number:05}"))
+    }
+
+    fn link(number: usize, incarnation: u64, acked: u64, tail: u64) -> Link {
+        Link {
+            id: SubscriptionId::parse("pool").unwrap(),
+            stream: name(number),
+            incarnation,
+            is_missing: false,
+            acked: Offset(acked),
+            tail: Offset(tail),
+            explicit: None,
+            since_index: 1,
+            queued: None,
+        }
+    }
+
+    fn listed(links: impl IntoIterator<Item = Link>, end: Option<usize>) -> Range {
+        let streams = links.into_iter().map(|link| (link.stream.clone(), link.into()));
+        Range {
+            streams: streams.collect(),
+            end: end.map(name),
+        }
+    }
+
+    fn cursors(range: &Range) -> Vec<(u64, u64)> {
+        range.streams.values().map(|one| (one.acked.0, one.tail.0)).collect()
+    }
+
+    #[test]
+    fn a_link_has_the_cursor_unless_its_stream_was_recreated() {
+        let matching = listed([link(1, 5, 9, 9), link(2, 5, 9, 9), link(3, 6, 0, 4)], None);
+        let page = merge(matching, vec![link(2, 5, 3, 7), link(3, 5, 8, 8), link(4, 5, 1, 2)]);
+        assert_eq!(cursors(&page), [(9, 9), (3, 9), (0, 4), (1, 2)]);
+        assert_eq!(page.end, None);
+    }
+
+    #[test]
+    fn a_page_ends_where_the_listing_does() {
+        let page = merge(
+            listed([link(1, 5, 9, 9)], Some(3)),
+            vec![link(3, 5, 1, 2), link(4, 5, 3, 4)],
+        );
+        assert_eq!(cursors(&page), [(9, 9), (1, 2)]);
+        assert_eq!(page.end, Some(name(3)));
+    }
+
+    #[test]
+    fn a_full_page_ends_at_its_last_stream() {
+        let links = |count| (0..count).map(|number| link(2 * number, 5, 0, 0)).collect();
+        assert_eq!(merge(Range::default(), links(BATCH_MAX)).end, None);
+        let page = merge(listed([link(1, 5, 0, 0)], None), links(BATCH_MAX + 1));
+        assert_eq!(page.streams.len(), BATCH_MAX);
+        assert_eq!(page.end, Some(name(2 * (BATCH_MAX - 2))));
+    }
+}

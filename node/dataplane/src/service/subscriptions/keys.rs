@@ -1,0 +1,234 @@
+//! Where the webhook signing keys are stored: as the last line of the stream `__ds/keys`, which is created on first use.
+//!
+//! `Stream-Seq` is the version of the key ring: of two changes that are based on the same version, the state machine accepts one.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use net::{
+    clock::Clock,
+    entropy::Entropy,
+    rt::{self, Instant},
+};
+use tokio::sync::Mutex;
+
+use crate::{
+    config::WriteRouting,
+    service::{
+        WriteError,
+        buckets::{Buckets, Missing},
+        reader::Reader,
+        write::Writer,
+    },
+    stream::{Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, Trim},
+    webhook::{Jwks, KeyRing, Rotation},
+};
+
+const CONTENT_TYPE: &str = "application/x-ndjson";
+
+/// How long a node uses the keys without reading them again.
+const CACHE_LIFETIME: Duration = Duration::from_secs(60);
+
+/// How long a caller waits for newer keys if the node has older ones.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long the older keys are then used.
+const REFRESH_BACKOFF: Duration = Duration::from_secs(10);
+
+/// Why the keys cannot be read or changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum KeysError {
+    #[error("webhook signing keys are unavailable: {0}")]
+    Unavailable(String),
+    /// Only of a rotation, which is safe to repeat.
+    #[error("outcome of the key rotation is unknown: {0}")]
+    OutcomeUnknown(String),
+    #[error("stored webhook signing keys are corrupt")]
+    Corrupt,
+}
+
+fn unavailable(cause: impl ToString) -> KeysError {
+    KeysError::Unavailable(cause.to_string())
+}
+
+/// The signing keys of the cluster, cached.
+pub struct Keys {
+    reader: Arc<Reader>,
+    writer: Arc<Writer>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    /// Locked during a refresh, so that concurrent callers share it.
+    cached: Mutex<Option<Cached>>,
+}
+
+struct Cached {
+    ring: Arc<KeyRing>,
+    refresh_at: Instant,
+}
+
+impl Keys {
+    pub(crate) fn new(
+        reader: Arc<Reader>,
+        writer: Arc<Writer>,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+    ) -> Self {
+        Self {
+            reader,
+            writer,
+            clock,
+            entropy,
+            cached: Mutex::default(),
+        }
+    }
+
+    /// The `Webhook-Signature` of a body that is sent now.
+    pub(crate) async fn sign(&self, body: &[u8], deadline: Instant) -> Result<String, KeysError> {
+        Ok(self.ring(deadline).await?.sign(body, self.clock.now_ms()))
+    }
+
+    /// The id of the key that signs now.
+    pub(crate) async fn kid(&self, deadline: Instant) -> Result<String, KeysError> {
+        Ok(self.ring(deadline).await?.kid(self.clock.now_ms()).to_owned())
+    }
+
+    /// The published keys.
+    pub async fn jwks(&self, deadline: Instant) -> Result<Jwks, KeysError> {
+        Ok(self.ring(deadline).await?.jwks(self.clock.now_ms()))
+    }
+
+    /// Publishes a new key. If one is published and does not sign yet, returns that rotation instead, so a retry is harmless.
+    pub async fn rotate(&self, deadline: Instant) -> Result<Rotation, KeysError> {
+        let mut ring = self.read_or_create(deadline).await?;
+        loop {
+            let now_ms = self.clock.now_ms();
+            if let Some(rotation) = ring.pending_rotation(now_ms) {
+                self.cache(ring).await;
+                return Ok(rotation);
+            }
+            let next = ring.rotated(self.entropy.bytes(), now_ms);
+            ring = match self.store(&next, deadline).await {
+                Ok(true) => next,
+                Ok(false) => self.read_or_create(deadline).await?,
+                Err(WriteError::Unknown { because }) => return Err(KeysError::OutcomeUnknown(because)),
+                Err(error) => return Err(unavailable(error)),
+            };
+        }
+    }
+
+    /// The cached keys. They are used beyond their lifetime while their group is unavailable.
+    async fn ring(&self, deadline: Instant) -> Result<Arc<KeyRing>, KeysError> {
+        let locked = rt::timeout_at(deadline, self.cached.lock()).await;
+        let mut cached = locked.map_err(|_| unavailable("timed out"))?;
+        let now = Instant::now();
+        let (ring, lifetime) = match &*cached {
+            Some(fresh) if now < fresh.refresh_at => return Ok(fresh.ring.clone()),
+            Some(stale) => match rt::timeout(REFRESH_TIMEOUT, Box::pin(self.read(deadline))).await {
+                Ok(Ok(Some(ring))) => (Arc::new(ring), CACHE_LIFETIME),
+                _ => (stale.ring.clone(), REFRESH_BACKOFF),
+            },
+            None => (Arc::new(Box::pin(self.read_or_create(deadline)).await?), CACHE_LIFETIME),
+        };
+        *cached = Some(Cached {
+            ring: ring.clone(),
+            refresh_at: now + lifetime,
+        });
+        Ok(ring)
+    }
+
+    async fn cache(&self, ring: KeyRing) {
+        let mut cached = self.cached.lock().await;
+        if cached.as_ref().is_none_or(|old| old.ring.version() < ring.version()) {
+            *cached = Some(Cached {
+                ring: Arc::new(ring),
+                refresh_at: Instant::now() + CACHE_LIFETIME,
+            });
+        }
+    }
+
+    async fn read_or_create(&self, deadline: Instant) -> Result<KeyRing, KeysError> {
+        loop {
+            if let Some(ring) = self.read(deadline).await? {
+                return Ok(ring);
+            }
+            self.create_stream(deadline).await.map_err(unavailable)?;
+            let first = KeyRing::first(self.entropy.bytes());
+            if self.store(&first, deadline).await.map_err(unavailable)? {
+                return Ok(first);
+            }
+        }
+    }
+
+    async fn read(&self, deadline: Instant) -> Result<Option<KeyRing>, KeysError> {
+        let line = self
+            .reader
+            .last_line(&StreamName::webhook_keys(), false, deadline)
+            .await;
+        let parse = |line: Vec<u8>| KeyRing::from_line(&line).ok_or(KeysError::Corrupt);
+        line.map_err(unavailable)?.map(parse).transpose()
+    }
+
+    /// Stores the next version. `false`: another change came first.
+    async fn store(&self, ring: &KeyRing, deadline: Instant) -> Result<bool, WriteError> {
+        let line = ring.to_line();
+        let len = line.len() as u64;
+        let append = Op::Append(Append {
+            content_type: Some(CONTENT_TYPE.into()),
+            close: false,
+            producer: None,
+            // With leading zeros, because sequences are compared as text.
+            seq: Some(format!("{:020}", ring.version())),
+            if_match: None,
+        });
+        match self.writer.write(command(append, line.into()), deadline).await? {
+            Outcome::Appended { position, .. } if ring.version() > 1 => {
+                let trim = Op::Trim(Trim {
+                    incarnation: position.incarnation,
+                    below: Offset(position.tail.0 - len),
+                });
+                // If this fails, the next change deletes the earlier versions.
+                let _trimmed = self.writer.write(command(trim, Bytes::new()), deadline).await;
+                Ok(true)
+            }
+            Outcome::Appended { .. } => Ok(true),
+            Outcome::Refused(Refusal::StreamSeq { .. }) => Ok(false),
+            outcome => Err(unexpected(&outcome)),
+        }
+    }
+
+    async fn create_stream(&self, deadline: Instant) -> Result<(), WriteError> {
+        let create = Op::Create(Create {
+            content_type: CONTENT_TYPE.into(),
+            closed: false,
+            if_match: None,
+            lifetime: Lifetime::default(),
+            retention: Retention::default(),
+            retention_default: Retention::default(),
+            registry_index: 0,
+        });
+        let buckets = Buckets::new(
+            self.reader.leaders.clone(),
+            self.reader.views.clone(),
+            self.writer.clone(),
+        );
+        let creating = buckets.create(
+            command(create, Bytes::new()),
+            Missing::Made,
+            WriteRouting::Forward,
+            deadline,
+        );
+        match creating.await? {
+            Outcome::Created { .. } | Outcome::Exists { .. } => Ok(()),
+            outcome => Err(unexpected(&outcome)),
+        }
+    }
+}
+
+fn command(op: Op, body: Bytes) -> Command {
+    Command::new(StreamName::webhook_keys(), op, body)
+}
+
+fn unexpected(outcome: &Outcome) -> WriteError {
+    let because = format!("unexpected outcome: {outcome:?}");
+    WriteError::NoLeader { because }
+}
