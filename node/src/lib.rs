@@ -22,24 +22,19 @@
 //! one process, as in the simulator. It is handed its disk, index, object store, clock and random numbers ([`Environment`]), takes
 //! sockets and tasks from [`net::rt`], and doesn't know whether they are real.
 
-mod admin;
-pub mod backup;
-mod control_tasks;
 mod http;
 mod listener;
-pub mod operations;
-pub mod recovery;
 pub mod server;
-mod tiering;
 pub mod traces;
 
 pub use admin::{ProcessFigures, credential_warnings};
+use node_controlplane::{admin, control_tasks};
+pub use node_controlplane::{backup, operations, recovery};
 pub use node_dataplane::{admin_api, service};
 pub use node_membership::{cluster, identity, peer};
 use node_model::timestamp;
 pub use node_model::{ids, lock_labels, stream};
 pub use node_policy::{access, config, webhook};
-use node_raftstore::subscription_repair;
 pub use node_raftstore::{keys, objects, replication};
 pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};
 pub use service::NodeStatus;

@@ -7,6 +7,7 @@ use tracing_subscriber::{EnvFilter, filter::ParseError};
 /// The crates that have the modules of `node`.
 const CRATES: &[&str] = &[
     "node",
+    "node_controlplane",
     "node_dataplane",
     "node_membership",
     "node_model",
@@ -98,7 +99,7 @@ mod tests {
                         enabled!(target: "node_raftstore::replication::log", Level::DEBUG),
                     ),
                     ("objects", enabled!(target: "node_raftstore::objects", Level::DEBUG)),
-                    ("tiering", enabled!(target: "node::tiering", Level::DEBUG)),
+                    ("tiering", enabled!(target: "node_controlplane::tiering", Level::DEBUG)),
                     ("listener", enabled!(target: "node::listener", Level::DEBUG)),
                     ("server", enabled!(target: "node::server", Level::DEBUG)),
                 ];

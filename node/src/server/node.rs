@@ -134,6 +134,12 @@ impl Node {
         &self.service.groups
     }
 
+    /// Its service layer: for tests of the layers that use it.
+    #[must_use]
+    pub fn service(&self) -> &Arc<Service> {
+        &self.service
+    }
+
     /// What requests hold: each kind, and how much of it is taken. All of it is free while none is under way; for the simulator.
     #[must_use]
     pub fn reservations(&self) -> Vec<(&'static str, u64)> {

@@ -16,7 +16,7 @@
 //! | `buckets`, `forks`, `snapshots` | these resources |
 //! | `subscriptions`, `webhook_keys` | pull-wake and webhook subscriptions; the keys that sign webhooks |
 //! | `expiry` | expiry and retention |
-//! | `cold_data` | data in an object store |
+//! | `cold_data`, `tiering` | data in an object store; single rounds of tiering and garbage collection |
 //! | `access`, `quotas` | rights and limits |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
 //! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
@@ -59,6 +59,7 @@ mod snapshots;
 mod stalled_readers;
 mod subscriptions;
 mod three_nodes;
+mod tiering;
 mod unusual_data;
 mod webhook_keys;
 mod write_options;

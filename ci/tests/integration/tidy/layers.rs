@@ -13,15 +13,15 @@ use super::{assert_none, dependency_rules, root, rust_files};
 
 /// Directories whose submodules are checked, at every depth. The top-level modules of all crates are always checked.
 const LAYERED: &[&str] = &[
-    "node/src/admin",
+    "node/controlplane/src/admin",
     "node/src/http",
     "node/raftstore/src/keys",
     "node/src/listener",
-    "node/src/operations",
+    "node/controlplane/src/operations",
     "node/membership/src/peer",
     "node/raftstore/src/replication",
     "node/src/server",
-    "node/src/tiering",
+    "node/controlplane/src/tiering",
 ];
 
 /// The name of a module's own code among its submodules.

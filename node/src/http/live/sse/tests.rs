@@ -11,7 +11,12 @@ use net::{clock::SystemClock, rng::RngSource};
 use storage::memory::{MemoryDisk, MemoryIndex};
 
 use super::*;
-use crate::{Node, http::Http, server::Environment};
+use crate::{
+    Node,
+    admin::{ProcessSource, connections::ConnectionCounts},
+    http::Http,
+    server::Environment,
+};
 
 /// The first line of an event.
 const ID_BYTES: usize = "id: 00000000000000000007\n".len();
@@ -44,7 +49,9 @@ impl Server {
             node.operations.clone(),
             Arc::new(SystemClock),
             &RngSource::from_seed(2),
-            Arc::default(),
+            Arc::new(ProcessSource::new(Arc::new(ConnectionCounts::new(
+                &Config::default().http,
+            )))),
             None,
         );
         Self { node, http }

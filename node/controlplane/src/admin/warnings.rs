@@ -1,0 +1,122 @@
+//! Warnings: what works now, but should be changed.
+
+use std::{net::SocketAddr, time::Duration};
+
+use net::{encryption::Encryption, rt};
+
+use crate::{access::Access, config::Config, service::Service, timestamp};
+
+/// The warning begins when this share of a certificate's lifetime is left. Renewal tools act when a third is left.
+const EXPIRY_SHARE: u64 = 6;
+
+/// The earliest warning for a long-lived certificate: 30 days before it expires.
+const EXPIRY_LEAD_MAX_MS: u64 = 30 * 24 * 3600 * 1000;
+
+/// How often the certificate of a running node is checked.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The warnings about this node.
+pub fn warnings(service: &Service) -> Vec<String> {
+    let encryption = service.encryption.as_deref();
+    let mut warnings = Vec::from_iter(exposure(&service.config, encryption));
+    let now_ms = service.groups.wall_clock_ms();
+    warnings.extend(credential_warnings(&service.access, encryption, now_ms));
+    warnings
+}
+
+/// The warnings about access rules and certificates at this time, in Unix milliseconds. They need no running node.
+#[must_use]
+pub fn credential_warnings(access: &Access, encryption: Option<&dyn Encryption>, now_ms: u64) -> Vec<String> {
+    let mut warnings = access.warnings();
+    if let Some(encryption) = encryption {
+        warnings.extend(encryption.warnings());
+        warnings.extend(expiry(encryption, now_ms));
+    }
+    warnings
+}
+
+/// Logs the expiry warning when it appears or changes while the node runs. Returns at once if the node has no certificate.
+pub(super) async fn watch_expiry(service: &Service) {
+    let Some(encryption) = service.encryption.as_deref().filter(|tls| tls.expires_ms().is_some()) else {
+        return;
+    };
+    let current = || expiry(encryption, service.groups.wall_clock_ms());
+    // That of the start is logged with the other warnings.
+    let mut logged = current();
+    loop {
+        rt::sleep(EXPIRY_CHECK_INTERVAL).await;
+        let warning = current();
+        if let Some(warning) = warning.as_ref().filter(|_| warning != logged) {
+            tracing::warn!(event = "warning", "{warning}");
+        }
+        logged = warning;
+    }
+}
+
+/// The warning for a node that other machines can reach without authentication.
+fn exposure(config: &Config, encryption: Option<&dyn Encryption>) -> Option<String> {
+    let listeners = [Some(&config.server.listen), config.server.second_listen.as_ref()];
+    let is_public = |listen: &&String| {
+        listen
+            .parse::<SocketAddr>()
+            .is_ok_and(|listen| !listen.ip().is_loopback())
+    };
+    let listen = listeners.into_iter().flatten().find(is_public)?;
+    if !config.authenticates_clients() {
+        return Some(format!(
+            "no access rules are configured: any client that can reach {listen} can read, modify and delete all streams; set \
+             access.rules, or keep the port private"
+        ));
+    }
+    let accepts_plain_peers = config.cluster.is_some() && encryption.is_none_or(Encryption::allows_plain_nodes);
+    accepts_plain_peers.then(|| {
+        format!(
+            "peer connections are not authenticated: any client that can reach {listen} can impersonate a node and bypass the access \
+             rules; set cluster.secret or cluster.ca"
+        )
+    })
+}
+
+fn expiry(encryption: &dyn Encryption, now_ms: u64) -> Option<String> {
+    let expires_ms = encryption.expires_ms()?;
+    let valid_from_ms = encryption.valid_from_ms().unwrap_or_default();
+    is_expiring(valid_from_ms, expires_ms, now_ms).then(|| {
+        let verb = if expires_ms < now_ms { "expired" } else { "expires" };
+        let at = timestamp::format(expires_ms);
+        format!("the certificate in tls.certificate {verb} at {at}: replace the file, which is reloaded automatically")
+    })
+}
+
+/// The alert `HoldfastCertificateExpiring` has the same condition.
+fn is_expiring(valid_from_ms: u64, expires_ms: u64, now_ms: u64) -> bool {
+    let lifetime_ms = expires_ms.saturating_sub(valid_from_ms);
+    expires_ms.saturating_sub(now_ms) < (lifetime_ms / EXPIRY_SHARE).min(EXPIRY_LEAD_MAX_MS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_expiry_warning_is_relative_to_the_lifetime() {
+        const HOUR: u64 = 3600 * 1000;
+        const DAY: u64 = 24 * HOUR;
+        for (lifetime, age, warns) in [
+            (DAY, 0, false),
+            (DAY, 19 * HOUR, false),
+            (DAY, 21 * HOUR, true),
+            (DAY, 2 * DAY, true),
+            (6 * DAY, 4 * DAY, false),
+            (90 * DAY, 74 * DAY, false),
+            (90 * DAY, 76 * DAY, true),
+            (3650 * DAY, 3619 * DAY, false),
+            (3650 * DAY, 3621 * DAY, true),
+        ] {
+            assert_eq!(
+                is_expiring(DAY, DAY + lifetime, DAY + age),
+                warns,
+                "{age} of {lifetime}"
+            );
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Replay: fills groups from a backup, and makes them consistent with each other.
+//!
+//! All groups are filled first: each comes back as of a time of its own, and what makes them consistent ([`reconcile`])
+//! needs all of them. Only then any of them gets members, and serves.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::StreamExt;
+use net::entropy::Entropy;
+use net::rt;
+use tokio::sync::Mutex;
+
+use super::RestoreError;
+use super::reader::BackupReader;
+use crate::cluster::{ClusterMembership, GroupBootstrap, GroupError};
+use crate::ids::{GroupId, MemberId};
+use crate::objects::Store;
+use crate::replication::{Groups, Restoration};
+use crate::stream::{LostRange, reconcile};
+use crate::{stream::subscription::SubscriptionOp, subscription_repair::Plan};
+
+/// Steps of a repair of subscriptions in one command. Each may take 2 KiB.
+const COMMAND_STEPS: usize = 32;
+
+/// Steps that are applied at once.
+const BATCH_STEPS: usize = 16 * COMMAND_STEPS;
+
+/// The most rounds of reconciliation. Mostly the second finds nothing; each generation of forks may take one more.
+const ROUNDS_MAX: usize = 32;
+
+/// Groups that are filled, and have no members yet.
+pub(crate) type FilledGroups = BTreeMap<GroupId, Restoration>;
+
+/// Bootstraps a cluster: with empty groups, or with those of a backup.
+pub struct RestoringBootstrap {
+    pub groups: Groups,
+    pub membership: ClusterMembership,
+    pub store: Option<Arc<Store>>,
+    pub entropy: Arc<dyn Entropy>,
+    /// The groups that wait for their members, once all are filled.
+    pub filled: Mutex<Option<FilledGroups>>,
+}
+
+impl GroupBootstrap for RestoringBootstrap {
+    fn is_initialised(&self, group: GroupId) -> BoxFuture<'_, Result<bool, GroupError>> {
+        match self.membership.restored() {
+            // It has a log long before it is complete.
+            Some(_) => Box::pin(std::future::ready(Ok(self.groups.has_members(group)))),
+            None => self.groups.is_initialised(group),
+        }
+    }
+
+    fn initialise(&self, group: GroupId, members: BTreeMap<MemberId, String>) -> BoxFuture<'_, Result<(), GroupError>> {
+        let Some(restored) = self.membership.restored() else {
+            return self.groups.initialise(group, members);
+        };
+        Box::pin(async move {
+            let store = self.store.as_ref().ok_or(RestoreError::NoObjectStore)?;
+            store.set_cluster(restored.cluster.0);
+            let mut filled = self.filled.lock().await;
+            if filled.is_none() {
+                *filled = Some(replay_all(&self.groups, store, restored.cluster.0, &self.entropy).await?);
+            }
+            match filled.as_mut().and_then(|filled| filled.remove(&group)) {
+                Some(restoration) => Ok(restoration.members(members).await?),
+                None => Err(RestoreError::AlreadyInitialized { group }.into()),
+            }
+        })
+    }
+}
+
+/// Fills all groups that have no members yet, and makes them consistent.
+async fn replay_all(
+    groups: &Groups,
+    store: &Arc<Store>,
+    cluster: u128,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<FilledGroups, RestoreError> {
+    let (mut restored, count) = (FilledGroups::new(), groups.count());
+    let backup = BackupReader::open(store, cluster).await?;
+    for group in GroupId::all(count).filter(|group| !groups.has_members(*group)) {
+        let restoration = replay(groups, store, &backup, group).await?;
+        let last = restoration.restored();
+        tracing::info!(group = group.0, of = count, ?last, "restored a group");
+        restored.insert(group, restoration);
+    }
+    // Where a group has members, this was done before it got them.
+    if restored.len() == count as usize {
+        reconcile_and_report(groups, &mut restored, entropy).await?;
+    }
+    Ok(restored)
+}
+
+/// Makes the groups consistent, and logs the bytes that are lost by it.
+pub(crate) async fn reconcile_and_report(
+    groups: &Groups,
+    restored: &mut FilledGroups,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<(), RestoreError> {
+    for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
+        tracing::warn!(%fork, %source, %from, %to, "a fork lost data inherited from its source, and now starts after the missing range");
+    }
+    repair_subscriptions(groups, restored, entropy).await
+}
+
+/// Makes the subscriptions of all groups consistent with their streams.
+async fn repair_subscriptions(
+    groups: &Groups,
+    restored: &mut BTreeMap<GroupId, Restoration>,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<(), RestoreError> {
+    let (reading, entropy) = (groups.clone(), entropy.clone());
+    let plan = rt::blocking(move || Plan::of(&reading, &*entropy)).await;
+    let plan = plan.map_err(io::Error::other).flatten().map_err(RestoreError::Index)?;
+    for (group, steps) in plan.subscriptions.into_iter().chain(plan.watches) {
+        let Some(restoration) = restored.get_mut(&group) else {
+            continue;
+        };
+        for batch in steps.chunks(BATCH_STEPS) {
+            for steps in batch.chunks(COMMAND_STEPS) {
+                restoration.add_command(&SubscriptionOp::Restore(steps.to_vec()).into_command());
+            }
+            restoration.wait_applied_all().await?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes groups consistent that were backed up at different times, and returns the bytes that are lost by it.
+pub(super) async fn reconcile_groups(
+    groups: &Groups,
+    restored: &mut FilledGroups,
+) -> Result<Vec<LostRange>, RestoreError> {
+    let mut lost = Vec::new();
+    for _ in 0..ROUNDS_MAX {
+        let reading = groups.clone();
+        let cross_group_state = rt::blocking(move || reading.cross_group_state()).await;
+        let cross_group_state = cross_group_state.map_err(io::Error::other).flatten();
+        let cross_group_state = cross_group_state.map_err(RestoreError::Index)?;
+        let reconciliation = reconcile(&cross_group_state);
+        if reconciliation.is_done(&cross_group_state) {
+            return Ok(lost);
+        }
+        for (group, restoration) in restored.iter_mut() {
+            restoration.reach(reconciliation.reach[group.index()]).await?;
+        }
+        for (group, command) in &reconciliation.commands {
+            if let Some(restoration) = restored.get_mut(group) {
+                restoration.add_command(command);
+            }
+        }
+        for restoration in restored.values_mut() {
+            restoration.wait_applied_all().await?;
+        }
+        lost.extend(reconciliation.lost);
+    }
+    // No wrong bytes are served: at worst something is kept for a fork that doesn't exist.
+    tracing::error!("failed to reconcile references between groups after the restore");
+    Ok(lost)
+}
+
+/// Fills a group from its backup.
+pub(super) async fn replay(
+    groups: &Groups,
+    store: &Arc<Store>,
+    backup: &Arc<BackupReader>,
+    group: GroupId,
+) -> Result<Restoration, RestoreError> {
+    if let Some(mut begun) = groups.resume_restoration(group) {
+        // The end of the log may not have reached the index before the node stopped. It is applied once a later entry
+        // is committed.
+        begun.finish_log().await?;
+        return Ok(begun);
+    }
+    let Some(last) = backup.last(group, &backup.chain(group)).await? else {
+        return Err(RestoreError::IncompleteBackup { group });
+    };
+    let term = last_object_term(store, group).await?.max(last.term) + 1;
+    replay_as_leader(groups, backup, group, term).await
+}
+
+/// The highest term that left an object. A restored group continues above it, so that no name of an object is used twice.
+pub(crate) async fn last_object_term(store: &Store, group: GroupId) -> Result<u64, RestoreError> {
+    let objects = store.objects_of(group).await?;
+    Ok(objects.iter().map(|object| object.term).max().unwrap_or(0))
+}
+
+/// Replays the backup of a group over whatever this node has of it, as the leader of this term.
+pub(crate) async fn replay_as_leader(
+    groups: &Groups,
+    backup: &Arc<BackupReader>,
+    group: GroupId,
+    term: u64,
+) -> Result<Restoration, RestoreError> {
+    let mut restoration = groups.restoration(group, term);
+    replay_backup(backup, group, &mut restoration).await?;
+    restoration.finish_log().await?;
+    Ok(restoration)
+}
+
+/// Replays the state and the log in the backup of a group.
+pub(crate) async fn replay_backup(
+    backup: &Arc<BackupReader>,
+    group: GroupId,
+    restoration: &mut Restoration,
+) -> Result<(), RestoreError> {
+    let chain = backup.chain(group);
+    let mut pieces = backup.frames(group, chain.state);
+    while let Some(frames) = pieces.next().await {
+        for frame in frames? {
+            restoration.add_piece(frame).await?;
+        }
+    }
+    restoration.install_state().await?;
+    let mut pieces = backup.frames(group, chain.log);
+    while let Some(frames) = pieces.next().await {
+        for frame in frames? {
+            restoration.add_entry(&frame).await?;
+        }
+    }
+    Ok(())
+}

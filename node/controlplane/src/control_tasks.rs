@@ -1,0 +1,42 @@
+//! The background tasks that manage a cluster and its data, boxed as those of [`crate::service::tasks`].
+
+use std::sync::Arc;
+
+use net::rng::RngStream;
+
+use crate::{
+    admin::events,
+    backup,
+    objects::Store,
+    operations::Operations,
+    service::{Service, tasks::Task},
+    tiering,
+};
+
+pub fn run_operations(operations: &Arc<Operations>) -> Task {
+    Box::pin(operations.clone().run())
+}
+
+pub fn screen_join_requests(operations: &Arc<Operations>) -> Task {
+    Box::pin(operations.clone().screen_join_requests())
+}
+
+pub fn tier(service: &Arc<Service>, store: &Arc<Store>, rng: RngStream) -> Task {
+    Box::pin(tiering::run_worker(service.clone(), store.clone(), rng))
+}
+
+pub fn back_up(service: &Arc<Service>, store: &Arc<Store>, rng: RngStream) -> Task {
+    Box::pin(backup::back_up_groups(service.clone(), store.clone(), rng))
+}
+
+pub fn send_heartbeats(service: &Arc<Service>, store: &Arc<Store>) -> Task {
+    Box::pin(backup::send_heartbeats(service.clone(), store.clone()))
+}
+
+pub fn report_events(service: &Arc<Service>) -> Task {
+    Box::pin(events::report(service.clone()))
+}
+
+pub fn monitor_disk_space(service: &Arc<Service>) -> Task {
+    Box::pin(events::monitor_disk_space(service.clone()))
+}

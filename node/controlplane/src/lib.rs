@@ -1,0 +1,25 @@
+//! Administration of a cluster and of its data.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`control_tasks`] | the background tasks of this crate |
+//! | [`recovery`] | forced recovery after the loss of a quorum |
+//! | [`operations`] | adding, replacing and removing nodes |
+//! | [`admin`] | health, metrics and log events |
+//! | [`backup`] | backup and restore of a cluster |
+//! | [`tiering`] | moves old bytes to the object store |
+
+#![allow(missing_docs, reason = "many items are public only for the layers above")]
+
+pub mod admin;
+pub mod backup;
+pub mod control_tasks;
+pub mod operations;
+pub mod recovery;
+pub mod tiering;
+
+use node_dataplane::{admin_api, service};
+use node_membership::{cluster, identity, peer};
+use node_model::{ids, stream, timestamp};
+use node_policy::{access, config};
+use node_raftstore::{keys, objects, replication, subscription_repair};

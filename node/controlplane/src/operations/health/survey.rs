@@ -1,0 +1,341 @@
+//! Survey of the cluster: a fresh report from every member.
+//!
+//! The node that is asked gets a read index for every group, and sends them to all members. Each waits a moment until it has applied
+//! them, probes its links to the others, and reports. So a member is caught up if it has everything that was committed when the survey
+//! began, however busy the cluster is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use net::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
+
+use super::agreement::Configuration;
+use crate::ids::{GroupId, MemberId};
+use crate::{
+    admin_api::DiskCondition,
+    peer::{Message, NotExecuted},
+    replication::Leader,
+    service::Service,
+};
+
+/// How long the leaders have to confirm their leadership. Longer than a transfer takes.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long a member has to apply the read indexes.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a member waits for the response to a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long a member has to report.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The pause between two queries for the log of a member of an earlier version.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The request for a [`MemberReport`]. Both are JSON, so that fields can be added.
+#[derive(Debug, Serialize, Deserialize)]
+struct Request {
+    /// For each group, how many entries are committed. `None`: no leader has confirmed that.
+    committed: Vec<Option<u64>>,
+}
+
+/// What a member reports of itself.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MemberReport {
+    /// `None`: its version is too old to report, and only [`ReplicaReport::applied`] is known.
+    pub(super) version: Option<String>,
+    pub(super) disk: DiskCondition,
+    pub(super) free_bytes: Option<u64>,
+    /// The size of its disk.
+    pub(super) disk_bytes: Option<u64>,
+    /// Corrupt records that are not repaired yet.
+    pub(super) corrupt_records: Option<u64>,
+    pub(super) is_shutting_down: bool,
+    /// The members that did not respond to its probes.
+    pub(super) unreachable: BTreeSet<MemberId>,
+    /// The members that reached another state than this one by the same entries.
+    pub(super) diverged: BTreeSet<MemberId>,
+    pub(super) configuration: Configuration,
+    /// By group.
+    pub(super) replicas: Vec<ReplicaReport>,
+}
+
+impl MemberReport {
+    pub(super) fn has_working_disk(&self) -> bool {
+        matches!(self.disk, DiskCondition::Ok | DiskCondition::Unknown)
+    }
+}
+
+/// What a member reports of one group.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ReplicaReport {
+    /// How many entries it has applied. 0 if it has released its replica.
+    pub(super) applied: u64,
+    /// The stream bytes that it has in the journal.
+    pub(super) hot_bytes: Option<u64>,
+    /// The stream bytes of the Raft snapshot that it is receiving.
+    pub(super) incoming_bytes: u64,
+    /// How many entries are committed, if the request lacked that and a quorum confirms this member as the leader.
+    pub(super) committed: Option<u64>,
+    /// Another member that it has just confirmed as the leader, and how many entries are committed, if the request lacked that.
+    pub(super) relayed: Option<(MemberId, u64)>,
+    pub(super) voters: Vec<BTreeSet<MemberId>>,
+    pub(super) members: BTreeSet<MemberId>,
+}
+
+/// The result of a survey.
+#[derive(Debug, Clone)]
+pub(super) struct Survey {
+    /// By group.
+    pub(super) groups: Vec<GroupSurvey>,
+    /// The members that responded.
+    pub(super) reports: BTreeMap<MemberId, MemberReport>,
+    /// The others, except those that are known to have stopped.
+    pub(super) silent: BTreeSet<MemberId>,
+}
+
+/// One group, as its leader knows it, or else the most advanced member.
+#[derive(Debug, Clone)]
+pub(super) struct GroupSurvey {
+    pub(super) leader: Option<MemberId>,
+    /// How many entries were committed when the survey began. `None`: no quorum has confirmed a leader.
+    pub(super) committed: Option<u64>,
+    /// Whether only other members reach the leader.
+    pub(super) is_cut_off: bool,
+    /// The sets of voters of which it needs a majority: more than one while they change.
+    pub(super) voters: Vec<BTreeSet<MemberId>>,
+    /// Voters and learners.
+    pub(super) members: BTreeSet<MemberId>,
+    /// The stream bytes that a replica has in the journal. `None`: no replica has reported that.
+    pub(super) hot_bytes: Option<u64>,
+}
+
+impl Survey {
+    /// The members that responded with such a report.
+    pub(super) fn members_where(&self, holds: impl Fn(&MemberReport) -> bool) -> BTreeSet<MemberId> {
+        let reports = self.reports.iter().filter(|(_, report)| holds(report));
+        reports.map(|(member, _)| *member).collect()
+    }
+
+    /// What a member has reported of a group.
+    pub(super) fn replica(&self, member: MemberId, group: usize) -> Option<&ReplicaReport> {
+        self.reports.get(&member)?.replicas.get(group)
+    }
+
+    /// How many committed entries of a group a member has not applied, if that is known.
+    pub(super) fn lag(&self, member: MemberId, group: usize) -> Option<u64> {
+        let replica = self.replica(member, group)?;
+        Some(self.groups[group].committed?.saturating_sub(replica.applied))
+    }
+}
+
+/// Surveys the cluster. Takes a few seconds at most.
+pub(super) async fn survey(service: &Service) -> Survey {
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    let indexes = service
+        .groups
+        .ids()
+        .map(|group| service.leaders.commit_index(group, deadline));
+    let indexes = join_all(indexes).await.into_iter();
+    let request = Request {
+        committed: indexes.map(|index| Some(index.ok()? + 1)).collect(),
+    };
+    let peers = service.peers.known().into_keys();
+    let theirs = peers.map(async |member| Some((member, fetch_report(service, member, &request).await?)));
+    let (own, theirs) = join(own_report(service, &request), join_all(theirs)).await;
+    let mut reports: BTreeMap<MemberId, MemberReport> = theirs.into_iter().flatten().collect();
+    let own_id = service.membership.member_id();
+    reports.insert(own_id, own);
+    let groups = (0..).map(GroupId).zip(request.committed).map(|(group, committed)| {
+        let leader = match service.groups.leader(group) {
+            Leader::ThisNode => Some(own_id),
+            Leader::Other { node } => Some(node),
+            Leader::Unknown => None,
+        };
+        merge(&reports, group.index(), leader, committed)
+    });
+    let groups = groups.collect();
+    let silent = service.leaders.silent(&reports.keys().copied().collect());
+    Survey {
+        groups,
+        reports,
+        silent,
+    }
+}
+
+/// Combines what the members report of a group with the leader and the commit index that this node knows.
+fn merge(
+    reports: &BTreeMap<MemberId, MemberReport>,
+    group: usize,
+    leader: Option<MemberId>,
+    committed: Option<u64>,
+) -> GroupSurvey {
+    let replicas = || {
+        let reports = reports.iter().filter(|(_, report)| report.version.is_some());
+        reports.filter_map(|(member, report)| Some((*member, report.replicas.get(group)?)))
+    };
+    // A node that is not a member of the group, or not yet, does not know its leader.
+    let confirmed = replicas().find(|(_, replica)| replica.committed.is_some());
+    let committed = committed.or(confirmed.and_then(|(_, replica)| replica.committed));
+    let leader = confirmed.map(|(member, _)| member).or(leader);
+    let relayed = replicas().find_map(|(_, replica)| replica.relayed);
+    let relayed = relayed.filter(|_| committed.is_none());
+    let leader = leader
+        .filter(|_| committed.is_some())
+        .or(relayed.map(|(leader, _)| leader));
+    // If no replica has responded, the other nodes may still know the members from an announcement.
+    let best = replicas()
+        .max_by_key(|(member, replica)| (Some(*member) == leader, replica.applied, !replica.voters.is_empty()));
+    let best = best.map(|(_, replica)| replica.clone()).unwrap_or_default();
+    GroupSurvey {
+        leader,
+        committed: committed.or(relayed.map(|(_, entries)| entries)),
+        is_cut_off: relayed.is_some_and(|(leader, _)| !reports.contains_key(&leader)),
+        voters: best.voters,
+        members: best.members,
+        hot_bytes: best.hot_bytes.filter(|_| best.applied > 0),
+    }
+}
+
+/// The report of another member. `None`: it is unreachable.
+async fn fetch_report(service: &Service, member: MemberId, request: &Request) -> Option<MemberReport> {
+    let payload = vec![serde_json::to_vec(request).ok()?.into()];
+    let response = service
+        .peers
+        .request(member, Message::Health, GroupId(0), payload, REPORT_TIMEOUT);
+    match response.await {
+        Ok(report) => serde_json::from_slice(&report).ok(),
+        Err(error) if error.is_unknown_kind() => Some(report_of_earlier_version(service, member, request).await),
+        Err(_) => None,
+    }
+}
+
+/// What can be learned of a member that does not know [`Message::Health`]: where its logs end.
+async fn report_of_earlier_version(service: &Service, member: MemberId, request: &Request) -> MemberReport {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let replica = async |group: GroupId, committed: Option<u64>| loop {
+        let entries = service.groups.log_entries_of(group, member, PROBE_TIMEOUT).await;
+        if entries >= committed || Instant::now() >= deadline {
+            return ReplicaReport {
+                applied: entries.unwrap_or_default(),
+                ..ReplicaReport::default()
+            };
+        }
+        rt::sleep(POLL_INTERVAL).await;
+    };
+    let replicas = service
+        .groups
+        .ids()
+        .map(|group| replica(group, request.committed[group.index()]));
+    MemberReport {
+        replicas: join_all(replicas).await,
+        ..MemberReport::default()
+    }
+}
+
+/// Responds to [`Message::Health`].
+///
+/// # Errors
+/// If the request is malformed.
+pub async fn answer_health(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
+    if payload.is_empty() {
+        return Ok(Vec::new());
+    }
+    let malformed = |error: serde_json::Error| NotExecuted(format!("malformed health request: {error}"));
+    let request = serde_json::from_slice(payload).map_err(malformed)?;
+    let report = serde_json::to_vec(&own_report(service, &request).await).map_err(malformed)?;
+    Ok(vec![report.into()])
+}
+
+async fn own_report(service: &Service, request: &Request) -> MemberReport {
+    let groups = &service.groups;
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let replicas = groups.ids().map(|group| {
+        let committed = request.committed.get(group.index()).copied().flatten();
+        own_replica(service, group, committed, deadline)
+    });
+    let (replicas, unreachable) = join(join_all(replicas), unreachable_peers(service)).await;
+    let journal = groups.journal();
+    let disk = if journal.is_out_of_space() || journal.is_full() {
+        DiskCondition::Full
+    } else if journal.stalled_for() >= service.config.raft.election_min.max(CATCH_UP_TIMEOUT) {
+        DiskCondition::Stalled
+    } else if journal.is_short_of_space() {
+        DiskCondition::NearlyFull
+    } else {
+        DiskCondition::Ok
+    };
+    MemberReport {
+        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        disk,
+        free_bytes: journal.space().map(|space| space.free),
+        disk_bytes: journal.space().map(|space| space.total),
+        corrupt_records: Some(groups.integrity().corrupt),
+        is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
+        unreachable,
+        configuration: Configuration::of(service),
+        diverged: groups.diverged_replicas().iter().map(|replica| replica.node).collect(),
+        replicas,
+    }
+}
+
+async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, deadline: Instant) -> ReplicaReport {
+    let groups = &service.groups;
+    let leader = groups.leader(group);
+    let confirmed = match committed {
+        None => service.leaders.read_index(group, deadline).await.ok(),
+        Some(_) => None,
+    };
+    let confirmed = confirmed.map(|read| read.index);
+    let is_member = || groups.applied_members(group).1.contains(&groups.member_id());
+    if let Some(index) = committed.map(|entries| entries.saturating_sub(1)).or(confirmed)
+        && (groups.is_local(group) || is_member())
+    {
+        // If this fails, the report shows the lag.
+        let _applied = rt::timeout_at(deadline, groups.wait_applied(group, index)).await;
+    }
+    // Until a change of voters is committed, the next leader may use the sets before or after it.
+    let (mut voters, mut members) = groups.applied_members(group);
+    for set in groups.voter_sets(group) {
+        if !voters.contains(&set) {
+            members.extend(&set);
+            voters.push(set);
+        }
+    }
+    let view = groups.view(group);
+    let applied = view.applied_next();
+    let status = groups.status_of(group);
+    ReplicaReport {
+        // A vacant replica has a position, but none of the data.
+        applied: if status.is_vacant { 0 } else { applied },
+        hot_bytes: Some(view.tier_sizes().hot_bytes),
+        incoming_bytes: status.incoming_bytes,
+        committed: confirmed.filter(|_| leader == Leader::ThisNode).map(|index| index + 1),
+        relayed: match leader {
+            Leader::Other { node } => confirmed.map(|index| (node, index + 1)),
+            Leader::ThisNode | Leader::Unknown => None,
+        },
+        voters,
+        members,
+    }
+}
+
+/// Probes all peers. The state of a connection would not do: a partition takes a while to close it.
+async fn unreachable_peers(service: &Service) -> BTreeSet<MemberId> {
+    let probe = async |member: MemberId| {
+        let response = service
+            .peers
+            .request(member, Message::Health, GroupId(0), Vec::new(), PROBE_TIMEOUT);
+        let error = response.await.err()?;
+        // A rejection, as by an earlier version, is a response too.
+        (!error.is_rejection()).then_some(member)
+    };
+    let probes = join_all(service.peers.known().into_keys().map(probe)).await;
+    probes.into_iter().flatten().collect()
+}

@@ -1,0 +1,44 @@
+//! Errors of tiering, compaction and garbage collection. They are logged, and the next round retries.
+
+use std::io;
+
+use net::rt::JoinError;
+
+use crate::ids::NodeId;
+use crate::objects::{ColdReadError, StoreError};
+use crate::replication::{GroupError, ProposeError, ReadIndexError};
+use crate::service::ReadError;
+use crate::stream::Outcome;
+
+/// Why a round of work on a group was abandoned.
+#[derive(Debug, thiserror::Error)]
+pub enum TieringError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    ColdRead(#[from] ColdReadError),
+    #[error("index error: {0}")]
+    Index(#[from] io::Error),
+    #[error("index lookup failed: {0}")]
+    Lookup(#[from] JoinError),
+    #[error("read barrier failed: {0}")]
+    Barrier(#[from] ReadError),
+    #[error("read barrier failed: {0}")]
+    ReadIndex(#[from] ReadIndexError),
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error("this node has not joined a cluster yet")]
+    NoCluster,
+    /// It could not read what this node uploads.
+    #[error(
+        "uploads are suspended while node {0} runs without an S3 bucket; configure the same object store on all nodes"
+    )]
+    MemberWithoutStore(NodeId),
+    #[error("this node is no longer the leader")]
+    LeadershipLost,
+    /// The command may still be committed.
+    #[error("cannot commit an uploaded object: {0}")]
+    CommitUnknown(ProposeError),
+    #[error("unexpected outcome of a tiering command: {0:?}")]
+    UnexpectedOutcome(Box<Outcome>),
+}

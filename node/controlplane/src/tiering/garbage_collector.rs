@@ -1,0 +1,193 @@
+//! Garbage collection of objects that nothing refers to any more.
+//!
+//! An object of an earlier term is garbage if nothing refers to it once this leader has applied everything committed
+//! before: references are committed only in the term of the upload. One of the current term may be in a command of
+//! unknown outcome, and counts as garbage only in a later term. One of a later term belongs to another leader.
+//!
+//! Garbage stays for a grace period, for readers that are under way and nodes that lag. The period is measured by this
+//! leader from when it first saw the garbage, so that no clock matters. And it stays until the backup no longer refers
+//! to it, or a restored cluster would miss it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use net::rt::Instant;
+use storage::disk::Space;
+
+use super::error::TieringError;
+use super::local_space::GarbageTiming;
+use crate::ids::GroupId;
+use crate::objects::Store;
+use crate::objects::key_of;
+use crate::objects::{ToDelete, first_listed};
+use crate::service::Service;
+use crate::stream::ObjectId;
+
+/// Objects that are deleted at the same time.
+const AT_ONCE: usize = 8;
+
+/// How long the barrier may take.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// The garbage of one group, as its leader knows it in one term.
+#[derive(Debug, Default)]
+pub struct GarbageCollector {
+    /// When the objects were last listed.
+    listed_at: Option<Instant>,
+    /// How long that took.
+    listing: Duration,
+    /// The least free space at a listing since there was no garbage. What was found on a low disk goes early, also once other groups
+    /// have made space.
+    least_space: Option<Space>,
+    /// Since when each object is known to be garbage, or its deletion last failed; and the last entry applied by then.
+    garbage: BTreeMap<ObjectId, (Instant, u64)>,
+    /// Objects that are to be deleted now.
+    due: VecDeque<ObjectId>,
+}
+
+impl GarbageCollector {
+    /// Whether it is time to list the objects.
+    pub(super) fn is_due(&self, service: &Service) -> bool {
+        self.listed_at
+            .is_none_or(|listed_at| listed_at.elapsed() >= self.timing(service).sweep_every)
+    }
+
+    fn timing(&self, service: &Service) -> GarbageTiming {
+        GarbageTiming::new(&service.config.cold, self.space(service), self.listing)
+    }
+
+    fn space(&self, service: &Service) -> Option<Space> {
+        let earlier = self.least_space.filter(|_| !self.garbage.is_empty());
+        let spaces = earlier.into_iter().chain(service.groups.journal().space());
+        spaces.min_by_key(|space| space.free)
+    }
+
+    /// Finds garbage, if it is time to, and deletes what has been garbage for long enough. Deletion stops after `turn` and resumes at
+    /// the next call, because a large stream leaves a hundred thousand objects, and tiering waits meanwhile.
+    pub async fn collect(
+        &mut self,
+        service: &Arc<Service>,
+        store: &Arc<Store>,
+        group: GroupId,
+        term: u64,
+        turn: Duration,
+    ) {
+        if self.due.is_empty() && self.is_due(service) {
+            self.find(service, store, group, term).await;
+        }
+        if !self.due.is_empty() {
+            self.delete(service, store, group, turn).await;
+        }
+    }
+
+    /// Lists the objects, and finds those to delete.
+    async fn find(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, term: u64) {
+        // Entries before this one are in the backup.
+        let written = service.config.cold.has_backup().then(|| store.recorded(group));
+        let grace = self.timing(service).grace;
+        match self.list(service, store, group, term).await {
+            Ok(()) => self.listed_at = Some(Instant::now()),
+            Err(because) => {
+                return tracing::debug!(
+                    group = group.0,
+                    because = because.to_string(),
+                    "failed to list unreferenced objects; will retry"
+                );
+            }
+        }
+        let is_written = |index: u64| written.is_none_or(|next| next > index);
+        if let Some(cluster) = store.cluster() {
+            let run_lists = self.garbage.iter().map(|(object, (since, index))| {
+                ToDelete::new(key_of(cluster, group, *object), *since + grace, !is_written(*index))
+            });
+            store.update_report(group, |report| {
+                report.dead_objects = self.garbage.len() as u64;
+                report.to_delete = first_listed(run_lists);
+            });
+        }
+        self.due = self
+            .garbage
+            .iter()
+            .filter(|(_, (since, index))| since.elapsed() >= grace && is_written(*index))
+            .map(|(object, _)| *object)
+            .collect();
+    }
+
+    /// Deletes objects, as long as the turn lasts.
+    async fn delete(&mut self, service: &Arc<Service>, store: &Arc<Store>, group: GroupId, turn: Duration) {
+        // A cluster that was given up for lost may find its bucket again, and the restored one may need what is garbage
+        // here.
+        if let Some(cluster) = store.cluster()
+            && let Err(because) = store
+                .generation(cluster, |data| service.membership.is_member_directory(data))
+                .await
+        {
+            return tracing::warn!(
+                group = group.0,
+                because = because.to_string(),
+                "garbage collection postponed: cannot confirm ownership of the objects"
+            );
+        }
+        let began = Instant::now();
+        while !self.due.is_empty() && began.elapsed() < turn {
+            let objects = self.due.drain(..self.due.len().min(AT_ONCE));
+            let deleting = objects.map(|object| async move { (object, store.delete(group, object).await) });
+            for (object, deleted) in join_all(deleting).await {
+                let Err(because) = deleted else {
+                    tracing::debug!(group = group.0, ?object, "deleted an unreferenced object");
+                    self.garbage.remove(&object);
+                    continue;
+                };
+                tracing::warn!(
+                    group = group.0,
+                    ?object,
+                    because = because.to_string(),
+                    "failed to delete an unreferenced object; will retry"
+                );
+                // Other objects come first the next time.
+                if let Some((since, _)) = self.garbage.get_mut(&object) {
+                    *since = Instant::now();
+                }
+                self.due.clear();
+            }
+        }
+    }
+
+    async fn list(
+        &mut self,
+        service: &Arc<Service>,
+        store: &Arc<Store>,
+        group: GroupId,
+        term: u64,
+    ) -> Result<(), TieringError> {
+        self.least_space = self.space(service);
+        let began = Instant::now();
+        let stored = store.objects_of(group).await?;
+        self.listing = began.elapsed();
+        // After the list, and before the rows: each object uploaded by now is either an open name or in the rows.
+        let unsettled = service.names.unsettled(group, term);
+        // After the list, so that everything committed by then has been applied here.
+        let deadline = Instant::now() + DEADLINE;
+        let index = service.groups.read_index(group, deadline).await?;
+        service.groups.wait_applied(group, index).await?;
+        let in_use = service.groups.view(group).objects();
+        let applied = service.groups.applied(group).map_or(0, |applied| applied.index);
+        // After the rows: a former leader may have released its replica, which refers to no object.
+        if service.groups.leading_term(group) != Some(term) || !service.groups.is_local(group) {
+            return Err(TieringError::LeadershipLost);
+        }
+        let is_garbage = |object: &ObjectId| {
+            !in_use.contains_key(object) && (object.term < term || object.term == term && !unsettled.contains(object))
+        };
+        let now = Instant::now();
+        let garbage: Vec<ObjectId> = stored.into_iter().filter(is_garbage).collect();
+        let before = std::mem::take(&mut self.garbage);
+        self.garbage = garbage
+            .into_iter()
+            .map(|object| (object, before.get(&object).copied().unwrap_or((now, applied))))
+            .collect();
+        Ok(())
+    }
+}

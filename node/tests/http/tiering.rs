@@ -1,0 +1,218 @@
+//! Tests of tiering and garbage collection in group 0 of a single node. The node's own worker is idle; the tests run the rounds.
+
+mod doubles;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join;
+use http::Request;
+use http_body_util::Full;
+use net::clock::SystemClock;
+use net::rng::RngSource;
+use net::rt::{self, Either};
+use net::serve::Client;
+use node::config::{ColdBackend, Config};
+use node::ids::GroupId;
+use node::objects::{ObjectBuilder, Store};
+use node::replication::TieringLimits;
+use node::server::{Environment, Node};
+use node::stream::{StreamName, group_of};
+use node_controlplane::tiering::{GarbageCollector, GroupRound};
+use storage::memory::MemoryIndex;
+
+use self::doubles::{DELETION, SlowDeletions, SuspendableDisk};
+
+const GROUP: GroupId = GroupId(0);
+
+const OBJECT_BYTES: usize = 4 << 10;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+const EVERYTHING: TieringLimits = TieringLimits {
+    age_ms: 0,
+    stream_bytes: 0,
+    group_bytes: 0,
+    journal_bytes: u64::MAX,
+    object_bytes: 0,
+    max_wait_ms: 0,
+};
+
+struct Fixture {
+    node: Node,
+    disk: Arc<SuspendableDisk>,
+    backend: Arc<SlowDeletions>,
+}
+
+fn with_node(test: impl AsyncFnOnce(&Fixture)) {
+    let mut config = Config::default();
+    config.server.listen = "127.0.0.1:0".to_owned();
+    config.cold.backend = ColdBackend::Local;
+    config.cold.every = Duration::from_secs(3600);
+    config.cold.hot_stream = 1 << 10;
+    config.cold.object = OBJECT_BYTES as u64;
+    config.cold.sweep_every = Duration::from_millis(100);
+    config.cold.grace = Duration::from_millis(100);
+    let disk = Arc::new(SuspendableDisk::default());
+    let backend = Arc::new(SlowDeletions::default());
+    let environment = Environment {
+        disk: disk.clone(),
+        index: Arc::new(MemoryIndex::default()),
+        cold: Some(backend.clone()),
+        clock: Arc::new(SystemClock),
+        rng: RngSource::from_seed(1),
+        entropy: Arc::new(net::entropy::SystemEntropy),
+        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
+        access: Arc::default(),
+        encryption: None,
+        traces: None,
+    };
+    let run = async {
+        let node = Node::start(config, environment).await.expect("the node starts");
+        let fixture = Fixture { node, disk, backend };
+        test(&fixture).await;
+        fixture.node.shutdown(Duration::ZERO).await;
+    };
+    let finished = rt::block_on(async { rt::timeout(TIMEOUT, run).await });
+    finished.expect("a runtime").expect("the test finishes");
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        rt::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+impl Fixture {
+    /// Sends a request that must succeed, and returns the body of the response. The name gets a suffix that places it in group 0.
+    async fn call(&self, method: &str, stream: &str, body: &[u8]) -> Bytes {
+        let groups = self.node.groups().count();
+        let stream = (0..u32::MAX)
+            .map(|suffix| format!("{stream}-{suffix}"))
+            .find(|name| group_of(&StreamName::flat(name).unwrap(), groups) == GROUP)
+            .unwrap();
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("http://{}/v1/stream/{stream}", self.node.address()))
+            .header("content-type", "text/plain")
+            .body(Full::new(Bytes::copy_from_slice(body)))
+            .unwrap();
+        let response = Client::default().call(request, TIMEOUT).await.unwrap();
+        assert!(response.status().is_success(), "{response:?}");
+        response.into_body()
+    }
+
+    /// Creates a stream from `count` appends of `len` bytes, and returns its content.
+    async fn create(&self, stream: &str, count: u8, len: usize) -> Vec<u8> {
+        self.call("PUT", stream, b"").await;
+        let mut content = Vec::new();
+        for append in 0..count {
+            let body = vec![b'a' + append; len];
+            self.call("POST", stream, &body).await;
+            content.extend(body);
+        }
+        content
+    }
+
+    fn store(&self) -> &Arc<Store> {
+        self.node.service().cold.as_ref().expect("an object store")
+    }
+
+    fn round(&self) -> GroupRound<'_> {
+        GroupRound {
+            service: &self.node.service(),
+            store: self.store(),
+            group: GROUP,
+            term: self.node.groups().leading_term(GROUP).expect("the node leads"),
+        }
+    }
+
+    async fn stored_objects(&self) -> usize {
+        self.store().objects_of(GROUP).await.unwrap().len()
+    }
+}
+
+/// The command that commits an upload is still in the log when the next round starts. If that round uploaded the same data with
+/// other run boundaries, no replica could apply its command.
+#[test]
+fn an_upload_with_an_unknown_outcome_is_not_repeated_with_other_boundaries() {
+    with_node(async |fixture| {
+        let content = fixture.create("log", 3, OBJECT_BYTES * 3 / 4).await;
+        let groups = fixture.node.groups();
+        let view = groups.view(GROUP);
+        let incarnation = view.streams_to_tier(u64::MAX, EVERYTHING, 1).unwrap()[0];
+        let chunks = view.hot_chunks(incarnation, u64::MAX).unwrap();
+        assert_eq!(chunks.len(), 3);
+        // A round fills an object with the first two chunks, and so would end in the middle of the second run.
+        let mut builder = ObjectBuilder::default();
+        for run in [&chunks[..1], &chunks[1..]] {
+            builder.add(incarnation, run, view.run_bytes(incarnation, run).await.unwrap());
+        }
+        let next_proposal = || {
+            let last = groups.last_entry(GROUP);
+            until(move || groups.last_entry(GROUP) != last)
+        };
+
+        let round = fixture.round();
+        let suspended = fixture.disk.suspend_syncs().await;
+        // Abandoning the upload leaves its outcome unknown, as a timeout does.
+        let proposed = next_proposal();
+        let abandoned = rt::race(round.upload(builder), proposed).await;
+        assert!(matches!(abandoned, Either::Right(())), "the upload cannot commit yet");
+        assert_eq!(fixture.node.service().names.doubtful(GROUP, round.term).len(), 1);
+
+        let proposed = next_proposal();
+        let resume = async move {
+            proposed.await;
+            drop(suspended);
+        };
+        let (result, ()) = join(round.run(), resume).await;
+
+        assert_eq!(fixture.stored_objects().await, 1, "the data was uploaded twice");
+        result.unwrap();
+        assert_eq!(view.tier_sizes().hot_bytes, 0);
+        assert_eq!(fixture.call("GET", "log", b"").await, content);
+    });
+}
+
+/// One worker tiers and collects garbage, so nothing is tiered while it deletes.
+#[test]
+fn deleting_the_objects_of_a_large_stream_does_not_block_tiering() {
+    const OBJECTS: u8 = 24;
+    with_node(async |fixture| {
+        fixture.create("large", OBJECTS, OBJECT_BYTES).await;
+        let round = fixture.round();
+        while round.run().await.unwrap() {}
+        assert_eq!(fixture.stored_objects().await, usize::from(OBJECTS));
+        fixture.call("DELETE", "large", b"").await;
+        let view = fixture.node.groups().view(GROUP);
+        until(|| view.objects().is_empty()).await;
+
+        // Each turn ends before its first deletions do.
+        let mut collector = GarbageCollector::default();
+        let mut take_turn = async || {
+            collector
+                .collect(round.service, round.store, GROUP, round.term, DELETION / 2)
+                .await;
+            rt::sleep(Duration::from_millis(2)).await;
+        };
+        while fixture.stored_objects().await == usize::from(OBJECTS) {
+            take_turn().await;
+        }
+        assert!(
+            fixture.stored_objects().await > 0,
+            "the collector kept its turn until all garbage was deleted"
+        );
+        assert!(fixture.backend.most_in_flight() > 1, "objects were deleted one by one");
+
+        let content = fixture.create("other", 1, OBJECT_BYTES).await;
+        round.run().await.unwrap();
+        assert_eq!(view.tier_sizes().hot_bytes, 0);
+
+        while fixture.stored_objects().await > 1 {
+            take_turn().await;
+        }
+        assert_eq!(fixture.call("GET", "other", b"").await, content);
+    });
+}
