@@ -34,6 +34,6 @@ export function serve(node, port, folder) {
 
 if (process.argv[1] === import.meta.filename) {
   const [node = "127.0.0.1:4437", port = "4480"] = process.argv.slice(2);
-  await serve(node, Number(port), join(import.meta.dirname, "../../node/src/http/console"));
+  await serve(node, Number(port), join(import.meta.dirname, "../../node/api/src/http/console"));
   console.log(`http://127.0.0.1:${port}/ shows the console of ${node}`);
 }

@@ -2,7 +2,7 @@
 import js from "@eslint/js";
 import globals from "globals";
 
-const inBrowser = ["**/page.mjs", "node/src/http/console/**"];
+const inBrowser = ["**/page.mjs", "node/api/src/http/console/**"];
 
 export default [
   js.configs.recommended,

@@ -8,6 +8,7 @@ pub const LAYERS: &[&str] = &[
     "node/raftstore",
     "node/dataplane",
     "node/controlplane",
+    "node/api",
 ];
 
 /// The names of their packages, and `node`.

@@ -25,9 +25,9 @@ fn quoted(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)
 }
 
-/// The rows of the table of errors, as `node/src/http/errors.rs` defines them.
+/// The rows of the table of errors, as `node/api/src/http/errors.rs` defines them.
 fn error_rows() -> Vec<String> {
-    let source = text("node/src/http/errors.rs");
+    let source = text("node/api/src/http/errors.rs");
     let table = source
         .split("error_codes! {\n")
         .nth(1)
@@ -68,7 +68,7 @@ fn the_error_codes_of_the_server_are_documented() {
     assert_eq!(
         documented,
         error_rows(),
-        "docs/errors.md and node/src/http/errors.rs differ"
+        "docs/errors.md and node/api/src/http/errors.rs differ"
     );
 }
 
@@ -88,7 +88,7 @@ fn the_documented_routes_are_those_of_the_openapi_description() {
             in_api_md.extend(methods.split(' ').map(|method| format!("{method} {route}")));
         }
     }
-    let described: Value = serde_json::from_str(&text("node/src/http/openapi.json")).expect("openapi.json is JSON");
+    let described: Value = serde_json::from_str(&text("node/api/src/http/openapi.json")).expect("openapi.json is JSON");
     let mut in_openapi = BTreeSet::new();
     for (route, methods) in described["paths"].as_object().expect("it has paths") {
         let methods = methods.as_object().expect("a path has methods").keys();
@@ -100,10 +100,10 @@ fn the_documented_routes_are_those_of_the_openapi_description() {
     let invented: Vec<_> = in_openapi.difference(&in_api_md).collect();
     assert!(
         missing.is_empty(),
-        "in docs/api.md and not in node/src/http/openapi.json: {missing:?}"
+        "in docs/api.md and not in node/api/src/http/openapi.json: {missing:?}"
     );
     assert!(
         invented.is_empty(),
-        "in node/src/http/openapi.json and not in docs/api.md: {invented:?}"
+        "in node/api/src/http/openapi.json and not in docs/api.md: {invented:?}"
     );
 }

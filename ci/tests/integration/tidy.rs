@@ -258,7 +258,7 @@ fn only_http_uses_status_codes() {
     only_in(
         &node_crates(),
         &["StatusCode"],
-        &["node/src/http/"],
+        &["node/api/src/http/"],
         "return a value; http/response.rs renders it",
     );
 }

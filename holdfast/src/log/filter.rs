@@ -7,6 +7,7 @@ use tracing_subscriber::{EnvFilter, filter::ParseError};
 /// The crates that have the modules of `node`.
 const CRATES: &[&str] = &[
     "node",
+    "node_api",
     "node_controlplane",
     "node_dataplane",
     "node_membership",
@@ -100,7 +101,7 @@ mod tests {
                     ),
                     ("objects", enabled!(target: "node_raftstore::objects", Level::DEBUG)),
                     ("tiering", enabled!(target: "node_controlplane::tiering", Level::DEBUG)),
-                    ("listener", enabled!(target: "node::listener", Level::DEBUG)),
+                    ("listener", enabled!(target: "node_api::listener", Level::DEBUG)),
                     ("server", enabled!(target: "node::server", Level::DEBUG)),
                 ];
                 Vec::from_iter(modules.into_iter().filter_map(|(name, is_on)| is_on.then_some(name))).join(" ")

@@ -25,11 +25,11 @@ use crate::{
 /// A running node. Clones are the same node.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) service: Arc<Service>,
+    pub(super) service: Arc<Service>,
     pub(super) listener: Arc<Listener>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) process: Arc<ProcessSource>,
-    pub(crate) operations: Arc<Operations>,
+    pub(super) operations: Arc<Operations>,
 }
 
 impl Node {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `methods` | every method, as the protocol specifies |
 //! | `catch_up`, `live` | reads of existing data, and of new data |
+//! | `shared_events` | live readers at the tail share the bytes of an event |
 //! | `pages`, `envelope` | the last records, earlier pages and `since`; messages with offsets and commit times |
 //! | `follow` | several streams on one connection |
 //! | `identity` | readers of a stream that is recreated |
@@ -55,6 +56,7 @@ mod placement_live;
 mod ports;
 mod quotas;
 mod server;
+mod shared_events;
 mod snapshots;
 mod stalled_readers;
 mod subscriptions;

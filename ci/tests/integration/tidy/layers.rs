@@ -14,9 +14,9 @@ use super::{assert_none, dependency_rules, root, rust_files};
 /// Directories whose submodules are checked, at every depth. The top-level modules of all crates are always checked.
 const LAYERED: &[&str] = &[
     "node/controlplane/src/admin",
-    "node/src/http",
+    "node/api/src/http",
     "node/raftstore/src/keys",
-    "node/src/listener",
+    "node/api/src/listener",
     "node/controlplane/src/operations",
     "node/membership/src/peer",
     "node/raftstore/src/replication",

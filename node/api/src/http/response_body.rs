@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// What is sent after the head of a response.
-pub(crate) enum ResponseBody {
+pub enum ResponseBody {
     /// One buffer; empty for none.
     Full(Bytes),
     /// Pieces that are fetched one after the other.

@@ -1,22 +1,22 @@
 //! An event at the tail is encoded once, and all readers there are sent the same bytes.
 
 use std::{
+    pin::Pin,
     sync::Arc,
     task::{Context, Waker},
+    time::Duration,
 };
 
-use http::{Method, Request};
+use bytes::Bytes;
+use http::{Method, Request, Response, header};
+use http_body::Body;
 use http_body_util::{BodyExt as _, Full};
-use net::{clock::SystemClock, rng::RngSource};
-use storage::memory::{MemoryDisk, MemoryIndex};
+use net::{clock::SystemClock, rng::RngSource, rt};
+use node::{Node, config::Config, operations::Operations};
+use node_api::http::{Http, ResponseBody};
+use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts};
 
-use super::*;
-use crate::{
-    Node,
-    admin::{ProcessSource, connections::ConnectionCounts},
-    http::Http,
-    server::Environment,
-};
+use crate::server::environment;
 
 /// The first line of an event.
 const ID_BYTES: usize = "id: 00000000000000000007\n".len();
@@ -31,29 +31,12 @@ impl Server {
     async fn start() -> Self {
         let mut config = Config::default();
         config.server.listen = "127.0.0.1:0".to_owned();
-        let world = Environment {
-            disk: Arc::new(MemoryDisk::default()),
-            index: Arc::new(MemoryIndex::default()),
-            cold: None,
-            clock: Arc::new(SystemClock),
-            rng: RngSource::from_seed(1),
-            entropy: Arc::new(net::entropy::SystemEntropy),
-            webhooks: Arc::new(crate::webhook::LoopbackWebhooks),
-            access: Arc::default(),
-            encryption: None,
-            traces: None,
-        };
-        let node = Node::start(config, world).await.expect("it starts");
-        let http = Http::new(
-            node.service.clone(),
-            node.operations.clone(),
-            Arc::new(SystemClock),
-            &RngSource::from_seed(2),
-            Arc::new(ProcessSource::new(Arc::new(ConnectionCounts::new(
-                &Config::default().http,
-            )))),
-            None,
-        );
+        let connections = Arc::new(ConnectionCounts::new(&config.http));
+        let node = Node::start(config, environment()).await.expect("it starts");
+        let (service, clock) = (node.service().clone(), Arc::new(SystemClock));
+        let operations = Arc::new(Operations::new(service.clone(), clock.clone()));
+        let process = Arc::new(ProcessSource::new(connections));
+        let http = Http::new(service, operations, clock, &RngSource::from_seed(2), process, None);
         Self { node, http }
     }
 

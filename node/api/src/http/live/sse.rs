@@ -488,6 +488,3 @@ impl EventStream {
             .write_control(out, next, (!closed).then_some(self.cursor), up_to_date);
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -42,7 +42,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The listeners with their connections.
-pub(crate) struct Listener {
+pub struct Listener {
     address: SocketAddr,
     connections: Arc<Connections>,
     pending: Arc<PendingConnections>,
@@ -53,7 +53,7 @@ impl Listener {
     ///
     /// # Errors
     /// As [`Listener::open`].
-    pub(crate) async fn check_addresses(config: &config::Config) -> Result<(), (String, io::Error)> {
+    pub async fn check_addresses(config: &config::Config) -> Result<(), (String, io::Error)> {
         bind(config).await.map(drop)
     }
 
@@ -61,7 +61,7 @@ impl Listener {
     ///
     /// # Errors
     /// The address that is not available, and the error of the operating system.
-    pub(crate) async fn open(
+    pub async fn open(
         config: &config::Config,
         peers: peer::Peers,
         encryption: Option<Arc<dyn Encryption>>,
@@ -105,23 +105,23 @@ impl Listener {
     }
 
     /// Serves other nodes from now on, unless it does already.
-    pub(crate) fn serve_peers(&self, handler: Arc<dyn Handler>) {
+    pub fn serve_peers(&self, handler: Arc<dyn Handler>) {
         let _is_first = self.connections.handler.set(handler);
     }
 
     /// Serves clients from now on.
-    pub(crate) fn serve_clients(&self, http: Http) {
+    pub fn serve_clients(&self, http: Http) {
         let is_first = self.connections.http.started.set(http).is_ok();
         debug_assert!(is_first, "a node starts once");
     }
 
     /// The address of the first listener.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// What requests hold before anything carries them out.
-    pub(crate) fn reservations(&self) -> Vec<(&'static str, u64)> {
+    pub fn reservations(&self) -> Vec<(&'static str, u64)> {
         let mut all = vec![
             ("connections", self.connections.counts.open()),
             ("pending connections", self.pending.count()),
@@ -139,7 +139,7 @@ impl Listener {
     }
 
     /// Accepts no more connections, and ends each after its current request.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.connections.shutdown.begin();
         if let Some(http) = self.connections.http.started.get() {
             http.end_uploads();
@@ -147,20 +147,20 @@ impl Listener {
     }
 
     /// Ends every connection at once.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         self.connections.shutdown.begin();
         self.connections.cut.begin();
     }
 
     /// Closes the port after a failed start. Requests that wait for the start are rejected.
-    pub(crate) async fn abort(&self) {
+    pub async fn abort(&self) {
         self.close();
         let _drained = rt::timeout(ABORT_TIMEOUT, self.drained()).await;
         self.cut();
     }
 
     /// Waits until the last client connection has ended.
-    pub(crate) async fn drained(&self) {
+    pub async fn drained(&self) {
         // All permits are free only when no connection holds one.
         let counts = &self.connections.counts;
         let _all = counts.permits.acquire_many(counts.max).await;

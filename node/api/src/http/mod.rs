@@ -54,6 +54,6 @@ mod usage;
 
 pub(crate) use admission::{NotAdmitted, RequestClass};
 pub(crate) use connection::ConnectionInfo;
-pub(crate) use response_body::ResponseBody;
-pub(crate) use server::Http;
+pub use response_body::ResponseBody;
+pub use server::Http;
 pub(crate) use starting::{probe_while_starting, rejection_while_starting};

@@ -40,7 +40,7 @@ struct Caller {
 }
 
 /// Answers the requests of one node.
-pub(crate) struct Http {
+pub struct Http {
     cx: Context,
     clock: Arc<dyn Clock>,
     traces: Option<Arc<dyn Traces>>,
@@ -51,7 +51,7 @@ pub(crate) struct Http {
 impl Http {
     /// Serves `node` as its configuration says. The clock sets the `Date` of responses; together with the random numbers it
     /// makes the cursors of live reads.
-    pub(crate) fn new(
+    pub fn new(
         node: Arc<Service>,
         operations: Arc<Operations>,
         clock: Arc<dyn Clock>,
@@ -78,7 +78,7 @@ impl Http {
     }
 
     /// Answers one request. Errors are responses, too.
-    pub(crate) async fn answer(&self, mut request: Request<impl Body<Data = Bytes> + Unpin>) -> Response<ResponseBody> {
+    pub async fn answer(&self, mut request: Request<impl Body<Data = Bytes> + Unpin>) -> Response<ResponseBody> {
         let Some(traces) = &self.traces else {
             return self.answer_untraced(request).await;
         };
