@@ -27,12 +27,7 @@ use net::{
 
 pub(super) use item::Format;
 
-use super::{
-    authorization::Lease,
-    live::sse::{FIRST_PAUSE, HEARTBEAT},
-    response_body::ResponseBody,
-    usage::FollowUsage,
-};
+use super::{authorization::Lease, live::heartbeat::Heartbeats, response_body::ResponseBody, usage::FollowUsage};
 use crate::{config::Config, service::follow::Follower};
 use events::Events;
 
@@ -51,14 +46,7 @@ pub(super) struct Client {
 struct Session {
     events: Events,
     lease: Option<Lease>,
-    /// The end of the client's sending side, until it is reached. From then on only heartbeats show whether the client is gone.
-    input_end: Option<InputEnd>,
-    heartbeat: Duration,
-    /// The pause after the next heartbeat.
-    pause: Duration,
-    ends: Instant,
-    /// Wakes at the next heartbeat or at the end.
-    timer: rt::Sleep,
+    heartbeats: Heartbeats,
     /// The earliest time of the next event.
     not_before: Instant,
 }
@@ -66,22 +54,17 @@ struct Session {
 /// What is due.
 enum Due {
     End,
-    Heartbeat,
+    Heartbeat(Bytes),
     Event,
 }
 
 /// The events of a follower.
 pub(super) fn body(follower: Follower, format: Format, client: Client, config: &Config) -> ResponseBody {
-    let (now, heartbeat) = (Instant::now(), config.http.sse_heartbeat);
-    let ends = now + client.lifetime;
+    let now = Instant::now();
     let session = Session {
         events: Events::new(follower, format, client.usage, config),
         lease: client.lease,
-        input_end: client.input_end,
-        heartbeat,
-        pause: heartbeat,
-        ends,
-        timer: rt::sleep_until(ends.min(now + heartbeat)),
+        heartbeats: Heartbeats::new(now, client.lifetime, config.http.sse_heartbeat, client.input_end),
         not_before: now,
     };
     let pieces = stream::unfold(Box::new(session), |mut session| async move {
@@ -103,9 +86,9 @@ impl Session {
         while !self.events.is_over {
             match poll_fn(|cx| self.poll_due(cx)).await {
                 Due::End => break,
-                Due::Heartbeat => {
+                Due::Heartbeat(heartbeat) => {
                     self.events.follower.recheck_stale();
-                    return Some(HEARTBEAT);
+                    return Some(heartbeat);
                 }
                 Due::Event if Instant::now() < self.not_before => rt::sleep_until(self.not_before).await,
                 Due::Event => {
@@ -137,18 +120,9 @@ impl Session {
         if !self.events.has_started {
             return Poll::Ready(Due::Event);
         }
-        if self.input_end.take_if(|end| end.poll_reached(cx).is_ready()).is_some() {
-            self.pause = FIRST_PAUSE;
-            self.timer.reset(Instant::now());
-        }
-        if Pin::new(&mut self.timer).poll(cx).is_ready() {
-            let now = Instant::now();
-            if now >= self.ends {
-                return Poll::Ready(Due::End);
-            }
-            self.timer.reset(self.ends.min(now + self.pause));
-            self.pause = self.heartbeat.min(self.pause * 2);
-            return Poll::Ready(Due::Heartbeat);
+        self.heartbeats.watch_input(cx);
+        if let Poll::Ready(heartbeat) = self.heartbeats.poll_next(cx) {
+            return Poll::Ready(heartbeat.map_or(Due::End, Due::Heartbeat));
         }
         self.events.follower.poll_ready(cx).map(|()| Due::Event)
     }

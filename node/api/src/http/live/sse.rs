@@ -11,23 +11,20 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body::{Body, Frame};
-use net::{
-    rt::{self, Instant},
-    serve::InputEnd,
-};
+use net::{rt::Instant, serve::InputEnd};
 
 use super::{
     cursor::Cursors,
     enveloped::{self, Part},
     event::EventEncoding,
     format::EventFormat,
+    heartbeat::Heartbeats,
 };
 use crate::{
     config::Config,
@@ -54,12 +51,6 @@ use crate::{
 pub(in crate::http) const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 const STREAM_SSE_DATA_ENCODING: HeaderName = HeaderName::from_static("stream-sse-data-encoding");
-
-/// A comment, which readers ignore.
-pub(in crate::http) const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
-
-/// The first pause between heartbeats to a reader that has closed its sending side; each is twice as long as the one before.
-pub(in crate::http) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
 /// The client of an event stream.
 pub(in crate::http) struct Subscriber {
@@ -88,14 +79,7 @@ struct EventStream {
     cursor: u64,
     /// About how many bytes go into one event.
     event_bytes: u64,
-    heartbeat: Duration,
-    /// The pause after the next heartbeat.
-    pause: Duration,
-    /// The end of the client's sending side, until it is reached. From then on only heartbeats show whether the reader is gone.
-    input_end: Option<InputEnd>,
-    ends: Instant,
-    /// Wakes at the next heartbeat or at the end.
-    timer: rt::Sleep,
+    heartbeats: Heartbeats,
     lease: Option<Lease>,
     /// For a local read: tells whether the replica is stale.
     local: Option<Arc<Leaders>>,
@@ -143,9 +127,7 @@ pub(in crate::http) fn response(
         local,
     } = subscriber;
     let next = reading.plan().start;
-    let now = Instant::now();
-    let heartbeat = config.http.sse_heartbeat;
-    let ends = now + cursors.jittered(config.http.sse_lifetime);
+    let (now, lifetime) = (Instant::now(), cursors.jittered(config.http.sse_lifetime));
     let mut headers = HeaderMap::new();
     put_start(&mut headers, &reading);
     let events = EventStream {
@@ -157,11 +139,7 @@ pub(in crate::http) fn response(
         cursor: cursors.after(cursor),
         cursors: cursors.clone(),
         event_bytes: config.cache.read_piece,
-        heartbeat,
-        pause: heartbeat,
-        input_end,
-        ends,
-        timer: rt::sleep_until(ends.min(now + heartbeat)),
+        heartbeats: Heartbeats::new(now, lifetime, config.http.sse_heartbeat, input_end),
         lease,
         local,
         owes_up_to_date: false,
@@ -243,21 +221,16 @@ impl EventStream {
 
     /// The step after an event. The response ends unless this sets a state.
     fn next(&mut self, mut reading: Box<Reading>, cx: &mut Context<'_>) -> Next {
-        let reached = |input_end: &InputEnd| input_end.poll_reached(cx).is_ready();
-        if self.sent_position && self.input_end.as_ref().is_some_and(reached) {
-            self.input_end = None;
-            self.pause = FIRST_PAUSE;
-            self.timer.reset(Instant::now());
+        if self.sent_position {
+            self.heartbeats.watch_input(cx);
         }
-        if Pin::new(&mut self.timer).poll(cx).is_ready() {
-            let now = Instant::now();
-            if now >= self.ends {
-                return Next::Continue;
+        match self.heartbeats.poll_next(cx) {
+            Poll::Ready(None) => return Next::Continue,
+            Poll::Ready(Some(heartbeat)) => {
+                self.state = State::Between(reading);
+                return Next::Send(heartbeat);
             }
-            self.timer.reset(self.ends.min(now + self.pause));
-            self.pause = self.heartbeat.min(self.pause * 2);
-            self.state = State::Between(reading);
-            return Next::Send(HEARTBEAT);
+            Poll::Pending => {}
         }
         if reading.left() > 0 {
             self.state = if self.format.envelope {
