@@ -1,7 +1,4 @@
-//! Where the roster is stored: as the last line of the stream `__ds/cluster`, whose path clients cannot name.
-//!
-//! So it is replicated, synced and backed up like everything else, and programs of earlier versions carry it, too. `Stream-Seq` is the
-//! version: of two changes that are based on the same version, the state machine takes one.
+//! Where the roster is stored: in the [`Register`] `__ds/cluster`, whose path clients cannot name. Earlier versions replicate it, too.
 
 use std::sync::Arc;
 
@@ -12,19 +9,18 @@ use super::error::RosterError;
 use crate::ids::GroupId;
 use crate::{
     cluster::roster::Roster,
-    service::{ReadError, Service, WriteError, buckets::Missing},
-    stream::{
-        Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, StreamRow, Trim,
-        group_of,
+    service::{
+        ReadError, Service, WriteError,
+        buckets::Missing,
+        register::{Register, Update},
     },
+    stream::{Command, Outcome, StreamName, StreamRow, group_of},
 };
-
-const CONTENT_TYPE: &str = "application/x-ndjson";
 
 /// Reads and changes the roster.
 pub(super) struct RosterStore {
     service: Arc<Service>,
-    stream: StreamName,
+    register: Register,
 }
 
 fn unreadable(cause: impl ToString) -> RosterError {
@@ -35,50 +31,33 @@ fn unwritable(cause: impl ToString) -> RosterError {
     RosterError::Write(cause.to_string())
 }
 
-/// The append that stores a version of the roster, and its body.
-fn append_of(roster: &Roster) -> serde_json::Result<(Op, Bytes)> {
-    let line = serde_json::to_string(roster)? + "\n";
-    let append = Append {
-        content_type: Some(CONTENT_TYPE.into()),
-        close: false,
-        producer: None,
-        // With leading zeros, because sequences are compared as text.
-        seq: Some(format!("{:020}", roster.version)),
-        if_match: None,
-    };
-    Ok((Op::Append(append), line.into()))
+fn line_of(roster: &Roster) -> serde_json::Result<Bytes> {
+    Ok((serde_json::to_string(roster)? + "\n").into())
 }
 
 /// The commands that make `roster` the successor of what the stream with this row holds, without reading it.
 pub(crate) fn replacement_of(row: &StreamRow, roster: Roster) -> serde_json::Result<[Command; 2]> {
     let stored = row.last_seq.as_deref().and_then(|seq| seq.parse().ok()).unwrap_or(0);
     let version = roster.version.max(stored) + 1;
-    let (append, body) = append_of(&Roster { version, ..roster })?;
-    let trim = Trim {
-        incarnation: row.incarnation,
-        below: row.tail,
-    };
-    Ok([
-        Command::new(StreamName::roster(), append, body),
-        Command::new(StreamName::roster(), Op::Trim(trim), Bytes::new()),
-    ])
+    let (register, line) = (Register(StreamName::roster()), line_of(&Roster { version, ..roster })?);
+    Ok([register.append(version, line), register.trim(row.incarnation, row.tail)])
 }
 
 impl RosterStore {
     pub(super) fn new(service: Arc<Service>) -> Self {
-        let stream = StreamName::roster();
-        Self { service, stream }
+        let register = Register(StreamName::roster());
+        Self { service, register }
     }
 
     /// The group whose leader carries out operations.
     pub(super) fn group(&self) -> GroupId {
-        group_of(&self.stream, self.service.groups.count())
+        group_of(&self.register.0, self.service.groups.count())
     }
 
     /// The row of the stream on this node, or on any replica if it has none. It changes with each version.
     pub(super) async fn row(&self, deadline: Instant) -> Result<Option<Arc<StreamRow>>, RosterError> {
         let view = self.service.views.of(self.group()).until(deadline);
-        let row = view.row(&self.stream).await;
+        let row = view.row(&self.register.0).await;
         row.map_err(|broken| unreadable(ReadError::from(broken)))
     }
 
@@ -88,7 +67,7 @@ impl RosterStore {
             return Ok(false);
         }
         let view = self.service.views.of(self.group());
-        let is_cold = view.locally(|replica| match replica.row(&self.stream)? {
+        let is_cold = view.locally(|replica| match replica.row(&self.register.0)? {
             Some(row) => replica.is_cold(row.incarnation, row.earliest),
             None => Ok(false),
         });
@@ -103,7 +82,7 @@ impl RosterStore {
     /// The same, but none if none is stored, or only one from before this node was added.
     pub(super) async fn stored(&self, local: bool, deadline: Instant) -> Result<Option<Roster>, RosterError> {
         let (first, membership) = (self.first()?, &self.service.membership);
-        let line = self.service.reader.last_line(&self.stream, local, deadline).await;
+        let line = self.service.reader.last_line(&self.register.0, local, deadline).await;
         let Some(line) = line.map_err(unreadable)? else {
             return Ok(None);
         };
@@ -130,39 +109,29 @@ impl RosterStore {
 
     /// Stores the next version of a roster. `false`: another change came first.
     pub(super) async fn write(&self, roster: &Roster, deadline: Instant) -> Result<bool, RosterError> {
-        let (append, body) = append_of(roster).map_err(unwritable)?;
-        let len = body.len() as u64;
+        let line = line_of(roster).map_err(unwritable)?;
         loop {
-            match self.submit(append.clone(), body.clone(), deadline).await {
-                Ok(Outcome::Appended { position, .. }) => {
-                    let trim = Trim {
-                        incarnation: position.incarnation,
-                        below: Offset(position.tail.0 - len),
-                    };
-                    // Earlier versions are of no use. If they stay, the next change deletes them.
-                    let _trimmed = self.submit(Op::Trim(trim), Bytes::new(), deadline).await;
+            let outcome = match self
+                .submit(self.register.append(roster.version, line.clone()), deadline)
+                .await
+            {
+                Err(WriteError::Unknown { .. }) => return Ok(self.read(false, deadline).await? == *roster),
+                result => result.map_err(unwritable)?,
+            };
+            match self.register.interpret(&outcome, &line) {
+                Update::Stored(trim) => {
+                    let _trimmed = self.submit(*trim, deadline).await;
                     return Ok(true);
                 }
-                Ok(Outcome::Refused(Refusal::StreamSeq { .. })) => return Ok(false),
-                Ok(Outcome::Refused(Refusal::NotFound)) => self.create(deadline).await?,
-                Ok(outcome) => return Err(unwritable(format!("unexpected outcome of the append: {outcome:?}"))),
-                Err(WriteError::Unknown { .. }) => return Ok(self.read(false, deadline).await? == *roster),
-                Err(error) => return Err(unwritable(error)),
+                Update::Conflict => return Ok(false),
+                Update::NoStream => self.create(deadline).await?,
+                Update::Unexpected => return Err(unwritable(format!("unexpected outcome of the append: {outcome:?}"))),
             }
         }
     }
 
     async fn create(&self, deadline: Instant) -> Result<(), RosterError> {
-        let create = Op::Create(Create {
-            content_type: CONTENT_TYPE.into(),
-            closed: false,
-            if_match: None,
-            lifetime: Lifetime::default(),
-            retention: Retention::default(),
-            retention_default: Retention::default(),
-            registry_index: 0,
-        });
-        match self.submit(create, Bytes::new(), deadline).await {
+        match self.submit(self.register.create(), deadline).await {
             Ok(Outcome::Created { .. } | Outcome::Exists { .. }) => Ok(()),
             Ok(outcome) => Err(unwritable(format!(
                 "unexpected outcome of creating its stream: {outcome:?}"
@@ -171,8 +140,7 @@ impl RosterStore {
         }
     }
 
-    async fn submit(&self, op: Op, body: Bytes, deadline: Instant) -> Result<Outcome, WriteError> {
-        let command = Command::new(self.stream.clone(), op, body);
+    async fn submit(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
         self.service.write(command, Missing::Made, deadline).await
     }
 }

@@ -18,6 +18,7 @@
 //! | `retention` | changes the retention policy of a stream |
 //! | `leftovers` | what crashed requests left behind, and since when |
 //! | `quotas` | room for new streams and bytes where those are limited |
+//! | `register` | versioned values in reserved streams |
 //! | `reservations` | what requests hold |
 //! | `scrub` | scrubs that an operator requests |
 //! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
@@ -52,6 +53,7 @@ pub mod quotas;
 pub mod reachability;
 pub mod read;
 pub mod reader;
+pub mod register;
 mod reservations;
 pub mod retention;
 pub(crate) mod scrub;

@@ -1,6 +1,4 @@
-//! Where the webhook signing keys are stored: as the last line of the stream `__ds/keys`, which is created on first use.
-//!
-//! `Stream-Seq` is the version of the key ring: of two changes that are based on the same version, the state machine accepts one.
+//! Where the webhook signing keys are stored: in the [`Register`] `__ds/keys`, which is created on first use.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,13 +16,12 @@ use crate::{
         WriteError,
         buckets::{Buckets, Missing},
         reader::Reader,
+        register::{Register, Update},
         write::Writer,
     },
-    stream::{Append, Command, Create, Lifetime, Offset, Op, Outcome, Refusal, Retention, StreamName, Trim},
+    stream::{Outcome, StreamName},
     webhook::{Jwks, KeyRing, Rotation},
 };
-
-const CONTENT_TYPE: &str = "application/x-ndjson";
 
 /// How long a node uses the keys without reading them again.
 const CACHE_LIFETIME: Duration = Duration::from_secs(60);
@@ -55,6 +52,7 @@ fn unavailable(cause: impl ToString) -> KeysError {
 pub struct Keys {
     reader: Arc<Reader>,
     writer: Arc<Writer>,
+    register: Register,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     /// Locked during a refresh, so that concurrent callers share it.
@@ -76,6 +74,7 @@ impl Keys {
         Self {
             reader,
             writer,
+            register: Register(StreamName::webhook_keys()),
             clock,
             entropy,
             cached: Mutex::default(),
@@ -160,72 +159,40 @@ impl Keys {
     }
 
     async fn read(&self, deadline: Instant) -> Result<Option<KeyRing>, KeysError> {
-        let line = self
-            .reader
-            .last_line(&StreamName::webhook_keys(), false, deadline)
-            .await;
+        let line = self.reader.last_line(&self.register.0, false, deadline).await;
         let parse = |line: Vec<u8>| KeyRing::from_line(&line).ok_or(KeysError::Corrupt);
         line.map_err(unavailable)?.map(parse).transpose()
     }
 
     /// Stores the next version. `false`: another change came first.
     async fn store(&self, ring: &KeyRing, deadline: Instant) -> Result<bool, WriteError> {
-        let line = ring.to_line();
-        let len = line.len() as u64;
-        let append = Op::Append(Append {
-            content_type: Some(CONTENT_TYPE.into()),
-            close: false,
-            producer: None,
-            // With leading zeros, because sequences are compared as text.
-            seq: Some(format!("{:020}", ring.version())),
-            if_match: None,
-        });
-        match self.writer.write(command(append, line.into()), deadline).await? {
-            Outcome::Appended { position, .. } if ring.version() > 1 => {
-                let trim = Op::Trim(Trim {
-                    incarnation: position.incarnation,
-                    below: Offset(position.tail.0 - len),
-                });
-                // If this fails, the next change deletes the earlier versions.
-                let _trimmed = self.writer.write(command(trim, Bytes::new()), deadline).await;
+        let line = Bytes::from(ring.to_line());
+        let append = self.register.append(ring.version(), line.clone());
+        let outcome = self.writer.write(append, deadline).await?;
+        match self.register.interpret(&outcome, &line) {
+            Update::Stored(trim) => {
+                if ring.version() > 1 {
+                    let _trimmed = self.writer.write(*trim, deadline).await;
+                }
                 Ok(true)
             }
-            Outcome::Appended { .. } => Ok(true),
-            Outcome::Refused(Refusal::StreamSeq { .. }) => Ok(false),
-            outcome => Err(unexpected(&outcome)),
+            Update::Conflict => Ok(false),
+            Update::NoStream | Update::Unexpected => Err(unexpected(&outcome)),
         }
     }
 
     async fn create_stream(&self, deadline: Instant) -> Result<(), WriteError> {
-        let create = Op::Create(Create {
-            content_type: CONTENT_TYPE.into(),
-            closed: false,
-            if_match: None,
-            lifetime: Lifetime::default(),
-            retention: Retention::default(),
-            retention_default: Retention::default(),
-            registry_index: 0,
-        });
         let buckets = Buckets::new(
             self.reader.leaders.clone(),
             self.reader.views.clone(),
             self.writer.clone(),
         );
-        let creating = buckets.create(
-            command(create, Bytes::new()),
-            Missing::Made,
-            WriteRouting::Forward,
-            deadline,
-        );
+        let creating = buckets.create(self.register.create(), Missing::Made, WriteRouting::Forward, deadline);
         match creating.await? {
             Outcome::Created { .. } | Outcome::Exists { .. } => Ok(()),
             outcome => Err(unexpected(&outcome)),
         }
     }
-}
-
-fn command(op: Op, body: Bytes) -> Command {
-    Command::new(StreamName::webhook_keys(), op, body)
 }
 
 fn unexpected(outcome: &Outcome) -> WriteError {
