@@ -1,6 +1,8 @@
-//! Parser of server-sent events, as the HTML standard defines them.
+//! The server-sent events of the protocol.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+
+use super::sse::{Block, Blocks};
 
 /// An event of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,54 +22,31 @@ pub(super) enum Event {
 /// Parses events from bytes that come in pieces.
 pub(super) struct Events {
     base64: bool,
-    bare: bool,
-    unread: Vec<u8>,
+    blocks: Blocks,
 }
 
 impl Events {
-    /// `base64`: the stream's bytes are encoded so; else they are text. `bare`: the server puts no space behind `data:`. A parser by the
-    /// standard removes one, and so the first space of a line.
+    /// `base64`: the stream's bytes are encoded so; else they are text. For `bare` see [`Blocks::new`].
     pub(super) fn new(base64: bool, bare: bool) -> Self {
-        Self {
-            base64,
-            bare,
-            unread: Vec::new(),
-        }
+        let blocks = Blocks::new(bare);
+        Self { base64, blocks }
     }
 
-    /// Parses the next bytes, and returns the events that they complete. The server ends lines with line feeds.
+    /// Parses the next bytes, and returns the events that they complete.
     pub(super) fn take(&mut self, bytes: &[u8]) -> Vec<Event> {
-        // The end of an event may lie across two pieces.
-        let mut from = self.unread.len().saturating_sub(1);
-        self.unread.extend_from_slice(bytes);
+        self.blocks.push(bytes);
         let mut events = Vec::new();
-        let mut start = 0;
-        while let Some(end) = self.unread[from..].windows(2).position(|two| two == b"\n\n") {
-            let end = from + end;
-            events.extend(self.event(&self.unread[start..end]));
-            start = end + 2;
-            from = start;
+        while let Some(block) = self.blocks.pop() {
+            events.extend(self.event(block));
         }
-        self.unread.drain(..start);
         events
     }
 
-    fn event(&self, bytes: &[u8]) -> Option<Event> {
-        let Ok(text) = std::str::from_utf8(bytes) else {
+    fn event(&self, block: Block) -> Option<Event> {
+        if block.is_invalid {
             return Some(Event::Garbage("invalid UTF-8 in an event".into()));
-        };
-        let (mut kind, mut data) = ("", Vec::new());
-        for line in text.split('\n') {
-            let (field, value) = line.split_once(':').unwrap_or((line, ""));
-            let bare = self.bare && field == "data";
-            let value = value.strip_prefix(' ').filter(|_| !bare).unwrap_or(value);
-            match field {
-                "event" => kind = value,
-                "data" => data.push(value),
-                _ => {}
-            }
         }
-        let data = data.join("\n");
+        let (kind, data) = (block.event.as_str(), block.data.unwrap_or_default());
         match kind {
             // A comment.
             "" if data.is_empty() => None,

@@ -19,6 +19,7 @@ mod live;
 pub(crate) mod long_names;
 mod own;
 mod response;
+pub mod sse;
 
 pub(crate) use response::{error_code, is_true, not_done, text};
 

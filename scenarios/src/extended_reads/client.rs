@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
+use jepsen::client::sse::{Block, Blocks};
 use jepsen::transport::{Piece, Pieces, Transport};
 use net::rng::RngStream;
 use node::stream::LOG_FORMAT_HISTORY;
@@ -13,7 +14,6 @@ use rand::RngExt;
 use serde_json::Value;
 use sim::cluster::Cluster;
 
-use super::events::{Block, Blocks};
 use super::observations::{Observations, Source};
 use super::records::parse_offset;
 use super::violation::{CheckError, CheckResult};

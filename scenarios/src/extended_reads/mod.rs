@@ -14,7 +14,6 @@
 
 mod client;
 mod creators;
-mod events;
 mod follow;
 mod observations;
 mod pages;
