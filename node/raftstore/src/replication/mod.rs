@@ -71,7 +71,7 @@ pub use divergence::comparison::DivergedReplica;
 pub use error::{GroupError, ReadIndexError, StartError};
 pub use group::Leader;
 pub use group::propose::ProposeError;
-pub use group::residence::Tenure;
+pub use group::residence::{LocalRead, Tenure};
 pub use group::status::{EntryId, GroupStatus};
 pub use groups::Groups;
 pub use groups::backup::{ColdRunLocation, Inventory, LoggedEntry, StateBackup};

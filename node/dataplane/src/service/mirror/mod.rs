@@ -71,11 +71,10 @@ impl Mirrors {
     /// A stream in the local replica, if there is one that has applied `minimum` entries.
     fn local_sighting(&self, group: GroupId, stream: &StreamName, minimum: u64) -> io::Result<Option<Sighting>> {
         let groups = &self.leaders.groups;
-        let tenure = groups.tenure(group);
-        if tenure.is_none() {
+        let Some(local) = groups.begin_local_read(group) else {
             return Ok(None);
-        }
-        let sighting = groups.view(group).sighting(stream)?;
-        Ok((groups.tenure(group) == tenure && sighting.applied_next >= minimum).then_some(sighting))
+        };
+        let sighting = local.finish(groups.view(group).sighting(stream)?);
+        Ok(sighting.filter(|sighting| sighting.applied_next >= minimum))
     }
 }

@@ -157,7 +157,7 @@ impl Mirrors {
         since: u64,
     ) -> Result<PrefixNews, Rejection> {
         let groups = &self.leaders.groups;
-        let tenure = groups.tenure(group).ok_or(Rejection::NoReplica)?;
+        let local = groups.begin_local_read(group).ok_or(Rejection::NoReplica)?;
         let view = groups.view(group);
         let before = view.applied_next();
         let names = if before > since {
@@ -172,9 +172,7 @@ impl Mirrors {
             since: before,
             applied_next: view.applied_next(),
         };
-        (groups.tenure(group) == Some(tenure))
-            .then_some(news)
-            .ok_or(Rejection::NoReplica)
+        local.finish(news).ok_or(Rejection::NoReplica)
     }
 }
 

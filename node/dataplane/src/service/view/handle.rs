@@ -49,9 +49,8 @@ impl View {
 
     /// Reads this node's replica, without waiting. `None` if there is none, or it is behind the read floor.
     pub fn locally<T>(&self, read: impl FnOnce(&GroupView) -> T) -> Option<T> {
-        let tenure = self.replicas.local_tenure()?;
-        let output = read(&self.replicas.local);
-        self.replicas.still_holds(tenure).then_some(output)
+        let local = self.replicas.begin_local_read()?;
+        local.finish(read(&self.replicas.local))
     }
 
     /// The other members of the group, in the order in which they should be asked.
@@ -84,11 +83,10 @@ impl View {
 
     pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Broken> {
         let result = loop {
-            if let Some(tenure) = self.replicas.local_tenure() {
-                let result = call.execute(&self.replicas.local).await;
-                if self.replicas.still_holds(tenure) {
-                    break result;
-                }
+            if let Some(local) = self.replicas.begin_local_read()
+                && let Some(result) = local.finish(call.execute(&self.replicas.local).await)
+            {
+                break result;
             }
             match self.ask_any(outgoing(&call)).await {
                 Ok(Some((_, reply))) => break call.decode(reply).map_err(Broken::of),

@@ -18,7 +18,7 @@ use crate::{
     cluster::ClusterMembership,
     ids::{GroupId, MemberId},
     peer::{Message, PeerError},
-    replication::{GroupView, Leader, Tenure},
+    replication::{GroupView, Leader, LocalRead},
     service::{coalesce::Coalescer, error::Broken, leaders::Leaders},
     stream::History,
 };
@@ -64,7 +64,7 @@ pub(super) enum CallError {
 /// The replicas of one group, as this node reaches them.
 pub(super) struct Replicas {
     pub(super) group: GroupId,
-    /// May be vacant or behind: see [`Replicas::local_tenure`].
+    /// May be vacant or behind: see [`Replicas::begin_local_read`].
     pub(super) local: GroupView,
     pub(super) leaders: Arc<Leaders>,
     membership: ClusterMembership,
@@ -125,20 +125,15 @@ impl Replicas {
         self.calls.in_flight()
     }
 
-    /// The tenure of this node's replica, if that may answer a query now.
-    pub(super) fn local_tenure(&self) -> Option<Tenure> {
+    /// Begins a read of this node's replica, if that may answer a query now.
+    pub(super) fn begin_local_read(&self) -> Option<LocalRead<'_>> {
         let groups = &self.leaders.groups;
-        let tenure = groups.tenure(self.group)?;
+        let read = groups.begin_local_read(self.group)?;
         // A new member is local before it has any state.
         let floor = groups
             .read_floor(self.group)
             .max(u64::from(!groups.serves_local_reads(self.group)));
-        (self.local.applied_lower_bound() >= floor || self.local.applied_next() >= floor).then_some(tenure)
-    }
-
-    /// Whether what was read from this node's replica since [`Replicas::local_tenure`] counts.
-    pub(super) fn still_holds(&self, tenure: Tenure) -> bool {
-        self.leaders.groups.tenure(self.group) == Some(tenure)
+        (self.local.applied_lower_bound() >= floor || self.local.applied_next() >= floor).then_some(read)
     }
 
     /// The other members of the group, in the order in which they are asked.
@@ -191,7 +186,7 @@ impl Replicas {
         if rt::timeout_at(until, catching_up).await.is_err() {
             self.avoid(groups.member_id());
         }
-        self.local_tenure().is_some()
+        self.begin_local_read().is_some()
     }
 
     /// Asks the replicas, with hedging, until one responds. `None`: this node's own replica can answer by now.
@@ -230,7 +225,7 @@ impl Replicas {
                         because = format!("node {}: {error}", member.node());
                     }
                 }
-                if self.local_tenure().is_some() {
+                if self.begin_local_read().is_some() {
                     return Ok(None);
                 }
             }
@@ -239,7 +234,7 @@ impl Replicas {
             }
             backoff.deadline = self.leaders.may_wait(self.group, began, deadline);
             let may_retry = backoff.wait().await;
-            if self.local_tenure().is_some() {
+            if self.begin_local_read().is_some() {
                 return Ok(None);
             }
             if !may_retry {

@@ -72,11 +72,10 @@ impl Views {
     pub async fn answer(&self, group: GroupId, payload: Bytes) -> Result<Vec<Bytes>, NotExecuted> {
         let request = wire::decode_request(payload)?;
         let no_replica = || NotExecuted(format!("this node has no replica of group {group}"));
-        let tenure = self
-            .groups
-            .tenure(group)
-            .filter(|_| self.groups.serves_local_reads(group));
-        let tenure = tenure.ok_or_else(no_replica)?;
+        let local = self.groups.begin_local_read(group);
+        let local = local
+            .filter(|_| self.groups.serves_local_reads(group))
+            .ok_or_else(no_replica)?;
         let replica = self.groups.view(group);
         // A lease must not expire because its replica lags.
         if request.name != lease::CHANGE {
@@ -88,9 +87,7 @@ impl Views {
             applied_next: replica.applied_next(),
             error: result.as_ref().err().cloned(),
         };
-        if self.groups.tenure(group) != Some(tenure) {
-            return Err(no_replica());
-        }
+        let result = local.finish(result).ok_or_else(no_replica)?;
         Ok(wire::encode_response(&head, result.unwrap_or_default()))
     }
 

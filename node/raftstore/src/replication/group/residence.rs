@@ -15,6 +15,20 @@ use crate::replication::{adapter::types::StoredMembership, log::codec::next_inde
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tenure(u64);
 
+/// A read of the replica on this node, which may be released at any time.
+#[must_use]
+pub struct LocalRead<'a> {
+    residence: &'a Residence,
+    began_in: Tenure,
+}
+
+impl LocalRead<'_> {
+    /// Returns what was read, if the group has been local all the time.
+    pub fn finish<T>(self, result: T) -> Option<T> {
+        (self.residence.tenure() == Some(self.began_in)).then_some(result)
+    }
+}
+
 /// The members of a group according to one committed entry. Announcements contain it: the order of its fields is a format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Members {
@@ -110,6 +124,11 @@ impl Residence {
     pub(crate) fn tenure(&self) -> Option<Tenure> {
         let changes = self.changes.load(Ordering::SeqCst);
         changes.is_multiple_of(2).then_some(Tenure(changes))
+    }
+
+    pub(crate) fn begin_read(&self) -> Option<LocalRead<'_>> {
+        let (residence, began_in) = (self, self.tenure()?);
+        Some(LocalRead { residence, began_in })
     }
 
     /// Waits until the tenure is another one than `seen`.
@@ -228,10 +247,12 @@ mod tests {
     #[test]
     fn a_tenure_never_returns() {
         let residence = Residence::new(true);
-        let first = residence.tenure();
+        let (first, read) = (residence.tenure(), residence.begin_read().unwrap());
         assert!(first.is_some() && !residence.update(|_| true));
         assert!(residence.update(|_| false) && residence.tenure().is_none());
         assert!(residence.update(|_| true));
         assert!(residence.tenure().is_some_and(|second| Some(second) != first));
+        assert_eq!(read.finish(1), None);
+        assert_eq!(residence.begin_read().unwrap().finish(2), Some(2));
     }
 }

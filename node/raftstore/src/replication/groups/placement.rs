@@ -6,11 +6,18 @@ use net::rt::{self, Either};
 
 use super::Groups;
 use crate::ids::GroupId;
-use crate::replication::{error::GroupError, group::residence::Tenure};
+use crate::replication::{
+    error::GroupError,
+    group::residence::{LocalRead, Tenure},
+};
 
 impl Groups {
-    /// `Some` while reads may use the replica on this node. What is read from [`Groups::view`] counts only if the tenure is the same
-    /// before and after: the replica may be released at any time.
+    /// Begins a read of [`Groups::view`], if the group is local.
+    pub fn begin_local_read(&self, group: GroupId) -> Option<LocalRead<'_>> {
+        self.group(group).residence.begin_read()
+    }
+
+    /// `Some` while reads may use the replica on this node.
     #[must_use]
     pub fn tenure(&self, group: GroupId) -> Option<Tenure> {
         self.group(group).residence.tenure()
