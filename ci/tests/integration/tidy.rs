@@ -23,9 +23,18 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("storage/rocks", &["storage", "ci/compilers"]),
     ("storage/s3", &["storage"]),
     ("net", &[]),
+    ("node/testkit", &["ci/harness", "net", "node", "storage"]),
     (
         "holdfast",
-        &["ci/harness", "net", "node", "storage", "storage/rocks", "storage/s3"],
+        &[
+            "ci/harness",
+            "net",
+            "node",
+            "node/testkit",
+            "storage",
+            "storage/rocks",
+            "storage/s3",
+        ],
     ),
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
     ("jepsen", &["ci/harness"]),
@@ -46,10 +55,10 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
     let others = DEPENDENCY_RULES.iter().map(|(name, below)| (*name, below.to_vec()));
     let mut rules = BTreeMap::from_iter(others);
     for (height, layer) in node_crates().into_iter().enumerate() {
-        let outside: &[&str] = if layer == "node/model" {
-            &[]
-        } else {
-            &["net", "storage"]
+        let outside: &[&str] = match layer {
+            "node/model" => &[],
+            "node" => &["net", "storage", "node/testkit"],
+            _ => &["net", "storage"],
         };
         rules.insert(layer, [outside, &LAYERS[..height]].concat());
     }

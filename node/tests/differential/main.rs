@@ -24,19 +24,19 @@ mod state_machine;
 mod step;
 mod subscriptions;
 
-use std::{collections::BTreeSet, process::ExitCode, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 use answer::{Answer, Difference};
 use diverged::Diverged;
 use futures_util::future::join;
 use generate::Generator;
 use known::{Case, KNOWN};
-use net::{clock::SystemClock, rng::RngSource, rt, serve::Client};
-use node::{Node, config::Config, server::Environment};
+use net::{rng::RngSource, rt, serve::Client};
+use node::{Node, server::Environment};
+use node_testkit::server::{environment, single_node};
 use remote::Remote;
 use state_machine::StateMachine;
 use step::Step;
-use storage::memory::{MemoryDisk, MemoryIndex};
 
 const USAGE: &str = "\
 usage: differential --reference URL [--seeds N] [--seed S] [URL of a Holdfast node; one in this process if absent]
@@ -172,22 +172,13 @@ async fn compare(options: Options) -> Result<(), String> {
 
 /// Starts a node in this process with storage in memory.
 async fn node() -> Result<Node, String> {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
+    let mut config = single_node();
     // As in ci/differential/reference.mjs.
     config.http.long_poll_timeout = LONG_POLL;
     config.subscriptions.webhook_networks = vec!["127.0.0.1/32".to_owned()];
     let environment = Environment {
-        disk: Arc::new(MemoryDisk::default()),
-        index: Arc::new(MemoryIndex::default()),
         cold: None,
-        clock: Arc::new(SystemClock),
-        rng: RngSource::from_seed(1),
-        entropy: Arc::new(net::entropy::SystemEntropy),
-        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
-        access: Arc::default(),
-        encryption: None,
-        traces: None,
+        ..environment()
     };
     Node::start(config, environment).await.map_err(|e| e.to_string())
 }

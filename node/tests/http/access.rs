@@ -6,7 +6,6 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use net::rt;
 use node::ids::NodeId;
 use node::{
-    Node,
     access::{Access, JwtOptions, NewToken, Right, Rules},
     config::{Cluster, Config},
     server::Environment,
@@ -14,9 +13,10 @@ use node::{
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
-use crate::server::{Server, TEXT, code, environment, header, with_server, within};
+use crate::server::{Server, TEXT, code, environment, header, with_environment, with_server, within};
 
-pub(crate) const OPERATOR: &str = "of the operator";
+pub(crate) use node_testkit::cluster::OPERATOR;
+
 pub(crate) const WRITER: &str = "of the writer";
 pub(crate) const READER: &str = "of the reader";
 
@@ -27,14 +27,8 @@ pub(crate) fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
 
 /// The same in an environment that has rules.
 pub(crate) fn with_rules_in(environment: Environment, test: impl AsyncFnOnce(&Server)) {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
-    config.access.rules = Some("access.toml".to_owned());
-    within(async {
-        let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
-        test(&server).await;
-        server.node.shutdown(Duration::ZERO).await;
-    });
+    let with_rules = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
+    with_environment(environment, with_rules, test);
 }
 
 /// An environment where the writer may do everything with streams, the reader may read the bucket `chat`, and `more` holds.
@@ -341,17 +335,9 @@ fn a_long_read_keeps_to_the_bytes_a_second() {
 fn a_single_node_with_rules_answers_no_other_node() {
     // What a node is told that wants to join the server.
     let told = async |server: &Server| {
-        let mut config = Config::default();
-        config.server.node_id = NodeId(2);
         let [address] = crate::ports::free_authorities();
-        (config.server.listen, config.server.advertise) = (address.clone(), Some(address));
-        config.cluster = Some(Cluster {
-            name: "other".to_owned(),
-            bootstrap_node_id: NodeId(1),
-            routes: vec![server.node.address().to_string()],
-            ..Cluster::default()
-        });
-        let other = Server::new(Node::start(config, environment()).await.expect("the node starts"));
+        let config = crate::three_nodes::member("other", 2, &address, &[server.node.address().to_string()]);
+        let other = Server::start(config, environment()).await;
         loop {
             let answer = other.call_at("GET", "/readyz/cluster", &[], b"").await;
             let text = String::from_utf8_lossy(answer.body()).into_owned();
@@ -397,7 +383,7 @@ fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
             ..Cluster::default()
         });
         within(async {
-            let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
+            let server = Server::start(config, environment).await;
             let port = server.node.address().port();
             let request = http::Request::get(format!("http://127.0.0.1:{port}/cluster/status"));
             let answer = server

@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 
 use crate::{
     ports::free_authorities,
-    server::{Server, TEXT, code, environment, read_until_silence, with_config, with_server, within},
+    server::{Server, TEXT, code, environment, read_until_silence, single_node, with_config, with_server, within},
 };
 
 async fn json(server: &Server, path: &str) -> (u16, Value) {
@@ -93,14 +93,9 @@ fn a_shutdown_finishes_requests_and_refuses_new_connections() {
 fn a_restarted_node_has_its_streams() {
     within(async {
         let environment = environment();
-        let mut config = node::config::Config::default();
-        config.server.listen = "127.0.0.1:0".to_owned();
+        let config = single_node();
         for round in 0..3 {
-            let server = Server::new(
-                Node::start(config.clone(), environment.clone())
-                    .await
-                    .expect("the node starts"),
-            );
+            let server = Server::start(config.clone(), environment.clone()).await;
             if round == 0 {
                 server.create("s").await;
             }
@@ -115,8 +110,7 @@ fn a_restarted_node_has_its_streams() {
 fn the_data_directory_of_another_node_is_refused() {
     within(async {
         let environment = environment();
-        let mut config = node::config::Config::default();
-        config.server.listen = "127.0.0.1:0".to_owned();
+        let mut config = single_node();
         let first = Node::start(config.clone(), environment.clone())
             .await
             .expect("the node starts");
@@ -204,13 +198,12 @@ fn a_full_disk_refuses_appends_until_streams_are_deleted() {
             disk: Arc::new(MemoryDisk::of_size(8 << 20)),
             ..environment()
         };
-        let mut config = node::config::Config::default();
-        config.server.listen = "127.0.0.1:0".to_owned();
+        let mut config = single_node();
         config.http.max_body = 64 << 10;
         (config.journal.segment, config.journal.queue) = (256 << 10, 256 << 10);
         config.index.flush_interval = Duration::from_millis(100);
         (config.raft.snapshot_entries, config.raft.keep_entries) = (10, 0);
-        let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
+        let server = Server::start(config, environment).await;
         server.create("large").await;
         server.create("other").await;
         let append = async |stream: &str, body: &[u8]| server.call("POST", stream, &TEXT, body).await;

@@ -1,38 +1,28 @@
 //! Authorization over HTTP: private responses, missing permissions, and the end of a live read's authorization.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join;
-use net::{clock::Clock, rt};
+use net::rt;
 use node::{
-    Node,
     access::{Access, NewToken, Right},
     config::{CacheScope, Config, OnSnapshot},
     server::Environment,
 };
+use node_testkit::time::ManualClock;
 
 use crate::access::{READER, WRITER, ask, jwt, ruled, rules, with_rules, with_rules_in};
 use crate::live::{Event, Events};
-use crate::server::{Server, TEXT, code, environment, header, within};
+use crate::server::{Server, TEXT, code, environment, header, with_environment};
 
 const PRODUCER: [(&str, &str); 3] = [("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", "0")];
 
 fn with_settings(more: &str, change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&Server)) {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
-    config.access.rules = Some("access.toml".to_owned());
-    change(&mut config);
-    within(async {
-        let server = Server::new(Node::start(config, ruled(more)).await.expect("the node starts"));
-        test(&server).await;
-        server.node.shutdown(Duration::ZERO).await;
-    });
+    let change = |config: &mut Config| {
+        config.access.rules = Some("access.toml".to_owned());
+        change(config);
+    };
+    with_environment(ruled(more), change, test);
 }
 
 #[test]
@@ -185,15 +175,6 @@ fn a_token_that_cannot_be_verified_yet_gets_503() {
     });
 }
 
-/// A wall clock that the test sets.
-struct ManualClock(AtomicU64);
-
-impl Clock for ManualClock {
-    fn now_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 #[test]
 fn a_live_read_ends_when_its_authorization_ends() {
     const NOW_MS: u64 = 1_800_000_000_000;
@@ -218,7 +199,7 @@ fn a_live_read_ends_when_its_authorization_ends() {
         (anonymous, "", Some(String::new()), 401),
     ];
     for (before, parameter, after, status) in table {
-        let clock = Arc::new(ManualClock(NOW_MS.into()));
+        let clock = Arc::new(ManualClock::at(NOW_MS));
         let environment = Environment {
             clock: clock.clone(),
             ..ruled(&before)
@@ -240,7 +221,7 @@ fn a_live_read_ends_when_its_authorization_ends() {
                 }
                 match &after {
                     Some(after) => server.node.access().set_rules(rules(after)),
-                    None => clock.0.store(NOW_MS + 1000, Ordering::Relaxed),
+                    None => clock.set(NOW_MS + 1000),
                 }
             };
             let (response, ()) = join(server.call("GET", &long_poll, &[], b""), end).await;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use net::rt;
-use node::Node;
 use node::config::{CacheScope, Config, ReadConsistency};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -51,7 +50,7 @@ fn unreadable_first_bytes_cause_an_error_response_without_an_object_store() {
         config.cache.tail = 0;
         environment.cold = None;
         let disk = environment.disk.clone();
-        let server = Server::new(Node::start(config, environment).await.unwrap());
+        let server = Server::start(config, environment).await;
         server.create("s").await;
         server.append("s", DATA).await;
         for name in disk.list("journal").await.unwrap() {

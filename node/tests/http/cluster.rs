@@ -300,10 +300,7 @@ fn a_node_without_a_majority_answers_within_seconds_and_recovers() {
     within(async {
         let configs = configs(|_| {});
         let environments = [environment(), environment(), environment()];
-        let start = async |index: usize| {
-            let started = Node::start(configs[index].clone(), environments[index].clone()).await;
-            Server::new(started.expect("the node starts"))
-        };
+        let start = |index: usize| Server::start(configs[index].clone(), environments[index].clone());
         let servers = [start(0).await, start(1).await, start(2).await];
         for server in &servers {
             until_status(server, "/readyz/cluster", 200).await;
@@ -369,7 +366,7 @@ fn a_node_that_starts_without_a_quorum_reports_that_writes_are_unavailable() {
         let survivor = environment();
         let mut servers = Vec::new();
         for (config, environment) in configs.iter().zip([survivor.clone(), environment(), environment()]) {
-            servers.push(Server::new(Node::start(config.clone(), environment).await.unwrap()));
+            servers.push(Server::start(config.clone(), environment).await);
         }
         for server in &servers {
             until_status(server, "/readyz/serving", 200).await;

@@ -14,15 +14,12 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::Response;
 use net::rt;
-use node::{
-    Node,
-    config::{ColdBackend, Config},
-};
+use node::config::{ColdBackend, Config};
 use serde_json::Value;
 use storage::{cold::ColdStore, disk::Fut, error::ColdError, memory::MemoryColdStore};
 use tokio::sync::Notify;
 
-use crate::server::{Server, TEXT, code, environment, within};
+use crate::server::{Server, TEXT, code, environment, single_node, within};
 
 /// A store that can become unavailable, or delay the next read.
 #[derive(Default)]
@@ -81,8 +78,7 @@ impl ColdStore for UnreliableStore {
 
 /// A node that soon moves all data to the returned store.
 async fn node_that_tiers_at_once(change: impl FnOnce(&mut Config)) -> (Server, Arc<UnreliableStore>) {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
+    let mut config = single_node();
     config.cold.backend = ColdBackend::Local;
     config.cold.hot_age = Duration::from_millis(100);
     config.cold.every = Duration::from_millis(50);
@@ -90,10 +86,7 @@ async fn node_that_tiers_at_once(change: impl FnOnce(&mut Config)) -> (Server, A
     change(&mut config);
     let (store, mut environment) = (Arc::new(UnreliableStore::default()), environment());
     environment.cold = Some(store.clone());
-    (
-        Server::new(Node::start(config, environment).await.expect("the node starts")),
-        store,
-    )
+    (Server::start(config, environment).await, store)
 }
 
 /// Creates a stream, waits until its data has moved, and returns the name of the object.

@@ -1,57 +1,30 @@
 //! Expiry and retention, with a clock that the test controls.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use net::{clock::Clock, rt};
-use node::{Node, config::Config, server::Environment};
+use net::rt;
+use node::server::Environment;
+use node_testkit::time::ManualClock;
 
-use crate::server::{Server, TEXT, code, environment, header, within};
+use crate::server::{Server, TEXT, code, environment, header, with_environment};
 
 /// 2026-07-01T00:00:00Z.
 const BEGIN_MS: u64 = 1_782_864_000_000;
 
-#[derive(Clone)]
-pub(crate) struct Held(Arc<AtomicU64>);
-
-impl Clock for Held {
-    fn now_ms(&self) -> u64 {
-        self.0.load(Ordering::SeqCst)
-    }
-}
-
-impl Held {
-    pub(crate) fn advance(&self, ms: u64) {
-        self.0.fetch_add(ms, Ordering::SeqCst);
-    }
-}
-
-pub(crate) fn with_clock<T>(test: impl AsyncFnOnce(&Server, &Held) -> T) -> T {
-    let clock = Held(Arc::new(AtomicU64::new(BEGIN_MS)));
-    within(async {
-        let mut config = Config::default();
-        config.server.listen = "127.0.0.1:0".to_owned();
-        let environment = Environment {
-            clock: Arc::new(clock.clone()),
-            ..environment()
-        };
-        let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
-        let result = test(&server, &clock).await;
-        server.node.shutdown(Duration::ZERO).await;
-        result
-    })
+pub(crate) fn with_clock<T>(test: impl AsyncFnOnce(&Server, &ManualClock) -> T) -> T {
+    let clock = Arc::new(ManualClock::at(BEGIN_MS));
+    let environment = Environment {
+        clock: clock.clone(),
+        ..environment()
+    };
+    with_environment(environment, |_| {}, async |server| test(server, &clock).await)
 }
 
 const TTL: [(&str, &str); 2] = [TEXT[0], ("stream-ttl", "16")];
 
 #[test]
 fn reads_and_writes_renew_the_ttl() {
-    with_clock(async |server: &Server, clock: &Held| {
+    with_clock(async |server: &Server, clock: &ManualClock| {
         let created = server.call("PUT", "s", &TTL, b"a").await;
         assert_eq!(
             (created.status().as_u16(), header(created.headers(), "stream-ttl")),
@@ -95,7 +68,7 @@ fn reads_and_writes_renew_the_ttl() {
 
 #[test]
 fn a_live_reader_renews_the_ttl() {
-    with_clock(async |server: &Server, clock: &Held| {
+    with_clock(async |server: &Server, clock: &ManualClock| {
         for (path, live) in [("polled", "long-poll"), ("tailed", "sse")] {
             let ttl = [TEXT[0], ("stream-ttl", "1")];
             assert_eq!(server.call("PUT", path, &ttl, b"").await.status(), 201);
@@ -120,7 +93,7 @@ fn a_live_reader_renews_the_ttl() {
 
 #[test]
 fn expires_at_is_never_renewed() {
-    with_clock(async |server: &Server, clock: &Held| {
+    with_clock(async |server: &Server, clock: &ManualClock| {
         let until = [TEXT[0], ("stream-expires-at", "2026-07-01T02:00:10+02:00")];
         assert_eq!(server.call("PUT", "s", &until, b"a").await.status(), 201);
         assert_eq!(server.call("PUT", "s", &until, b"a").await.status(), 200);
@@ -142,7 +115,7 @@ fn expires_at_is_never_renewed() {
 
 #[test]
 fn expired_streams_are_deleted_without_a_request() {
-    with_clock(async |server: &Server, clock: &Held| {
+    with_clock(async |server: &Server, clock: &ManualClock| {
         for number in 0..200 {
             assert_eq!(
                 server.call("PUT", &format!("s{number}"), &TTL, b"x").await.status(),
@@ -172,7 +145,7 @@ fn expired_streams_are_deleted_without_a_request() {
 
 #[test]
 fn retention_by_age_and_size_removes_whole_appends() {
-    with_clock(async |server: &Server, clock: &Held| {
+    with_clock(async |server: &Server, clock: &ManualClock| {
         let json = ("content-type", "application/json");
         let aged = [json, ("stream-retention-age", "8")];
         assert_eq!(server.call("PUT", "aged", &aged, b"").await.status(), 201);
@@ -210,7 +183,7 @@ fn retention_by_age_and_size_removes_whole_appends() {
 
 #[test]
 fn the_retention_of_a_bucket_is_the_default_of_its_streams() {
-    with_clock(async |server: &Server, _: &Held| {
+    with_clock(async |server: &Server, _: &ManualClock| {
         let policy = [("stream-retention-bytes", "80"), ("stream-retention-age", "3600")];
         let made = server.call_at("PUT", "/demo", &policy, b"").await;
         let looked = server.call_at("GET", "/demo", &[], b"").await;
@@ -255,7 +228,7 @@ fn the_retention_of_a_bucket_is_the_default_of_its_streams() {
 
 #[test]
 fn invalid_lifetimes_are_refused() {
-    with_clock(async |server: &Server, _: &Held| {
+    with_clock(async |server: &Server, _: &ManualClock| {
         for (name, sent, expected) in [
             ("stream-ttl", "-1", "bad_ttl"),
             ("stream-ttl", "060", "bad_ttl"),

@@ -4,6 +4,7 @@ use std::{cell::RefCell, sync::Arc, time::Duration};
 
 use net::rt;
 use node::{replication::Leader, server::Environment};
+use node_testkit::time::until;
 use storage::{disk::Disk, memory::MemoryDisk};
 
 use crate::server::{Server, TEXT, code, environment, within};
@@ -46,13 +47,10 @@ async fn fill(server: &Server, disk: &MemoryDisk) {
         .set_len(free - LEFT)
         .await
         .unwrap();
-    until(|| server.node.groups().journal().is_out_of_space()).await;
-}
-
-async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
-        rt::sleep(Duration::from_millis(20)).await;
-    }
+    until("the disk is full", async || {
+        server.node.groups().journal().is_out_of_space()
+    })
+    .await;
 }
 
 fn leads(server: &Server) -> bool {
@@ -68,7 +66,7 @@ fn a_full_node_transfers_leadership_and_is_not_ready_until_it_has_caught_up() {
         let full = &servers[index];
         let other = &servers[(index + 1) % 3];
         fill(full, &disks[index]).await;
-        until(|| !leads(full)).await;
+        until("the full node leads no group", async || !leads(full)).await;
         for stream in STREAMS {
             other.append(stream, b"x").await;
         }

@@ -25,7 +25,6 @@
 //! | `placement`, `placement_live` | clusters with more nodes than replicas; live reads on a node without the replica |
 //! | `full_disk` | a cluster in which some disks are full |
 //! | `admin` | health, metrics, shutdown |
-//! | `ports` | listeners on addresses that other nodes must know beforehand |
 
 mod access;
 mod admin;
@@ -52,16 +51,14 @@ mod pages;
 mod permissions;
 mod placement;
 mod placement_live;
-#[path = "../../../storage/tests/ports/mod.rs"]
-mod ports;
 mod quotas;
-mod server;
 mod shared_events;
 mod snapshots;
 mod stalled_readers;
 mod subscriptions;
-mod three_nodes;
 mod tiering;
 mod unusual_data;
 mod webhook_keys;
 mod write_options;
+
+use node_testkit::{ports, server, three_nodes};

@@ -2,14 +2,12 @@
 //!
 //! | file | tests |
 //! |---|---|
-//! | `fixture` | such a cluster, and the requests of its operator |
 //! | `requests` | every node gives the same responses, whether or not it has the replica |
 //! | `outages` | requests while replicas are unreachable |
 //! | `slow_reads` | responses in progress when a replica is lost or the stream is deleted |
 //! | `changes` | add, move, set, drain and remove; zones, learners and self-repair; rejected operations |
 
 mod changes;
-pub(crate) mod fixture;
 mod outages;
 mod requests;
 mod slow_reads;

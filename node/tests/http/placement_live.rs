@@ -5,12 +5,13 @@ use std::{cell::Cell, collections::BTreeMap, time::Duration};
 use futures_util::future::{join, join_all};
 use net::rt;
 use node::{config::Config, ids::GroupId};
+use node_testkit::cluster::{EDGE, GROUPS, TestCluster, group_of, stream_in};
+use node_testkit::time::until;
 use serde_json::{Value, json};
 
 use crate::{
     follow::client::{Follower, until_released},
     live::{Event, Events},
-    placement::fixture::{EDGE, GROUPS, TestCluster, group_of, stream_in, until},
     server::{Server, TEXT, header, within},
 };
 

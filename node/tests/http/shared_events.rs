@@ -12,11 +12,11 @@ use http::{Method, Request, Response, header};
 use http_body::Body;
 use http_body_util::{BodyExt as _, Full};
 use net::{clock::SystemClock, rng::RngSource, rt};
-use node::{Node, config::Config, operations::Operations};
+use node::{Node, operations::Operations};
 use node_api::http::{Http, ResponseBody};
 use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts};
 
-use crate::server::environment;
+use crate::server::{environment, single_node};
 
 /// The first line of an event.
 const ID_BYTES: usize = "id: 00000000000000000007\n".len();
@@ -29,8 +29,7 @@ struct Server {
 
 impl Server {
     async fn start() -> Self {
-        let mut config = Config::default();
-        config.server.listen = "127.0.0.1:0".to_owned();
+        let config = single_node();
         let connections = Arc::new(ConnectionCounts::new(&config.http));
         let node = Node::start(config, environment()).await.expect("it starts");
         let (service, clock) = (node.service().clone(), Arc::new(SystemClock));

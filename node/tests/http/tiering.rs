@@ -7,12 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join;
-use http::Request;
-use http_body_util::Full;
-use net::clock::SystemClock;
-use net::rng::RngSource;
 use net::rt::{self, Either};
-use net::serve::Client;
 use node::config::{ColdBackend, Config};
 use node::ids::GroupId;
 use node::objects::{ObjectBuilder, Store};
@@ -20,15 +15,14 @@ use node::replication::TieringLimits;
 use node::server::{Environment, Node};
 use node::stream::{StreamName, group_of};
 use node_controlplane::tiering::{GarbageCollector, GroupRound};
-use storage::memory::MemoryIndex;
+use node_testkit::time::until;
 
 use self::doubles::{DELETION, SlowDeletions, SuspendableDisk};
+use crate::server::{Server, TEXT, environment, with_environment};
 
 const GROUP: GroupId = GroupId(0);
 
 const OBJECT_BYTES: usize = 4 << 10;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 const EVERYTHING: TieringLimits = TieringLimits {
     age_ms: 0,
@@ -39,52 +33,41 @@ const EVERYTHING: TieringLimits = TieringLimits {
     max_wait_ms: 0,
 };
 
-struct Fixture {
-    node: Node,
+struct Fixture<'a> {
+    server: &'a Server,
+    node: &'a Node,
     disk: Arc<SuspendableDisk>,
     backend: Arc<SlowDeletions>,
 }
 
 fn with_node(test: impl AsyncFnOnce(&Fixture)) {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
-    config.cold.backend = ColdBackend::Local;
-    config.cold.every = Duration::from_secs(3600);
-    config.cold.hot_stream = 1 << 10;
-    config.cold.object = OBJECT_BYTES as u64;
-    config.cold.sweep_every = Duration::from_millis(100);
-    config.cold.grace = Duration::from_millis(100);
-    let disk = Arc::new(SuspendableDisk::default());
-    let backend = Arc::new(SlowDeletions::default());
+    let change = |config: &mut Config| {
+        config.cold.backend = ColdBackend::Local;
+        config.cold.every = Duration::from_secs(3600);
+        config.cold.hot_stream = 1 << 10;
+        config.cold.object = OBJECT_BYTES as u64;
+        config.cold.sweep_every = Duration::from_millis(100);
+        config.cold.grace = Duration::from_millis(100);
+    };
+    let (disk, backend) = (Arc::<SuspendableDisk>::default(), Arc::<SlowDeletions>::default());
     let environment = Environment {
         disk: disk.clone(),
-        index: Arc::new(MemoryIndex::default()),
         cold: Some(backend.clone()),
-        clock: Arc::new(SystemClock),
-        rng: RngSource::from_seed(1),
-        entropy: Arc::new(net::entropy::SystemEntropy),
-        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
-        access: Arc::default(),
-        encryption: None,
-        traces: None,
+        ..environment()
     };
-    let run = async {
-        let node = Node::start(config, environment).await.expect("the node starts");
-        let fixture = Fixture { node, disk, backend };
-        test(&fixture).await;
-        fixture.node.shutdown(Duration::ZERO).await;
-    };
-    let finished = rt::block_on(async { rt::timeout(TIMEOUT, run).await });
-    finished.expect("a runtime").expect("the test finishes");
+    with_environment(environment, change, async |server| {
+        let node = &server.node;
+        test(&Fixture {
+            server,
+            node,
+            disk,
+            backend,
+        })
+        .await;
+    });
 }
 
-async fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        rt::sleep(Duration::from_millis(2)).await;
-    }
-}
-
-impl Fixture {
+impl Fixture<'_> {
     /// Sends a request that must succeed, and returns the body of the response. The name gets a suffix that places it in group 0.
     async fn call(&self, method: &str, stream: &str, body: &[u8]) -> Bytes {
         let groups = self.node.groups().count();
@@ -92,13 +75,7 @@ impl Fixture {
             .map(|suffix| format!("{stream}-{suffix}"))
             .find(|name| group_of(&StreamName::flat(name).unwrap(), groups) == GROUP)
             .unwrap();
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("http://{}/v1/stream/{stream}", self.node.address()))
-            .header("content-type", "text/plain")
-            .body(Full::new(Bytes::copy_from_slice(body)))
-            .unwrap();
-        let response = Client::default().call(request, TIMEOUT).await.unwrap();
+        let response = self.server.call(method, &stream, &TEXT, body).await;
         assert!(response.status().is_success(), "{response:?}");
         response.into_body()
     }
@@ -121,7 +98,7 @@ impl Fixture {
 
     fn round(&self) -> GroupRound<'_> {
         GroupRound {
-            service: &self.node.service(),
+            service: self.node.service(),
             store: self.store(),
             group: GROUP,
             term: self.node.groups().leading_term(GROUP).expect("the node leads"),
@@ -151,7 +128,7 @@ fn an_upload_with_an_unknown_outcome_is_not_repeated_with_other_boundaries() {
         }
         let next_proposal = || {
             let last = groups.last_entry(GROUP);
-            until(move || groups.last_entry(GROUP) != last)
+            until("a proposal", async move || groups.last_entry(GROUP) != last)
         };
 
         let round = fixture.round();
@@ -187,7 +164,7 @@ fn deleting_the_objects_of_a_large_stream_does_not_block_tiering() {
         assert_eq!(fixture.stored_objects().await, usize::from(OBJECTS));
         fixture.call("DELETE", "large", b"").await;
         let view = fixture.node.groups().view(GROUP);
-        until(|| view.objects().is_empty()).await;
+        until("no object is referenced", async || view.objects().is_empty()).await;
 
         // Each turn ends before its first deletions do.
         let mut collector = GarbageCollector::default();

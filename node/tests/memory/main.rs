@@ -14,15 +14,8 @@
 
 mod allocations;
 mod disconnects;
-#[path = "../../../storage/tests/ports/mod.rs"]
-mod ports;
-#[path = "../http/server.rs"]
-#[expect(dead_code, reason = "half of what the tests of HTTP need")]
-mod server;
 mod snapshot;
 mod stalled_readers;
-#[path = "../http/three_nodes.rs"]
-mod three_nodes;
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -30,7 +23,8 @@ use std::{
 };
 
 use net::rt;
-use node::{Node, config::Config, server::Environment};
+use node::{config::Config, server::Environment};
+use node_testkit::{server, three_nodes};
 use storage::local::LocalDisk;
 
 use server::Server;
@@ -44,15 +38,14 @@ static RUNNING: Mutex<()> = Mutex::new(());
 fn with_files(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&Server)) {
     let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     let folder = tempfile::tempdir().expect("a folder");
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
+    let mut config = server::single_node();
     change(&mut config);
     let environment = Environment {
         disk: Arc::new(LocalDisk::open(folder.path()).expect("a folder of our own")),
         ..server::environment()
     };
     let ran = rt::block_on(async {
-        let server = Server::new(Node::start(config, environment).await.expect("the node starts"));
+        let server = Server::start(config, environment).await;
         let finished = rt::timeout(TIMEOUT, test(&server)).await;
         server.node.shutdown(Duration::ZERO).await;
         finished

@@ -8,14 +8,12 @@ use node::ids::NodeId;
 use node::{
     Node,
     admin_api::{ClusterReport, NodeProgress},
-    config::{Cluster, Config, NodeRole},
+    config::NodeRole,
 };
+use node_testkit::{ports, three_nodes::member};
 
 use super::{Finished, Output, environment};
 use crate::cli::{ClusterArgs, IoStreams, Variables};
-
-#[path = "../../../../storage/tests/ports/mod.rs"]
-pub(super) mod ports;
 
 #[derive(Parser)]
 pub(super) struct CommandLine {
@@ -72,19 +70,8 @@ fn with_nodes<const N: usize>(profiles: [(NodeRole, Option<&str>); N], test: imp
         let addresses = ports::free_authorities::<N>();
         let mut nodes = Vec::new();
         for ((number, address), (role, zone)) in (1..).zip(&addresses).zip(profiles) {
-            let mut config = Config::default();
-            config.server.node_id = NodeId(number);
-            config.server.role = role;
-            config.server.zone = zone.map(str::to_owned);
-            config.server.listen = address.clone();
-            config.server.advertise = Some(address.clone());
-            config.raft.heartbeat = Duration::from_millis(100);
-            config.cluster = Some(Cluster {
-                name: "cli".to_owned(),
-                bootstrap_node_id: NodeId(1),
-                routes: addresses.iter().filter(|other| *other != address).cloned().collect(),
-                ..Cluster::default()
-            });
+            let mut config = member("cli", number, address, &addresses);
+            (config.server.role, config.server.zone) = (role, zone.map(str::to_owned));
             nodes.push(Node::start(config, environment()).await.expect("the node starts"));
         }
         let status = until_status(&nodes[0], "healthy: tolerates 1 failure").await;

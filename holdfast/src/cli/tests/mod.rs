@@ -15,9 +15,9 @@ use std::{
 };
 
 use clap::Parser;
-use net::{clock::SystemClock, rng::RngSource, rt};
+use net::rt;
 use node::{Node, access::Access, config::Config, server::Environment};
-use storage::memory::{MemoryDisk, MemoryIndex};
+use node_testkit::time::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{BucketArgs, IoStreams, StreamArgs, Variables};
@@ -74,16 +74,8 @@ struct Finished {
 
 fn environment() -> Environment {
     Environment {
-        disk: Arc::new(MemoryDisk::default()),
-        index: Arc::new(MemoryIndex::default()),
         cold: None,
-        clock: Arc::new(SystemClock),
-        rng: RngSource::from_seed(1),
-        entropy: Arc::new(net::entropy::SystemEntropy),
-        webhooks: Arc::new(node::webhook::LoopbackWebhooks),
-        access: Arc::default(),
-        encryption: None,
-        traces: None,
+        ..node_testkit::server::environment()
     }
 }
 
@@ -181,16 +173,6 @@ fn any_bytes() -> Vec<u8> {
     (0..700_000u32)
         .map(|number| (number.wrapping_mul(2_654_435_761) >> 13) as u8)
         .collect()
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..1500 {
-        if holds() {
-            return;
-        }
-        rt::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("{what} did not arrive in time");
 }
 
 #[test]
@@ -425,9 +407,9 @@ fn a_tail_survives_a_restart_of_the_server_without_gap_or_repeat() {
             let out = output.clone();
             let following = async { other.run_into(&tail, b"", out).await };
             let writing = async {
-                until("the beginning", || output.bytes() == b"before ").await;
+                until("the beginning", async || output.bytes() == b"before ").await;
                 server.succeed("append log", b"\xff\0 one ").await;
-                until("the first", || output.bytes() == b"before \xff\0 one ").await;
+                until("the first", async || output.bytes() == b"before \xff\0 one ").await;
                 server.node.shutdown(Duration::ZERO).await;
                 rt::sleep(Duration::from_millis(300)).await;
                 server.node = Node::start(server.config.clone(), server.environment.clone())

@@ -69,7 +69,7 @@ fn tail_prints_nothing_of_a_recreated_stream() {
         server.succeed("append t", b"old").await;
         let out = Output::default();
         let recreate = async {
-            until("the old data", || out.text() == "old").await;
+            until("the old data", async || out.text() == "old").await;
             server.succeed("rm t", b"").await;
             server.succeed("create t -t text", b"").await;
             server.succeed("append t", b"new and longer").await;
@@ -88,10 +88,13 @@ fn follow_prints_the_streams_of_a_prefix() {
         server.succeed("append other/a", b"[0]").await;
         let out = Output::default();
         let write = pin!(async {
-            until("the last message", || out.text() == "chat/a 2\n").await;
+            until("the last message", async || out.text() == "chat/a 2\n").await;
             server.succeed("create chat/b -t text", b"").await;
             server.succeed("append chat/b", b"x\ny\n").await;
-            until("the new stream", || out.text() == "chat/a 2\nchat/b x\nchat/b y\n").await;
+            until("the new stream", async || {
+                out.text() == "chat/a 2\nchat/b x\nchat/b y\n"
+            })
+            .await;
         });
         let follow = pin!(server.run_into("follow --prefix chat -n 1", b"", out.clone()));
         if let Either::Left((finished, _)) = select(follow, write).await {

@@ -110,9 +110,9 @@ async fn check_tail(server: &ReferenceServer, live: &str) {
     let tail = format!("tail {log} --offset -1 --live {live}");
     let following = run_command(&server.url, &tail, b"", output.clone());
     let writing = async {
-        until("the beginning", || output.bytes() == b"before ").await;
+        until("the beginning", async || output.bytes() == b"before ").await;
         server.succeed(&format!("append {log}"), b"\xff\0 one ").await;
-        until("the first", || output.bytes() == b"before \xff\0 one ").await;
+        until("the first", async || output.bytes() == b"before \xff\0 one ").await;
         server.succeed(&format!("append {log}"), b"two").await;
         server.succeed(&format!("close {log}"), b"").await;
     };

@@ -236,7 +236,7 @@ fn a_waiting_worker_is_woken_and_keeps_its_lease_until_a_slow_command_ends() {
         let worker = fixture.run_with("work jobs --worker slow", Some(script), requests);
         let user = async {
             fixture.write("jobs/a", "", b"data").await;
-            until("the command", || fixture.file("out") == "data").await;
+            until("the command", async || fixture.file("out") == "data").await;
             let finish = async {
                 rt::sleep(Duration::from_secs(4)).await;
                 let listed = fixture.succeed("list").await;
@@ -258,7 +258,7 @@ const HANGS: &str = "mkfifo alive; echo yes >started; sleep 100 >alive & wait";
 
 /// Returns once the background process of [`HANGS`] has been started and killed.
 async fn until_killed(fixture: &Fixture<'_>, when_running: impl Future<Output = ()>) {
-    until("the command", || !fixture.file("started").is_empty()).await;
+    until("the command", async || !fixture.file("started").is_empty()).await;
     let path = fixture.directory.path().join("alive");
     let mut fifo = rt::blocking(move || fs::File::open(path)).await.unwrap().unwrap();
     when_running.await;
@@ -290,7 +290,7 @@ fn a_second_signal_kills_the_command_and_releases_the_wake() {
             stop.send(()).unwrap();
         };
         let successor = async {
-            until("the command", || !fixture.file("started").is_empty()).await;
+            until("the command", async || !fixture.file("started").is_empty()).await;
             fixture.work_until_idle("cat >>out").await
         };
         let worker = fixture.run_with("work jobs", Some(HANGS), requests);

@@ -152,7 +152,7 @@ fn the_hint_for_401_names_the_missing_credential() {
 
 #[test]
 fn a_server_that_was_never_reached_is_reported_without_a_retry() {
-    let [address] = super::cluster::ports::free_authorities::<1>();
+    let [address] = harness::ports::free_authorities::<1>();
     let test = async {
         for line in [
             "create a",
@@ -178,7 +178,7 @@ fn a_server_that_was_never_reached_is_reported_without_a_retry() {
 
 #[test]
 fn an_unreachable_server_is_reported_before_any_input_arrives() {
-    let [address] = super::cluster::ports::free_authorities::<1>();
+    let [address] = harness::ports::free_authorities::<1>();
     let (stdin, _silent_writer) = io::pipe().unwrap();
     let err = Output::default();
     let io = IoStreams {

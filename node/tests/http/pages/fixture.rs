@@ -1,25 +1,19 @@
 //! A node whose clock the test sets, and a naive model of its streams.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::Response;
 use net::{clock::Clock, rng::RngStream, rt};
 use node::{
-    Node,
     config::{ColdBackend, Config},
     server::Environment,
 };
+use node_testkit::time::ManualClock;
 use rand::RngExt as _;
 use serde_json::{Value, json};
 
-use crate::server::{Server, environment, header, within};
+use crate::server::{Server, environment, header, single_node, within};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const BINARY: &str = "application/octet-stream";
@@ -29,15 +23,6 @@ const START_MS: u64 = 1_782_864_000_000;
 
 /// Data that is this old is tiered.
 const HOT_AGE: Duration = Duration::from_secs(60);
-
-/// A clock that stands still between the steps of a test.
-struct ManualClock(AtomicU64);
-
-impl Clock for ManualClock {
-    fn now_ms(&self) -> u64 {
-        START_MS + self.0.load(Ordering::SeqCst)
-    }
-}
 
 /// The timestamp of a time on the test's clock, which counts milliseconds from its start.
 pub(crate) fn timestamp(ms: u64) -> String {
@@ -60,21 +45,19 @@ pub(crate) struct Fixture {
 
 /// Runs a test against a node with this configuration.
 pub(crate) fn with_fixture(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&mut Fixture)) {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
+    let mut config = single_node();
     config.cold.backend = ColdBackend::Local;
     config.cold.hot_age = HOT_AGE;
     config.cold.every = Duration::from_millis(50);
     change(&mut config);
-    let clock = Arc::new(ManualClock(AtomicU64::new(0)));
+    let clock = Arc::new(ManualClock::at(START_MS));
     let environment = Environment {
         clock: clock.clone(),
         ..environment()
     };
     within(async {
-        let node = Node::start(config.clone(), environment.clone()).await;
         let mut fixture = Fixture {
-            server: Server::new(node.expect("the node starts")),
+            server: Server::start(config.clone(), environment.clone()).await,
             clock,
             config,
             environment,
@@ -164,11 +147,11 @@ pub(crate) fn offset(response: &Response<Bytes>, name: &str) -> u64 {
 
 impl Fixture {
     pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.0.load(Ordering::SeqCst)
+        self.clock.now_ms() - START_MS
     }
 
     pub(crate) fn set_clock(&self, ms: u64) {
-        self.clock.0.store(ms, Ordering::SeqCst);
+        self.clock.set(START_MS + ms);
     }
 
     pub(crate) fn advance_clock(&self, by_ms: u64) {
@@ -191,8 +174,7 @@ impl Fixture {
     pub(crate) async fn restart(&mut self, change: impl FnOnce(&mut Config)) {
         self.server.node.shutdown(Duration::ZERO).await;
         change(&mut self.config);
-        let node = Node::start(self.config.clone(), self.environment.clone()).await;
-        self.server = Server::new(node.expect("the node restarts"));
+        self.server = Server::start(self.config.clone(), self.environment.clone()).await;
         self.wait_for_times().await;
     }
 

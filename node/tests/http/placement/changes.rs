@@ -6,9 +6,10 @@ use node::{
     config::{Config, NodeRole},
     ids::GroupId,
 };
+use node_testkit::cluster::{GROUPS, TestCluster, admin, assign_role, stream_in};
+use node_testkit::time::until;
 use serde_json::{Value, json};
 
-use super::fixture::{GROUPS, TestCluster, admin, assign_role, stream_in, until};
 use crate::server::{TEXT, within};
 
 /// One stream in each group, all with the same content.

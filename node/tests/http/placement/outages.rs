@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use node::{admin_api::OutageScope, ids::GroupId};
+use node_testkit::cluster::{EDGE, GROUPS, TestCluster, stream_in};
+use node_testkit::time::until;
 
-use super::fixture::{EDGE, GROUPS, TestCluster, stream_in, until};
 use crate::server::{TEXT, header, within};
 
 #[test]

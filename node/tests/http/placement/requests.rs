@@ -9,10 +9,11 @@ use node::{
     ids::{GroupId, NodeId},
     server::Environment,
 };
+use node_testkit::cluster::{self, GROUPS, TestCluster, admin, assign_role, stream_in};
+use node_testkit::time::until;
 use serde_json::{Value, json};
 use storage::memory::MemoryColdStore;
 
-use super::fixture::{self, GROUPS, TestCluster, admin, assign_role, stream_in, until};
 use crate::{
     access::{WRITER, ask, ruled},
     server::{Server, TEXT, code, environment, header, within},
@@ -376,7 +377,7 @@ fn an_edge_node_redirects_writes_to_the_leader() {
             let url = url_in(group, "s");
             until("the edge node names the leader", async || {
                 let leader = cluster.node(cluster.leader(group).await).node.address();
-                let redirect = expect(cluster.node(fixture::EDGE), 307, "POST", &url, &TEXT, b"x").await;
+                let redirect = expect(cluster.node(cluster::EDGE), 307, "POST", &url, &TEXT, b"x").await;
                 header(redirect.headers(), "location") == format!("http://{leader}{url}")
             })
             .await;

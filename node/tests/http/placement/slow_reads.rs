@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use net::{rt, serve::Pieces};
+use node_testkit::cluster::{EDGE, TestCluster, group_of};
+use node_testkit::time::until;
 
-use super::fixture::{EDGE, TestCluster, group_of, until};
 use crate::server::{TEXT, within};
 
 const PATH: &str = "chat/long";

@@ -6,6 +6,7 @@ use node::{
     config::{NodeRole, WriteRouting},
     ids::GroupId,
 };
+use node_testkit::cluster::{GROUPS, TestCluster, assign_role, stream_in};
 use serde_json::json;
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
     webhooks::{DONE, webhook},
 };
 use crate::{
-    placement::fixture::{GROUPS, TestCluster, assign_role, stream_in},
     server::{Server, TEXT, within},
     three_nodes::{end, three, until_status},
 };

@@ -8,9 +8,9 @@ use std::{
 use futures_util::future::join_all;
 use net::rt;
 use node::{
-    Ending, Node,
+    Ending,
     admin_api::{ClusterReport, GroupReport},
-    config::{Cluster, Config, NodeRole},
+    config::{Config, NodeRole},
     ids::{GroupId, NodeId},
     server::Environment,
     stream::{self, StreamName},
@@ -20,38 +20,31 @@ use serde_json::{Value, json};
 use crate::{
     ports::free_port,
     server::{Server, environment},
+    three_nodes::member,
+    time::{PATIENCE, until},
 };
 
 /// The number of groups.
-pub(crate) const GROUPS: u32 = 4;
+pub const GROUPS: u32 = 4;
 
 /// The edge node of [`TestCluster::with_edge`].
-pub(crate) const EDGE: u64 = 4;
+pub const EDGE: u64 = 4;
 
-/// Longer than any change of a cluster takes, and shorter than the limit of a test.
-const PATIENCE: Duration = Duration::from_secs(40);
+/// The token with which the operator sends requests, for clusters that have access rules.
+pub const OPERATOR: &str = "of the operator";
 
 /// The group of a path below `/v1/stream/`.
-pub(crate) fn group_of(path: &str) -> GroupId {
+pub fn group_of(path: &str) -> GroupId {
     stream::group_of(&StreamName::flat(path).expect("a valid path"), GROUPS)
 }
 
 /// A path in this group that consists of the prefix and a number.
-pub(crate) fn stream_in(group: GroupId, prefix: &str) -> String {
+pub fn stream_in(group: GroupId, prefix: &str) -> String {
     let mut paths = (0..1000).map(|number| format!("{prefix}{number}"));
     paths.find(|path| group_of(path) == group).expect("a path")
 }
 
-/// Polls until a condition holds.
-pub(crate) async fn until(what: &str, mut is_met: impl AsyncFnMut() -> bool) {
-    let began = rt::Instant::now();
-    while !is_met().await {
-        assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}");
-        rt::sleep(Duration::from_millis(50)).await;
-    }
-}
-
-pub(crate) struct TestCluster {
+pub struct TestCluster {
     running: BTreeMap<u64, Server>,
     /// Also of the nodes that are stopped.
     installed: BTreeMap<u64, (Config, Environment)>,
@@ -62,7 +55,7 @@ pub(crate) struct TestCluster {
 
 impl TestCluster {
     /// Three storage nodes, and the edge node [`EDGE`].
-    pub(crate) async fn with_edge(change: impl Fn(&mut Config) + 'static) -> Self {
+    pub async fn with_edge(change: impl Fn(&mut Config) + 'static) -> Self {
         Self::start(EDGE, move |config| {
             assign_role(config, EDGE, NodeRole::Edge);
             change(config);
@@ -71,12 +64,12 @@ impl TestCluster {
     }
 
     /// Bootstraps a cluster of `count` nodes. `change` sees `server.node_id`, and also applies to nodes that are added later.
-    pub(crate) async fn start(count: u64, change: impl Fn(&mut Config) + 'static) -> Self {
+    pub async fn start(count: u64, change: impl Fn(&mut Config) + 'static) -> Self {
         Self::start_in(count, environment, change).await
     }
 
     /// The same, each node in such an environment.
-    pub(crate) async fn start_in(
+    pub async fn start_in(
         count: u64,
         environment: impl Fn() -> Environment + 'static,
         change: impl Fn(&mut Config) + 'static,
@@ -97,18 +90,8 @@ impl TestCluster {
     }
 
     fn install(&mut self, number: u64, address: String) {
-        let mut config = Config::default();
-        config.server.node_id = NodeId(number);
-        config.cluster = Some(Cluster {
-            name: "spread".to_owned(),
-            bootstrap_node_id: NodeId(1),
-            routes: self.routes.iter().filter(|route| **route != address).cloned().collect(),
-            groups: Some(GROUPS),
-            ..Cluster::default()
-        });
-        config.server.advertise = Some(address.clone());
-        config.server.listen = address;
-        config.raft.heartbeat = Duration::from_millis(100);
+        let mut config = member("spread", number, &address, &self.routes);
+        config.cluster.as_mut().expect("a member").groups = Some(GROUPS);
         config.raft.election_min = Duration::from_millis(600);
         config.raft.election_max = Duration::from_millis(1200);
         config.raft.lease = Duration::from_millis(150);
@@ -117,14 +100,13 @@ impl TestCluster {
     }
 
     /// Starts a stopped node, without waiting until it is ready.
-    pub(crate) async fn launch(&mut self, number: u64) {
+    pub async fn launch(&mut self, number: u64) {
         let (config, environment) = self.installed[&number].clone();
-        let node = Node::start(config, environment).await.expect("the node starts");
-        self.running.insert(number, Server::new(node));
+        self.running.insert(number, Server::start(config, environment).await);
     }
 
     /// Starts a new node, and waits until it has joined and the cluster has settled.
-    pub(crate) async fn add(&mut self, number: u64) {
+    pub async fn add(&mut self, number: u64) {
         self.install(number, free_address());
         self.launch(number).await;
         let ending = self.node(number).node.fatal().await;
@@ -134,13 +116,13 @@ impl TestCluster {
         self.settle().await;
     }
 
-    pub(crate) async fn stop(&mut self, number: u64) {
+    pub async fn stop(&mut self, number: u64) {
         let server = self.running.remove(&number).expect("a running node");
         server.node.shutdown(Duration::ZERO).await;
     }
 
     /// Starts a node with its data, after stopping it if it runs, and waits until it is ready.
-    pub(crate) async fn restart(&mut self, number: u64) {
+    pub async fn restart(&mut self, number: u64) {
         if self.running.contains_key(&number) {
             self.stop(number).await;
         }
@@ -148,7 +130,7 @@ impl TestCluster {
     }
 
     /// Starts stopped nodes in this order, and then waits until they are ready.
-    pub(crate) async fn restart_all(&mut self, numbers: &[u64]) {
+    pub async fn restart_all(&mut self, numbers: &[u64]) {
         for number in numbers {
             self.launch(*number).await;
         }
@@ -157,16 +139,16 @@ impl TestCluster {
         }
     }
 
-    pub(crate) async fn end(self) {
+    pub async fn end(self) {
         join_all(self.running.values().map(|server| server.node.shutdown(Duration::ZERO))).await;
     }
 
-    pub(crate) fn node(&self, number: u64) -> &Server {
+    pub fn node(&self, number: u64) -> &Server {
         &self.running[&number]
     }
 
     /// The running nodes.
-    pub(crate) fn servers(&self) -> Vec<&Server> {
+    pub fn servers(&self) -> Vec<&Server> {
         self.running.values().collect()
     }
 
@@ -176,7 +158,7 @@ impl TestCluster {
     }
 
     /// The response to `GET /cluster/nodes`; null while it is unavailable.
-    pub(crate) async fn report(&self) -> Value {
+    pub async fn report(&self) -> Value {
         let (status, report) = admin(self.contact(), "GET", "nodes", &Value::Null).await;
         if status == 200 { report } else { Value::Null }
     }
@@ -193,23 +175,23 @@ impl TestCluster {
         found.expect("a group")
     }
 
-    pub(crate) async fn leader(&self, group: GroupId) -> u64 {
+    pub async fn leader(&self, group: GroupId) -> u64 {
         self.group(group).await.leader.expect("a leader").0
     }
 
-    pub(crate) async fn voters(&self, group: GroupId) -> BTreeSet<u64> {
+    pub async fn voters(&self, group: GroupId) -> BTreeSet<u64> {
         self.group(group).await.voters.iter().map(|node| node.0).collect()
     }
 
     /// The running nodes that serve a group from a replica of their own.
-    pub(crate) fn holders(&self, group: GroupId) -> BTreeSet<u64> {
+    pub fn holders(&self, group: GroupId) -> BTreeSet<u64> {
         let nodes = self.running.iter();
         let holders = nodes.filter(|(_, server)| server.node.status().groups[group.index()].is_local);
         holders.map(|(number, _)| *number).collect()
     }
 
     /// The first running node that is no member of a group.
-    pub(crate) async fn outsider(&self, group: GroupId) -> u64 {
+    pub async fn outsider(&self, group: GroupId) -> u64 {
         let members = members_of(&self.group(group).await);
         let mut numbers = self.running.keys().copied();
         numbers
@@ -218,12 +200,12 @@ impl TestCluster {
     }
 
     /// Submits an operation, and returns the status and the body of the response.
-    pub(crate) async fn order(&self, order: &Value) -> (u16, Value) {
+    pub async fn order(&self, order: &Value) -> (u16, Value) {
         admin(self.contact(), "POST", "operations", order).await
     }
 
     /// Submits an operation, and waits until it is done.
-    pub(crate) async fn run(&self, order: Value) {
+    pub async fn run(&self, order: Value) {
         let (status, accepted) = self.order(&order).await;
         assert_eq!(status, 202, "{order}: {accepted}");
         let path = format!("operations/{}", accepted["operation"]);
@@ -234,7 +216,7 @@ impl TestCluster {
     }
 
     /// Moves a replica, and waits until the old one is released.
-    pub(crate) async fn move_replica(&self, group: GroupId, from: u64, to: u64) {
+    pub async fn move_replica(&self, group: GroupId, from: u64, to: u64) {
         self.run(json!({ "do": "move", "group": group, "from": from, "to": to }))
             .await;
         until(&format!("node {from} has released group {group}"), async || {
@@ -244,7 +226,7 @@ impl TestCluster {
     }
 
     /// Waits until the cluster is healthy and balanced, exactly the members of each group have a replica, and all nodes are ready.
-    pub(crate) async fn settle(&self) {
+    pub async fn settle(&self) {
         let began = rt::Instant::now();
         loop {
             let report = self.report().await;
@@ -272,7 +254,7 @@ impl TestCluster {
     }
 
     /// Waits until a node has caught up with the leaders of all groups.
-    pub(crate) async fn until_ready(&self, number: u64) {
+    pub async fn until_ready(&self, number: u64) {
         until(&format!("node {number} is ready"), async || {
             let response = self.node(number).call_at("GET", "/readyz/cluster", &[], b"").await;
             response.status() == 200
@@ -282,20 +264,20 @@ impl TestCluster {
 }
 
 /// Sets the role if this is the configuration of that node.
-pub(crate) fn assign_role(config: &mut Config, number: u64, role: NodeRole) {
+pub fn assign_role(config: &mut Config, number: u64, role: NodeRole) {
     if config.server.node_id == NodeId(number) {
         config.server.role = role;
     }
 }
 
-/// Calls a route below `/cluster/`, with the operator's token of [`crate::access::ruled`]. `Value::Null` stands for no body.
-pub(crate) async fn admin(server: &Server, method: &str, path: &str, body: &Value) -> (u16, Value) {
+/// Calls a route below `/cluster/`, with the token [`OPERATOR`]. `Value::Null` stands for no body.
+pub async fn admin(server: &Server, method: &str, path: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() {
         String::new()
     } else {
         body.to_string()
     };
-    let authorization = format!("Bearer {}", crate::access::OPERATOR);
+    let authorization = format!("Bearer {OPERATOR}");
     let headers = [("authorization", authorization.as_str())];
     let path = format!("/cluster/{path}");
     let response = server.call_at(method, &path, &headers, body.as_bytes()).await;

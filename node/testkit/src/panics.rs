@@ -39,7 +39,7 @@ pub(crate) fn find(matches: impl Fn(&str) -> bool) -> Option<String> {
 
 #[test]
 fn panics_of_tasks_are_recorded_and_those_of_tests_are_not() {
-    super::within(async {
+    crate::server::within(async {
         let panicking = net::rt::spawn("panics", async { panic!("{ON_PURPOSE}, in a task") });
         let _: Result<(), _> = panicking.await;
     });

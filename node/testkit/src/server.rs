@@ -15,29 +15,36 @@ use node::{Node, config::Config, server::Environment};
 use storage::memory::{MemoryColdStore, MemoryDisk, MemoryIndex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-#[path = "panics.rs"]
-mod panics;
+use crate::panics;
 
 /// Longer than any request takes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) struct Server {
-    pub(crate) node: Node,
+pub struct Server {
+    pub node: Node,
     client: Client,
 }
 
 /// Runs a test against a node on its own.
-pub(crate) fn with_server<T>(test: impl AsyncFnOnce(&Server) -> T) -> T {
+pub fn with_server<T>(test: impl AsyncFnOnce(&Server) -> T) -> T {
     with_config(|_| {}, test)
 }
 
 /// Runs a test against a node with another configuration.
-pub(crate) fn with_config<T>(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&Server) -> T) -> T {
-    let mut config = Config::default();
-    config.server.listen = "127.0.0.1:0".to_owned();
+pub fn with_config<T>(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&Server) -> T) -> T {
+    with_environment(environment(), change, test)
+}
+
+/// The same in another environment.
+pub fn with_environment<T>(
+    environment: Environment,
+    change: impl FnOnce(&mut Config),
+    test: impl AsyncFnOnce(&Server) -> T,
+) -> T {
+    let mut config = single_node();
     change(&mut config);
     within(async {
-        let server = Server::new(Node::start(config, environment()).await.expect("the node starts"));
+        let server = Server::start(config, environment).await;
         let result = test(&server).await;
         server.node.shutdown(Duration::ZERO).await;
         result
@@ -46,7 +53,7 @@ pub(crate) fn with_config<T>(change: impl FnOnce(&mut Config), test: impl AsyncF
 
 /// Runs a future with a timeout, and fails if a task panics: hyper and tokio catch panics, and the client only sees a closed
 /// connection.
-pub(crate) fn within<T>(future: impl Future<Output = T>) -> T {
+pub fn within<T>(future: impl Future<Output = T>) -> T {
     panics::watch();
     let finished = rt::block_on(async { rt::timeout(Duration::from_secs(60), future).await });
     let result = finished.expect("a runtime").expect("no test takes a minute");
@@ -56,7 +63,14 @@ pub(crate) fn within<T>(future: impl Future<Output = T>) -> T {
     result
 }
 
-pub(crate) fn environment() -> Environment {
+/// The default configuration, on a free port.
+pub fn single_node() -> Config {
+    let mut config = Config::default();
+    config.server.listen = "127.0.0.1:0".to_owned();
+    config
+}
+
+pub fn environment() -> Environment {
     Environment {
         disk: Arc::new(MemoryDisk::default()),
         index: Arc::new(MemoryIndex::default()),
@@ -72,31 +86,19 @@ pub(crate) fn environment() -> Environment {
 }
 
 impl Server {
-    pub(crate) fn new(node: Node) -> Self {
+    pub async fn start(config: Config, environment: Environment) -> Self {
         Self {
-            node,
+            node: Node::start(config, environment).await.expect("the node starts"),
             client: Client::default(),
         }
     }
 
     /// Calls `path` below `/v1/stream/`.
-    pub(crate) async fn call(
-        &self,
-        method: &str,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Response<Bytes> {
+    pub async fn call(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response<Bytes> {
         self.call_at(method, &format!("/v1/stream/{path}"), headers, body).await
     }
 
-    pub(crate) async fn call_at(
-        &self,
-        method: &str,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Response<Bytes> {
+    pub async fn call_at(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response<Bytes> {
         let uri = format!("http://{}{path}", self.node.address());
         let mut request = Request::builder().method(method).uri(uri);
         for (name, value) in headers {
@@ -108,47 +110,47 @@ impl Server {
         self.send(request).await
     }
 
-    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> Response<Bytes> {
+    pub async fn send(&self, request: Request<Full<Bytes>>) -> Response<Bytes> {
         self.client.call(request, REQUEST_TIMEOUT).await.expect("an answer")
     }
 
     /// Sends a GET of `path` below `/v1/stream/` and returns the response without waiting for its body.
-    pub(crate) async fn open(&self, path: &str) -> Response<Pieces> {
+    pub async fn open(&self, path: &str) -> Response<Pieces> {
         self.open_at(&format!("/v1/stream/{path}")).await
     }
 
-    pub(crate) async fn open_at(&self, path: &str) -> Response<Pieces> {
+    pub async fn open_at(&self, path: &str) -> Response<Pieces> {
         let uri = format!("http://{}{path}", self.node.address());
         let request = Request::get(uri).body(Full::default()).expect("a request");
         self.client.open(request, REQUEST_TIMEOUT).await.expect("an answer")
     }
 
     /// Creates a stream of text.
-    pub(crate) async fn create(&self, path: &str) {
+    pub async fn create(&self, path: &str) {
         assert_eq!(self.call("PUT", path, &TEXT, b"").await.status(), 201);
     }
 
-    pub(crate) async fn append(&self, path: &str, body: &[u8]) -> Response<Bytes> {
+    pub async fn append(&self, path: &str, body: &[u8]) -> Response<Bytes> {
         let answer = self.call("POST", path, &TEXT, body).await;
         assert_eq!(answer.status(), 204, "{:?}", answer.body());
         answer
     }
 
     /// Reads the whole stream.
-    pub(crate) async fn read(&self, path: &str) -> Bytes {
+    pub async fn read(&self, path: &str) -> Bytes {
         let answer = self.call("GET", path, &[], b"").await;
         assert_eq!(answer.status(), 200, "{:?}", answer.body());
         answer.into_body()
     }
 
-    pub(crate) async fn connect(&self) -> TcpStream {
+    pub async fn connect(&self) -> TcpStream {
         TcpStream::connect(&self.node.address().to_string())
             .await
             .expect("a connection")
     }
 
     /// Sends bytes, and reads until the node closes the connection or is silent for `silence`.
-    pub(crate) async fn raw(&self, bytes: &[u8], silence: Duration) -> String {
+    pub async fn raw(&self, bytes: &[u8], silence: Duration) -> String {
         let mut stream = self.connect().await;
         // The node may close the connection before it has read everything.
         let _ = stream.write_all(bytes).await;
@@ -157,7 +159,7 @@ impl Server {
 }
 
 /// Reads until the peer closes the connection or is silent for `silence`.
-pub(crate) async fn read_until_silence(stream: &mut TcpStream, silence: Duration) -> String {
+pub async fn read_until_silence(stream: &mut TcpStream, silence: Duration) -> String {
     let mut received = Vec::new();
     let mut buffer = [0; 4096];
     while let Ok(Ok(count @ 1..)) = rt::timeout(silence, stream.read(&mut buffer)).await {
@@ -166,14 +168,14 @@ pub(crate) async fn read_until_silence(stream: &mut TcpStream, silence: Duration
     String::from_utf8_lossy(&received).into_owned()
 }
 
-pub(crate) const TEXT: [(&str, &str); 1] = [("content-type", "text/plain")];
+pub const TEXT: [(&str, &str); 1] = [("content-type", "text/plain")];
 
-pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).map_or("", |value| value.to_str().expect("readable"))
 }
 
 /// The code of an error, whose body must be JSON with a message.
-pub(crate) fn code(answer: &Response<Bytes>) -> String {
+pub fn code(answer: &Response<Bytes>) -> String {
     assert_eq!(header(answer.headers(), "content-type"), "application/json");
     let body: serde_json::Value = serde_json::from_slice(answer.body()).expect("JSON");
     assert!(
