@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 use clap::Args;
 use net::rt::{self, TcpListener};
 use node::{
-    cluster::{ClusterMembership, IdentityError, MembershipSettings, refill},
+    cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine},
     config::{Config, LogFormat},
 };
 use rustix::{
@@ -68,7 +68,7 @@ async fn check_data_directory(config: &Config) -> Result<Option<String>, Failure
     }
     let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open_read_only(path).map_err(Failure::refused)?);
     // The next start replaces the identity.
-    if refill::is_ordered(&*disk).await.unwrap_or(false) {
+    if quarantine::is_ordered(&*disk).await.unwrap_or(false) {
         return Ok(None);
     }
     match ClusterMembership::open(disk, MembershipSettings::of(config)).await {

@@ -3,7 +3,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use node::{
-    cluster::refill::{self, Denied, QuarantineError},
+    cluster::quarantine::{self, Denied, QuarantineError},
     replication::LOCAL_COLD,
 };
 use serde_json::json;
@@ -17,20 +17,20 @@ const OTHERS: [&str; 2] = ["index", LOCAL_COLD];
 
 /// Sets damaged data aside, if that was ordered.
 pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(), Failure> {
-    let aside = data_dir.join(refill::FOLDER);
+    let aside = data_dir.join(quarantine::FOLDER);
     let failed = |error: io::Error| {
         Failure::refused(format!(
             "cannot quarantine the corrupt data in {}: {error}",
             aside.display()
         ))
     };
-    if !refill::is_ordered(&**disk).await.map_err(failed)? {
+    if !quarantine::is_ordered(&**disk).await.map_err(failed)? {
         return Ok(());
     }
     for name in OTHERS {
         move_folder(&data_dir.join(name), &aside.join(name)).map_err(failed)?;
     }
-    refill::set_aside(disk.clone()).await.map_err(failed)?;
+    quarantine::set_aside(disk.clone()).await.map_err(failed)?;
     let text = format!(
         "quarantined the corrupt data in {}; this node is now rebuilt from its peers. Delete that directory \
          afterwards",

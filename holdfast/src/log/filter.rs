@@ -23,6 +23,7 @@ const RENAMED_MODULES: &[(&str, &[&str])] = &[
     ("node::restore", &["node::backup::restore"]),
     ("node::start", &["node::server"]),
     ("node::door", &["node::server"]),
+    ("node::cluster::refill", &["node::cluster::quarantine"]),
     ("node::server::listener", &["node::listener"]),
     ("node::server", &["node::server", "node::listener"]),
 ];

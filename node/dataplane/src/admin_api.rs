@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `GET nodes` | | [`ClusterReport`] |
 //! | `GET operations`, `GET operations/{number}` | | [`OperationList`], [`Operation`] |
-//! | `POST operations`, `POST operations/check` | [`Order`] | [`Accepted`], [`Checked`] |
+//! | `POST operations`, `POST operations/check` | [`AdminRequest`] | [`Accepted`], [`Checked`] |
 //! | `POST operations/{number}/pause`, `resume`, `cancel` | | [`Accepted`] |
 //! | `GET scrub`, `POST scrub` | | [`ClusterScrub`] |
 //! | `POST transfer-leader`, `trigger-snapshot`, `purge-log` | | [`Acknowledged`] |
@@ -20,7 +20,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::cluster::roster::{MoveReason, OperationState, Order, Role, Turn};
+pub use crate::cluster::roster::{AdminRequest, MoveReason, OperationState, Role, Turn};
+
+// Former name.
+#[doc(hidden)]
+pub use crate::cluster::roster::AdminRequest as Order;
+
 pub use crate::config::NodeRole;
 use crate::ids::{GroupId, MemberId, NodeId};
 pub use crate::replication::ScrubReport;
@@ -265,7 +270,7 @@ pub struct GroupMember {
 /// Operations by number.
 pub type OperationList = BTreeMap<u64, Operation>;
 
-/// An operation: the fields of its [`Order`], and its progress.
+/// An operation: the fields of its [`AdminRequest`], and its progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Operation {
@@ -316,27 +321,27 @@ pub struct Operation {
     pub turn: Option<Turn>,
 }
 
-/// The kind of an [`Order`].
+/// The kind of an [`AdminRequest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// [`Order::Add`]
+    /// [`AdminRequest::Add`]
     Add,
-    /// [`Order::Replace`]
+    /// [`AdminRequest::Replace`]
     Replace,
-    /// [`Order::Remove`]
+    /// [`AdminRequest::Remove`]
     Remove,
-    /// [`Order::Drain`]
+    /// [`AdminRequest::Drain`]
     Drain,
-    /// [`Order::Activate`]
+    /// [`AdminRequest::Activate`]
     Activate,
-    /// [`Order::Transfer`]
+    /// [`AdminRequest::Transfer`]
     Transfer,
-    /// [`Order::Restart`]
+    /// [`AdminRequest::Restart`]
     Restart,
-    /// [`Order::Move`]
+    /// [`AdminRequest::Move`]
     Move,
-    /// [`Order::Set`]
+    /// [`AdminRequest::Set`]
     Set,
 }
 
@@ -384,30 +389,30 @@ impl Operation {
             ..Self::default()
         };
         let action = match stored.order {
-            Order::Add { .. } => Action::Add,
-            Order::Replace { .. } => Action::Replace,
-            Order::Drain { .. } => Action::Drain,
-            Order::Activate { .. } => Action::Activate,
-            Order::Remove { lost, .. } => {
+            AdminRequest::Add { .. } => Action::Add,
+            AdminRequest::Replace { .. } => Action::Replace,
+            AdminRequest::Drain { .. } => Action::Drain,
+            AdminRequest::Activate { .. } => Action::Activate,
+            AdminRequest::Remove { lost, .. } => {
                 operation.lost = Some(lost);
                 Action::Remove
             }
-            Order::Transfer { group, .. } => {
+            AdminRequest::Transfer { group, .. } => {
                 operation.group = Some(group);
                 Action::Transfer
             }
-            Order::Restart { nodes, version } => {
+            AdminRequest::Restart { nodes, version } => {
                 operation.nodes = Some(nodes);
                 operation.version = version;
                 Action::Restart
             }
-            Order::Move { group, from, to } => {
+            AdminRequest::Move { group, from, to } => {
                 operation.group = Some(group);
                 operation.from = Some(from);
                 operation.to = Some(to);
                 Action::Move
             }
-            Order::Set { voters } => {
+            AdminRequest::Set { voters } => {
                 operation.voters = Some(voters);
                 Action::Set
             }

@@ -35,7 +35,7 @@ impl StartError {
         Self::Listen { address, error }
     }
 
-    /// Whether the data is damaged, so that only other nodes have all of it. See [`refill`](crate::cluster::refill).
+    /// Whether the data is damaged, so that only other nodes have all of it. See [`quarantine`](crate::cluster::quarantine).
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Data(error) if error.is_damage())

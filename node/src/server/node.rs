@@ -14,9 +14,9 @@ use crate::ids::MemberId;
 use crate::{
     access::Access,
     admin::{ProcessFigures, ProcessSource, unready_reasons},
-    admin_api::{Accepted, Order},
+    admin_api::{Accepted, AdminRequest},
     listener::Listener,
-    operations::{ClusterHealth, OpenOperation, Operations, OrderRefused, RestartCheck, RosterError},
+    operations::{AdminRequestRefused, ClusterHealth, OpenOperation, Operations, RestartCheck, RosterError},
     replication::Groups,
     service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading},
     stream::{Command, Outcome, StreamName, StreamRow},
@@ -90,7 +90,7 @@ impl Node {
     ///
     /// # Errors
     /// When it is rejected; nothing has changed then.
-    pub fn order(&self, order: Order) -> BoxFuture<'_, Result<Accepted, OrderRefused>> {
+    pub fn order(&self, order: AdminRequest) -> BoxFuture<'_, Result<Accepted, AdminRequestRefused>> {
         Box::pin(self.operations.order(order))
     }
 
@@ -98,7 +98,7 @@ impl Node {
     ///
     /// # Errors
     /// When there is none, or the roster cannot be read or written now.
-    pub fn cancel_operation(&self) -> BoxFuture<'_, Result<(), OrderRefused>> {
+    pub fn cancel_operation(&self) -> BoxFuture<'_, Result<(), AdminRequestRefused>> {
         Box::pin(self.operations.cancel_open())
     }
 

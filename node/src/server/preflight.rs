@@ -7,7 +7,7 @@ use storage::disk::Disk;
 
 use super::error::StartError;
 use crate::{
-    cluster::{ClusterMembership, IdentityError, MembershipSettings, refill::QuarantineError},
+    cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine::QuarantineError},
     config::{BODY_MAX, Config},
     listener::Listener,
     peer::{PeerOptions, Peers},

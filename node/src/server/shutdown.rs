@@ -23,7 +23,7 @@ pub(super) async fn shutdown(service: &Service, listener: &Listener, lifecycle: 
     }
     lifecycle.begun.begin();
     listener.close();
-    service.tails.end();
+    service.waiters.end();
     let began = Instant::now();
     let deadline = began + drain;
     let notices = &lifecycle.notices;

@@ -75,8 +75,8 @@ async fn start_behind(
         checked.membership.persist().await?;
     }
     let max_waiters = usize::try_from(checked.config.http.max_waiters).unwrap_or(usize::MAX);
-    let tails = Arc::new(Waiters::new(max_waiters));
-    let (opened, cold) = open_groups(&checked, &world, tails.clone()).await?;
+    let waiters = Arc::new(Waiters::new(max_waiters));
+    let (opened, cold) = open_groups(&checked, &world, waiters.clone()).await?;
     let handler = Arc::new(StagedHandler::new(opened.repair_source()));
     let groups = start_groups(opened, &checked, &listener, handler.clone()).await?;
 
@@ -88,7 +88,7 @@ async fn start_behind(
         membership: checked.membership,
         groups,
         peers: checked.peers,
-        tails,
+        waiters,
         cold,
         names: objects::Names::new(world.rng.stream("names")),
         shutdown: lifecycle.begun.clone(),
@@ -137,7 +137,7 @@ async fn start_behind(
 async fn open_groups(
     checked: &Preflight,
     world: &Environment,
-    tails: Arc<Waiters>,
+    waiters: Arc<Waiters>,
 ) -> Result<(OpenedGroups, Option<Arc<Store>>), StartError> {
     let (config, membership) = (&checked.config, &checked.membership);
     let settings = replication::Settings {
@@ -165,7 +165,7 @@ async fn open_groups(
         former_cold,
         clock: world.clock.clone(),
         transport: Arc::new(checked.peers.clone()),
-        observer: tails,
+        observer: waiters,
         cluster: Arc::new(membership.clone()),
     };
     Ok((OpenedGroups::open(settings, dependencies).await?, cold))

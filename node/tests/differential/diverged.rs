@@ -1,6 +1,6 @@
 //! Streams whose state differs between the servers after an accepted difference. They can't be compared any more.
 //!
-//! The same holds for their forks and sources, reason a deleted source depends on its forks.
+//! The same holds for their forks and sources, because a deleted source depends on its forks.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! Reader of server-sent events up to the tail.
 //!
-//! The data of all events is joined, reason servers divide it differently.
+//! The data of all events is joined, because servers divide it differently.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +19,7 @@ pub(crate) struct Events {
     pub(crate) control: BTreeMap<String, String>,
 }
 
-/// Reads until an invalid control event: that the reader has caught up, or until the response of a closed stream ends.
+/// Reads until a control event says that the reader has caught up, or until the response of a closed stream ends.
 pub(crate) async fn read_events(mut answer: Pieces) -> Result<Events, String> {
     let (mut events, mut rest) = (Events::default(), Vec::new());
     let mut closed = false;

@@ -218,7 +218,7 @@ pub(super) fn learner() -> Scenario {
     }
 }
 
-/// The cluster grows first, so that its first nodes have vacant replicas when it is recovered or restored.
+/// The cluster grows first, so that its first nodes have released replicas when it is recovered or restored.
 pub(super) fn spread_recovery(source: &RngSource) -> Scenario {
     let rng = &mut source.stream("spread recovery");
     let placement = Placement {

@@ -175,7 +175,7 @@ impl Cluster {
                 // The applied entry first: references may be newer, never older.
                 let Some(applied) = groups
                     .applied(GroupId(group))
-                    .filter(|_| !groups.view(GroupId(group)).is_vacant())
+                    .filter(|_| !groups.view(GroupId(group)).is_released())
                 else {
                     continue;
                 };

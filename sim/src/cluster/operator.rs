@@ -15,8 +15,8 @@ pub(super) mod submission;
 use std::io;
 use std::time::Duration;
 
-use node::admin_api::Order;
-use node::cluster::refill::{self, Denied, QuarantineError};
+use node::admin_api::AdminRequest;
+use node::cluster::quarantine::{self, Denied, QuarantineError};
 use node::config::NodeRole;
 use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::OpenOperation;
@@ -47,9 +47,9 @@ const LOOKS_AT_TRANSFER: u32 = 12;
 /// How often in a row the operator sees no such operation before it believes that there is none: nodes that have just started know of none yet.
 const LOOKS_WITHOUT_OPERATION: u32 = 4;
 
-fn restart_of_all() -> Order {
+fn restart_of_all() -> AdminRequest {
     let (nodes, version) = (Vec::new(), None);
-    Order::Restart { nodes, version }
+    AdminRequest::Restart { nodes, version }
 }
 
 impl Cluster {
@@ -103,7 +103,7 @@ impl Cluster {
 
     pub(super) async fn remove_set_aside(&self, id: u32) -> io::Result<()> {
         let disk = self.machine(id).disk.mount();
-        for folder in [format!("{}/journal", refill::FOLDER), refill::FOLDER.into()] {
+        for folder in [format!("{}/journal", quarantine::FOLDER), quarantine::FOLDER.into()] {
             for name in disk.list(&folder).await? {
                 disk.remove(&format!("{folder}/{name}")).await?;
             }
@@ -116,10 +116,10 @@ impl Cluster {
     pub(super) async fn set_damage_aside(&self, id: u32) -> io::Result<()> {
         let machine = self.machine(id);
         let disk = machine.disk.mount();
-        if refill::is_ordered(&*disk).await? {
+        if quarantine::is_ordered(&*disk).await? {
             self.check_quarantine(id);
             machine.index.wipe();
-            refill::set_aside(disk).await?;
+            quarantine::set_aside(disk).await?;
             self.note_renewed(id);
         }
         Ok(())
@@ -163,7 +163,7 @@ impl Cluster {
         }
         let cluster = self.clone();
         self.spawn_operator(async move {
-            let leaves = Order::Remove {
+            let leaves = AdminRequest::Remove {
                 node: NodeId(id.into()),
                 lost: false,
             };
@@ -190,8 +190,8 @@ impl Cluster {
         let cluster = self.clone();
         self.spawn_operator(async move {
             let node = NodeId(id.into());
-            cluster.carry_out(id, Order::Drain { node }).await;
-            cluster.carry_out(id, Order::Activate { node }).await;
+            cluster.carry_out(id, AdminRequest::Drain { node }).await;
+            cluster.carry_out(id, AdminRequest::Activate { node }).await;
             cluster.note_rejoined(id);
         });
     }
@@ -205,11 +205,11 @@ impl Cluster {
     pub(crate) fn transfer_leadership(&self, machine: &Machine) {
         let group = GroupId(self.rng().random_range(0..self.0.shape.groups));
         let node = NodeId(machine.id.into());
-        self.supervise_operation(Order::Transfer { group, node }, LOOKS_AT_TRANSFER);
+        self.supervise_operation(AdminRequest::Transfer { group, node }, LOOKS_AT_TRANSFER);
     }
 
     /// Submits an operation once, and cancels it if it is still open after so many looks.
-    fn supervise_operation(&self, order: Order, looks_max: u32) {
+    fn supervise_operation(&self, order: AdminRequest, looks_max: u32) {
         let cluster = self.clone();
         self.state().restarts += 1;
         self.spawn_operator(async move {
@@ -270,7 +270,7 @@ impl Cluster {
     /// Starts a node without data, and waits until it is a member with copies of everything. From then on it counts as intact. Unless it is
     /// added by itself, it is ordered to take the place of the lost one.
     async fn rejoin(&self, id: u32, mut is_ordered: bool) {
-        let replace = Order::Replace {
+        let replace = AdminRequest::Replace {
             node: NodeId(id.into()),
         };
         self.boot(id);
@@ -305,7 +305,7 @@ impl Cluster {
     }
 
     /// Has an order carried out, again if it was cancelled.
-    async fn carry_out(&self, id: u32, order: Order) {
+    async fn carry_out(&self, id: u32, order: AdminRequest) {
         loop {
             while !self.has_effect(id, &order).await {
                 self.place_order(id, &order).await;
@@ -320,9 +320,9 @@ impl Cluster {
     }
 
     /// Whether the node is in service after an activation, or out of it after another order.
-    async fn has_effect(&self, id: u32, order: &Order) -> bool {
+    async fn has_effect(&self, id: u32, order: &AdminRequest) -> bool {
         match order {
-            Order::Activate { .. } => self.is_in_service(id).await,
+            AdminRequest::Activate { .. } => self.is_in_service(id).await,
             // A node of a spread cluster may have no replica to begin with.
             _ => self.has_left(id) && (!self.is_spread() || self.is_inactive_in_roster(id).await),
         }

@@ -92,7 +92,7 @@ impl Cluster {
     pub(super) fn check_replica(&self, id: u32, node: &Node, status: &GroupStatus) -> Result<(), Violation> {
         let (group, member) = (status.group.0, node.member_id().0);
         let voters = self.state().voters.get(&group).cloned().unwrap_or_default();
-        release_safety(group, member, status.is_vacant, &voters)?;
+        release_safety(group, member, status.is_released, &voters)?;
         let votes = status.voters.contains(&node.member_id());
         role_safety(id, self.role_of(id), group, status.last_log.is_some(), votes)
     }

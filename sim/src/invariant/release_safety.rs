@@ -1,4 +1,4 @@
-//! A replica is released only when its group no longer counts on it, and votes again only once it has been refilled. A vacant replica
+//! A replica is released only when its group no longer counts on it, and votes again only once it has been refilled. A released replica
 //! keeps its last log id, so nothing else shows that a quorum has lost a copy.
 
 use super::Violation;
@@ -6,14 +6,14 @@ use super::Violation;
 /// Checks a replica against the voters as of the highest applied entry.
 ///
 /// # Errors
-/// If it is vacant, and one of them.
-pub fn release_safety(group: u32, member: u64, is_vacant: bool, voters: &[u64]) -> Result<(), Violation> {
-    if !is_vacant || !voters.contains(&member) {
+/// If it is released, and one of them.
+pub fn release_safety(group: u32, member: u64, is_released: bool, voters: &[u64]) -> Result<(), Violation> {
+    if !is_released || !voters.contains(&member) {
         return Ok(());
     }
     Violation::of(
         "release-safety",
-        format!("group {group}: n{member} is one of the voters {voters:?}, but its replica is vacant"),
+        format!("group {group}: n{member} is one of the voters {voters:?}, but its replica is released"),
     )
 }
 
@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vacant_voter_is_caught() {
+    fn a_released_voter_is_caught() {
         assert_eq!(release_safety(0, 4, true, &[1, 2, 3]), Ok(()));
         assert_eq!(release_safety(0, 3, false, &[1, 2, 3]), Ok(()));
         assert!(release_safety(0, 3, true, &[1, 2, 3]).is_err());

@@ -23,7 +23,7 @@ use clap::{Args, Subcommand};
 use http::{Request, Uri};
 use net::rt;
 use node::admin_api::{
-    Accepted, Action, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Order, Rotation,
+    Accepted, Action, AdminRequest, ClusterReport, NodeProgress, Operation, OperationList, OperationState, Rotation,
 };
 use node::ids::{GroupId, NodeId};
 use serde::Deserialize;
@@ -181,30 +181,30 @@ async fn execute(
         ClusterCommand::Scrub => return scrub::run(server, io).await,
         ClusterCommand::RotateWebhookKey => return rotate_webhook_key(server, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
-        ClusterCommand::Replace { node } => (Order::Replace { node }, None),
-        ClusterCommand::Activate { node } => (Order::Activate { node }, None),
-        ClusterCommand::Transfer { group, to } => (Order::Transfer { group, node: to }, None),
-        ClusterCommand::Drain { node, confirmation } => (Order::Drain { node }, Some(confirmation)),
+        ClusterCommand::Replace { node } => (AdminRequest::Replace { node }, None),
+        ClusterCommand::Activate { node } => (AdminRequest::Activate { node }, None),
+        ClusterCommand::Transfer { group, to } => (AdminRequest::Transfer { group, node: to }, None),
+        ClusterCommand::Drain { node, confirmation } => (AdminRequest::Drain { node }, Some(confirmation)),
         ClusterCommand::Remove {
             node,
             lost,
             confirmation,
-        } => (Order::Remove { node, lost }, Some(confirmation)),
+        } => (AdminRequest::Remove { node, lost }, Some(confirmation)),
         ClusterCommand::Move {
             group,
             from,
             to,
             confirmation,
-        } => (Order::Move { group, from, to }, Some(confirmation)),
+        } => (AdminRequest::Move { group, from, to }, Some(confirmation)),
         ClusterCommand::Set {
             setting: Setting::Voters(voters),
             confirmation,
-        } => (Order::Set { voters }, Some(confirmation)),
+        } => (AdminRequest::Set { voters }, Some(confirmation)),
         ClusterCommand::Restart {
             nodes,
             to,
             confirmation,
-        } => (Order::Restart { nodes, version: to }, Some(confirmation)),
+        } => (AdminRequest::Restart { nodes, version: to }, Some(confirmation)),
     };
     match confirmation {
         Some(confirmation) => order::check_and_submit(server, &order, &confirmation, is_interactive, io).await,

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write as _};
 use bytes::Bytes;
 use clap::Args;
 use http::{Request, Response};
-use node::admin_api::{Accepted, Checked, Order};
+use node::admin_api::{Accepted, AdminRequest, Checked};
 
 use super::{parse, print_json, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
@@ -24,7 +24,7 @@ pub(super) struct Confirmation {
 /// Checks an order, and submits it unless that is a dry run or the operator declines.
 pub(super) async fn check_and_submit(
     server: &Server,
-    order: &Order,
+    order: &AdminRequest,
     confirmation: &Confirmation,
     is_interactive: bool,
     io: &mut IoStreams,
@@ -54,7 +54,7 @@ pub(super) async fn check_and_submit(
     submit(server, order, io).await
 }
 
-pub(super) async fn submit(server: &Server, order: &Order, io: &mut IoStreams) -> Result<(), Failure> {
+pub(super) async fn submit(server: &Server, order: &AdminRequest, io: &mut IoStreams) -> Result<(), Failure> {
     let response = post(server, "operations", order).await?;
     if server.json {
         return print_json(response.body(), io);
@@ -65,7 +65,7 @@ pub(super) async fn submit(server: &Server, order: &Order, io: &mut IoStreams) -
     ))
 }
 
-async fn post(server: &Server, path: &str, order: &Order) -> Result<Response<Bytes>, Failure> {
+async fn post(server: &Server, path: &str, order: &AdminRequest) -> Result<Response<Bytes>, Failure> {
     let request = Request::post(url(server, path)?).header("content-type", "application/json");
     let body = serde_json::to_string(order).expect("an order has only numbers and strings");
     server.call(request, body).await

@@ -71,7 +71,7 @@ fn an_upgraded_cluster_moves_nothing_until_it_grows_and_then_frees_disk_space() 
 }
 
 #[test]
-fn spread_groups_of_an_earlier_version_answer_as_before_and_vacant_replicas_are_refilled() {
+fn spread_groups_of_an_earlier_version_answer_as_before_and_released_replicas_are_refilled() {
     run(async {
         for stored in golden::of_kind("placed") {
             let (_turn, mut cluster) = golden::at_fixed_addresses().await;

@@ -11,7 +11,7 @@ use net::rt;
 use super::{json, offsets::PrintedOffset};
 use crate::{
     service::{
-        Broken,
+        ReadFailure,
         read::{Reading, TimedRun},
     },
     stream::{IncarnationToken, Offset},
@@ -42,7 +42,7 @@ pub(super) fn encode(
     pieces: &[Bytes],
     qualifier: Option<IncarnationToken>,
     out: &mut Vec<u8>,
-) -> Result<(), Broken> {
+) -> Result<(), ReadFailure> {
     let mut encoder = Encoder::new(qualifier);
     let end = Offset(from.0 + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>());
     encoder.at = from;
@@ -50,7 +50,7 @@ pub(super) fn encode(
         encoder.piece = piece.clone();
         encoder.write(&|from| reading.times_at_hand(from, end), out, usize::MAX);
         if !encoder.piece.is_empty() {
-            return Err(Broken::of("the commit times are not available on this node"));
+            return Err(ReadFailure::of("the commit times are not available on this node"));
         }
     }
     encoder.finish(out);
@@ -99,7 +99,7 @@ impl Encoder {
     ///
     /// # Errors
     /// If the bytes or their times cannot be read.
-    pub(super) async fn next(&mut self, reading: &mut Reading, out: &mut Vec<u8>) -> Result<bool, Broken> {
+    pub(super) async fn next(&mut self, reading: &mut Reading, out: &mut Vec<u8>) -> Result<bool, ReadFailure> {
         if self.state != State::Start {
             // The connection asks for more for as long as it can send: other tasks run between two steps.
             rt::yield_now().await;

@@ -159,7 +159,7 @@ error_codes! {
     /// the limit of one million buckets is reached
     TooManyBuckets = 409 "too_many_buckets",
     /// the admin request is invalid or unsafe in the current state of the cluster; the message names the remedy
-    OrderRefused = 409 "order_refused",
+    AdminRequestRefused = 409 "order_refused",
     /// the name belongs to a deleted stream that forks still reference: use another name, or delete the forks
     StreamGoneOnCreate = 409 "stream_gone",
     /// the source is deleted, and retained only for its forks: fork one of those

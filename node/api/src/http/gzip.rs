@@ -18,7 +18,7 @@ use http_body_util::BodyExt as _;
 use net::rt;
 
 use super::{headers::STREAM_MODE, response_body::ResponseBody};
-use crate::{service::Broken, stream::is_json};
+use crate::{service::ReadFailure, stream::is_json};
 
 /// Shorter responses are not compressed: they fit in one packet anyhow.
 const COMPRESS_FROM_BYTES: u64 = 1024;
@@ -108,7 +108,7 @@ struct Compressor {
 
 impl Compressor {
     /// The next compressed piece, and what is left; nothing of it after the last one.
-    async fn next(this: Option<Self>) -> Result<Option<(Bytes, Option<Self>)>, Broken> {
+    async fn next(this: Option<Self>) -> Result<Option<(Bytes, Option<Self>)>, ReadFailure> {
         let Some(mut this) = this else { return Ok(None) };
         loop {
             while this.rest.is_empty() {

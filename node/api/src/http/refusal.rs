@@ -351,14 +351,14 @@ pub(super) fn read_failed(error: ReadError) -> ApiError {
         ReadError::Unavailable { because } => ErrorCode::NoLeader.with_message(format!(
             "read failed ({because}); retry later. With consistency=local, one reachable replica is enough, but its data may be stale"
         )),
-        ReadError::Broken(broken) if broken.may_pass => {
-            ErrorCode::ColdUnreachable.with_message(format!("object store unreachable ({broken}); retry later"))
+        ReadError::Failed(failure) if failure.may_pass => {
+            ErrorCode::ColdUnreachable.with_message(format!("object store unreachable ({failure}); retry later"))
         }
-        ReadError::Broken(broken) if broken.everywhere => {
-            ErrorCode::ReadFailed.with_message(format!("cannot read cold data from the object store: {broken}"))
+        ReadError::Failed(failure) if failure.everywhere => {
+            ErrorCode::ReadFailed.with_message(format!("cannot read cold data from the object store: {failure}"))
         }
-        ReadError::Broken(broken) => ErrorCode::ReadFailed.with_message(format!(
-            "this node cannot read its replica ({broken}); retry on another node"
+        ReadError::Failed(failure) => ErrorCode::ReadFailed.with_message(format!(
+            "this node cannot read its replica ({failure}); retry on another node"
         )),
     }
 }

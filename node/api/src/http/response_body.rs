@@ -17,7 +17,7 @@ use http_body::{Body, Frame, SizeHint};
 
 use super::{envelope::Encoder, json};
 use crate::{
-    service::{Broken, read::Reading},
+    service::{ReadFailure, read::Reading},
     stream::IncarnationToken,
 };
 
@@ -27,14 +27,14 @@ pub enum ResponseBody {
     Full(Bytes),
     /// Pieces that are fetched one after the other.
     Pieces {
-        pieces: BoxStream<'static, Result<Bytes, Broken>>,
+        pieces: BoxStream<'static, Result<Bytes, ReadFailure>>,
         /// Bytes still to be sent.
         left: u64,
         /// Whether `left` is exact, and not only a lower bound.
         is_exact: bool,
     },
     /// A body that is defined in a higher layer: server-sent events, or a body under a rate limit.
-    Boxed(Pin<Box<dyn Body<Data = Bytes, Error = Broken> + Send>>),
+    Boxed(Pin<Box<dyn Body<Data = Bytes, Error = ReadFailure> + Send>>),
 }
 
 impl ResponseBody {
@@ -77,7 +77,7 @@ impl ResponseBody {
 
     /// Pieces with this many bytes together, if that is known.
     pub(super) fn pieces(
-        pieces: impl Stream<Item = Result<Bytes, Broken>> + Send + 'static,
+        pieces: impl Stream<Item = Result<Bytes, ReadFailure>> + Send + 'static,
         left: Option<u64>,
     ) -> Self {
         Self::Pieces {
@@ -102,9 +102,9 @@ impl From<Infallible> for ResponseBody {
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = ReadFailure;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ReadFailure>>> {
         let piece = match self.get_mut() {
             Self::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
             Self::Full(bytes) => Poll::Ready(Some(Ok(std::mem::take(bytes)))),

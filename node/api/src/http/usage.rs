@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     access::{Access, Account, Grant, LimitReached, Limits},
-    service::{Broken, follow::Selection},
+    service::{ReadFailure, follow::Selection},
 };
 
 /// The token and the bucket that pay for a request, until its response has ended.
@@ -182,9 +182,9 @@ struct MeteredResponse {
 
 impl Body for MeteredResponse {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = ReadFailure;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ReadFailure>>> {
         let this = self.get_mut();
         if let Some(pause) = &mut this.pause {
             ready!(Pin::new(pause).poll(cx));

@@ -18,7 +18,7 @@ use crate::{
 const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_build_info" "Always 1; the version is a label."
         |_| Samples::labelled([(vec![("version", env!("CARGO_PKG_VERSION").to_owned())], 1)]);
-    Gauge "holdfast_live_readers" "Readers waiting at the tail of a stream." |node| node.service.tails.waiters();
+    Gauge "holdfast_live_readers" "Readers waiting at the tail of a stream." |node| node.service.waiters.count();
     Gauge "holdfast_tail_cache_bytes" "Size of the tail cache, in bytes." |node| node.service.groups.tail_bytes();
 
     Counter "holdfast_journal_records_total" "Records written and synced to the journal." |node| node.journal().totals().records;

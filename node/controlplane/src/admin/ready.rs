@@ -13,7 +13,7 @@ use super::{
     serving::{self, Facts, GroupFacts, Joining},
 };
 use crate::{
-    cluster::roster::{Order, Roster},
+    cluster::roster::{AdminRequest, Roster},
     ids::{GroupId, NodeId},
     peer::NotExecuted,
     service::{Service, peer_reach::Reach},
@@ -116,7 +116,7 @@ fn facts(service: &Service, roster: Option<&Roster>) -> Facts {
 
 fn joining(roster: &Roster, node: NodeId) -> Option<Joining> {
     let (_, operation) = roster.open()?;
-    let is_joining = operation.order == Order::Add { node } && roster.nodes.get(&node)?.takes_replicas();
+    let is_joining = operation.order == AdminRequest::Add { node } && roster.nodes.get(&node)?.takes_replicas();
     let storage_nodes = roster.nodes.values().filter(|node| node.takes_replicas()).count();
     let possible = roster.voters.min(storage_nodes);
     // No membership change aims at an even number.

@@ -1,14 +1,14 @@
 //! Why an operation is rejected.
 
-use crate::cluster::roster::{OrderError, list};
+use crate::cluster::roster::{AdminRequestError, list};
 use crate::ids::{GroupId, NodeId};
 
 /// Why an operation is not started or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OrderRefused {
+pub enum AdminRequestRefused {
     /// It does not apply to the current roster.
     #[error(transparent)]
-    Order(#[from] OrderError),
+    Invalid(#[from] AdminRequestError),
     /// It would lose a quorum, or could not finish.
     #[error(transparent)]
     Harmful(#[from] Infeasible),

@@ -9,7 +9,7 @@ use super::error::{Duty, Infeasible};
 use crate::ids::{MemberId, NodeId};
 use crate::{
     cluster::roster::{
-        Order, Roster,
+        AdminRequest, Roster,
         quorum::{has_quorum, tolerated_failures},
     },
     replication::WantedMembers,
@@ -31,7 +31,7 @@ pub(super) struct Conditions {
 /// # Errors
 /// Why its operation could not finish, and the remedy.
 pub(super) fn assess(
-    order: &Order,
+    order: &AdminRequest,
     roster: &Roster,
     wanted: &WantedMembers,
     conditions: &Conditions,
@@ -39,7 +39,7 @@ pub(super) fn assess(
     let member_of = |node: &NodeId| roster.nodes.get(node).map(|node| node.member);
     let mut warnings = Vec::new();
     match order {
-        Order::Transfer { group, node } => {
+        AdminRequest::Transfer { group, node } => {
             let Some(member) = member_of(node) else {
                 return Ok(warnings);
             };
@@ -53,7 +53,7 @@ pub(super) fn assess(
             }
             conditions.check_available(member, Duty::Lead)?;
         }
-        Order::Restart { .. } => {
+        AdminRequest::Restart { .. } => {
             let mut nodes = roster.nodes.iter();
             if let Some((node, _)) = nodes.find(|(_, node)| !conditions.reachable.contains(&node.member)) {
                 return Err(Infeasible::RestartUnreachable(*node));
@@ -64,7 +64,10 @@ pub(super) fn assess(
                 warnings.push("the cluster tolerates no failure: writes are unavailable while a voter restarts".into());
             }
         }
-        Order::Drain { .. } | Order::Remove { .. } | Order::Activate { .. } | Order::Set { .. } => {
+        AdminRequest::Drain { .. }
+        | AdminRequest::Remove { .. }
+        | AdminRequest::Activate { .. }
+        | AdminRequest::Set { .. } => {
             if wanted.may_vote.is_empty() {
                 return Err(Infeasible::NoActiveNode);
             }
@@ -77,9 +80,9 @@ pub(super) fn assess(
             warnings.dedup();
         }
         // The new member is not connected yet, and the number of voters does not fall.
-        Order::Add { .. } | Order::Replace { .. } => {}
+        AdminRequest::Add { .. } | AdminRequest::Replace { .. } => {}
         // It needs a placement.
-        Order::Move { .. } => {}
+        AdminRequest::Move { .. } => {}
     }
     Ok(warnings)
 }
@@ -122,7 +125,7 @@ fn tolerance(voters: &BTreeSet<MemberId>, available: &BTreeSet<MemberId>) -> usi
 
 /// The warning about a change of voters that lowers fault tolerance, or leaves fewer copies in a cluster that has none.
 pub(super) fn reduced_tolerance(
-    order: &Order,
+    order: &AdminRequest,
     voters: &BTreeSet<MemberId>,
     target: &BTreeSet<MemberId>,
 ) -> Option<String> {
@@ -154,7 +157,7 @@ mod tests {
 
     /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is
     /// unreachable, or by `!` if its disk is full.
-    fn assess_in(cluster: &str, order: &Order) -> Result<Vec<String>, Infeasible> {
+    fn assess_in(cluster: &str, order: &AdminRequest) -> Result<Vec<String>, Infeasible> {
         let nodes: Vec<(u64, &str)> = (1..).zip(cluster.split(' ')).collect();
         let having = |mark: char| -> BTreeSet<MemberId> {
             let marked = nodes.iter().filter(|(_, marks)| marks.contains(mark));
@@ -175,20 +178,20 @@ mod tests {
         assess(order, &roster, &wanted, &conditions)
     }
 
-    const RESTART: Order = Order::Restart {
+    const RESTART: AdminRequest = AdminRequest::Restart {
         nodes: Vec::new(),
         version: None,
     };
 
-    fn remove(node: u64, lost: bool) -> Order {
-        Order::Remove {
+    fn remove(node: u64, lost: bool) -> AdminRequest {
+        AdminRequest::Remove {
             node: NodeId(node),
             lost,
         }
     }
 
-    fn transfer(node: u64) -> Order {
-        Order::Transfer {
+    fn transfer(node: u64) -> AdminRequest {
+        AdminRequest::Transfer {
             group: GroupId(1),
             node: NodeId(node),
         }
@@ -203,20 +206,20 @@ mod tests {
             ("v v v l-", RESTART, "node 4 is unreachable"),
             ("v d", remove(1, false), "no active node would remain"),
             ("v l", remove(1, false), "no voter would remain"),
-            ("v l", Order::Drain { node: NodeId(1) }, "no voter would remain"),
+            ("v l", AdminRequest::Drain { node: NodeId(1) }, "no voter would remain"),
             (
                 "v v v l!",
-                Order::Drain { node: NodeId(1) },
+                AdminRequest::Drain { node: NodeId(1) },
                 "node 4 would have to become a voter",
             ),
             (
                 "v v d-",
-                Order::Activate { node: NodeId(3) },
+                AdminRequest::Activate { node: NodeId(3) },
                 "become a voter, but is unreachable",
             ),
             (
                 "v v- v",
-                Order::Drain { node: NodeId(3) },
+                AdminRequest::Drain { node: NodeId(3) },
                 "(1, 2) would have no quorum",
             ),
         ];
@@ -231,21 +234,25 @@ mod tests {
         let table = [
             (
                 "v v v",
-                Order::Drain { node: NodeId(3) },
+                AdminRequest::Drain { node: NodeId(3) },
                 Some("from 3 to 2, so the cluster will tolerate no failure"),
             ),
             ("v v v", remove(3, false), Some("from 3 to 2")),
             ("v v v-", remove(3, true), Some("from 3 to 2")),
             ("v v v l-", remove(3, false), Some("from 3 to 2")),
             ("v v d", remove(2, false), Some("from 2 to 1")),
-            ("v v v v v", Order::Drain { node: NodeId(5) }, Some("falls from 2 to 1")),
+            (
+                "v v v v v",
+                AdminRequest::Drain { node: NodeId(5) },
+                Some("falls from 2 to 1"),
+            ),
             ("v v d", RESTART, Some("writes are unavailable while a voter restarts")),
             ("v v v!", RESTART, Some("writes are unavailable while a voter restarts")),
-            ("v v v l", Order::Drain { node: NodeId(3) }, None),
+            ("v v v l", AdminRequest::Drain { node: NodeId(3) }, None),
             ("v v v l", remove(4, false), None),
             ("v v v v", remove(4, false), None),
             ("v v d", remove(3, false), None),
-            ("v v d", Order::Activate { node: NodeId(3) }, None),
+            ("v v d", AdminRequest::Activate { node: NodeId(3) }, None),
             ("v v v", transfer(3), None),
             ("v v v", RESTART, None),
             ("v", RESTART, None),

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use net::rt;
 
-use super::{OperationState, Operations, Order};
+use super::{AdminRequest, OperationState, Operations};
 use crate::cluster::{
     not_admitted,
-    roster::{Applicant, Roster},
+    roster::{JoiningNode, Roster},
 };
 use crate::ids::NodeId;
 use crate::service::store_check::Unfit;
@@ -59,18 +59,19 @@ impl Operations {
     }
 
     /// The first node that has asked to join, and can be added.
-    pub(super) fn next_applicant(&self, roster: Option<&Roster>) -> Option<(NodeId, Applicant)> {
+    pub(super) fn next_joining_node(&self, roster: Option<&Roster>) -> Option<(NodeId, JoiningNode)> {
         let membership = &self.service.membership;
         let requests = membership.join_requests().into_iter();
-        let mut fit = requests.filter_map(|(number, (request, is_fit))| is_fit.then_some((number, request.applicant)));
-        fit.find(|(number, applicant)| {
+        let mut fit =
+            requests.filter_map(|(number, (request, is_fit))| is_fit.then_some((number, request.joining_node)));
+        fit.find(|(number, joining_node)| {
             let is_new = match roster {
                 Some(roster) => !roster.nodes.contains_key(number),
                 None => !membership.status().members.contains(number),
             };
             let is_supported = match roster.and_then(|roster| roster.placement.as_ref()) {
-                Some(_) => applicant.log_format >= LOG_FORMAT_PLACEMENT,
-                None => applicant.profile.role.is_storage() || membership.supports_placement(),
+                Some(_) => joining_node.log_format >= LOG_FORMAT_PLACEMENT,
+                None => joining_node.profile.role.is_storage() || membership.supports_placement(),
             };
             is_new && is_supported
         })
@@ -80,7 +81,7 @@ impl Operations {
     /// has failed while it joined. That node stays a member, like one that fails later.
     fn superseded_addition(&self, roster: &Roster) -> Option<u64> {
         let (number, operation) = roster.open()?;
-        let Order::Add { node } = operation.order else {
+        let AdminRequest::Add { node } = operation.order else {
             return None;
         };
         let may_end = match self.facts(roster).away.get(&node) {
@@ -91,13 +92,13 @@ impl Operations {
     }
 
     /// Adds a node that has asked to join, if no other operation is open.
-    pub(super) async fn add_applicant(&self, roster: Option<&Roster>) {
+    pub(super) async fn add_joining_node(&self, roster: Option<&Roster>) {
         let is_busy =
             roster.is_some_and(|roster| roster.open().is_some() && self.superseded_addition(roster).is_none());
         if is_busy || !self.service.membership.supports_membership_changes() {
             return;
         }
-        let Some((node, applicant)) = self.next_applicant(roster) else {
+        let Some((node, joining_node)) = self.next_joining_node(roster) else {
             return;
         };
         let added = self
@@ -105,7 +106,7 @@ impl Operations {
                 if let Some(number) = self.superseded_addition(roster) {
                     roster.set_state(number, OperationState::Done, self.clock.now_ms())?;
                 }
-                self.take_order(roster, &Order::Add { node }, Some(applicant.clone()))
+                self.take_order(roster, &AdminRequest::Add { node }, Some(joining_node.clone()))
             })
             .await;
         match added {
@@ -122,15 +123,15 @@ impl Operations {
     }
 
     /// Lets a node that has set damaged data aside take its old place.
-    pub(super) async fn refill_damaged(&self, roster: Option<&Roster>, applicants: &BTreeMap<NodeId, Applicant>) {
+    pub(super) async fn refill_damaged(&self, roster: Option<&Roster>, joining_nodes: &BTreeMap<NodeId, JoiningNode>) {
         let Some(record) = self.service.membership.bootstrap_record() else {
             return;
         };
-        let asks = |(number, applicant): &(&NodeId, &Applicant)| {
+        let asks = |(number, joining_node): &(&NodeId, &JoiningNode)| {
             let place = record.member_of(**number).map(|member| member.data);
-            place.is_some() && applicant.replaces == place
+            place.is_some() && joining_node.replaces == place
         };
-        let Some((&node, _)) = applicants.iter().find(asks) else {
+        let Some((&node, _)) = joining_nodes.iter().find(asks) else {
             return;
         };
         if let Some((number, _)) = roster.and_then(Roster::restart) {
@@ -149,7 +150,7 @@ impl Operations {
         if self.open_operation().is_some() {
             return;
         }
-        if let Err(error) = self.order(Order::Replace { node }).await {
+        if let Err(error) = self.order(AdminRequest::Replace { node }).await {
             tracing::debug!(node = node.0, %error, "failed to start rebuilding a node with corrupt data; retrying");
         }
     }

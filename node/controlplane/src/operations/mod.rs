@@ -39,10 +39,15 @@ use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use net::serve::Shutdown;
 
-pub use crate::cluster::roster::{MoveReason, OperationState, Order, OrderError};
-pub use error::{Duty, Infeasible, OrderRefused, RosterError};
+pub use crate::cluster::roster::{AdminRequest, AdminRequestError, MoveReason, OperationState};
+pub use error::{AdminRequestRefused, Duty, Infeasible, RosterError};
 pub use health::{ClusterHealth, answer_health};
 pub use restarts::{RestartCheck, RestartCheckError};
+
+// Former names.
+#[doc(hidden)]
+pub use self::{AdminRequest as Order, AdminRequestError as OrderError, AdminRequestRefused as OrderRefused};
+
 use store::RosterStore;
 pub(crate) use store::replacement_of;
 use wanted::{placed_members, wanted_members};
@@ -82,7 +87,7 @@ pub struct OpenOperation {
     /// Its number.
     pub number: u64,
     /// What it does.
-    pub order: Order,
+    pub order: AdminRequest,
 }
 
 impl fmt::Display for OpenOperation {
@@ -132,10 +137,10 @@ impl Operations {
                 self.recall_roster(roster).await;
             }
             self.announce(roster.as_deref()).await;
-            let applicants = self.service.membership.applicants();
-            if !applicants.is_empty() {
-                self.refill_damaged(roster.as_deref(), &applicants).await;
-                self.add_applicant(roster.as_deref()).await;
+            let joining_nodes = self.service.membership.joining_nodes();
+            if !joining_nodes.is_empty() {
+                self.refill_damaged(roster.as_deref(), &joining_nodes).await;
+                self.add_joining_node(roster.as_deref()).await;
             }
         }
     }
@@ -176,20 +181,26 @@ impl Operations {
             return;
         }
         match operation.order {
-            Order::Restart { .. } => return,
-            Order::Transfer { group, node } if self.leader_of(group) != Some(node) => return,
-            Order::Transfer { .. } => {}
+            AdminRequest::Restart { .. } => return,
+            AdminRequest::Transfer { group, node } if self.leader_of(group) != Some(node) => return,
+            AdminRequest::Transfer { .. } => {}
             _ if roster.placement.is_none() => {}
-            Order::Move { .. } if roster.moves().any(|(_, moving)| moving.reason == MoveReason::Ordered) => return,
-            Order::Move { .. } => {}
-            Order::Add { node } | Order::Replace { node } if !self.reaches(roster, node) => return,
-            Order::Drain { node } | Order::Remove { node, .. } if roster.is_named_by_placement(node) => return,
+            AdminRequest::Move { .. } if roster.moves().any(|(_, moving)| moving.reason == MoveReason::Ordered) => {
+                return;
+            }
+            AdminRequest::Move { .. } => {}
+            AdminRequest::Add { node } | AdminRequest::Replace { node } if !self.reaches(roster, node) => return,
+            AdminRequest::Drain { node } | AdminRequest::Remove { node, .. } if roster.is_named_by_placement(node) => {
+                return;
+            }
             _ if !is_at_rest => return,
             _ => {}
         }
         let (deadline, reachable) = (self.deadline(), self.reachable());
         let is_concerned = |group: &GroupId| match operation.order {
-            Order::Move { group: own, .. } | Order::Transfer { group: own, .. } if roster.placement.is_some() => {
+            AdminRequest::Move { group: own, .. } | AdminRequest::Transfer { group: own, .. }
+                if roster.placement.is_some() =>
+            {
                 *group == own
             }
             _ => true,
@@ -210,7 +221,7 @@ impl Operations {
         let order = &operation.order;
         let done = self.update(|newest| match newest.open() {
             // The checks above take time. A pause that was acknowledged meanwhile must hold.
-            Some((number, open)) if open.state == OperationState::Paused => Err(OrderError::Busy {
+            Some((number, open)) if open.state == OperationState::Paused => Err(AdminRequestError::Busy {
                 number,
                 order: open.order.clone(),
             }),
@@ -270,9 +281,9 @@ impl Operations {
     }
 
     /// Changes the newest roster.
-    async fn update<T, E>(&self, change: impl Fn(&mut Roster) -> Result<T, E>) -> Result<T, OrderRefused>
+    async fn update<T, E>(&self, change: impl Fn(&mut Roster) -> Result<T, E>) -> Result<T, AdminRequestRefused>
     where
-        OrderRefused: From<E>,
+        AdminRequestRefused: From<E>,
     {
         let deadline = self.deadline();
         loop {

@@ -8,7 +8,7 @@ use net::rt::{self, Instant};
 
 use super::{
     Operations,
-    error::{Infeasible, OrderRefused, RosterError},
+    error::{AdminRequestRefused, Infeasible, RosterError},
     feasibility::{Conditions, assess},
     planner,
     wanted::wanted_members,
@@ -18,7 +18,7 @@ use crate::{
     admin_api::{Accepted, Operation, OperationList},
     cluster::{
         JoinRequest, not_admitted,
-        roster::{Applicant, OperationState, Order, OrderError, Role, Roster},
+        roster::{AdminRequest, AdminRequestError, JoiningNode, OperationState, Role, Roster},
     },
     service::store_check::Unfit,
     stream::LOG_FORMAT_PLACEMENT,
@@ -35,10 +35,10 @@ impl Operations {
     ///
     /// # Errors
     /// When it is refused; nothing has changed then.
-    pub async fn order(&self, order: Order) -> Result<Accepted, OrderRefused> {
-        let (applicant, warnings) = self.prepare(&order).await?;
+    pub async fn order(&self, order: AdminRequest) -> Result<Accepted, AdminRequestRefused> {
+        let (joining_node, warnings) = self.prepare(&order).await?;
         let number = self
-            .update(|roster| self.take_order(roster, &order, applicant.clone()))
+            .update(|roster| self.take_order(roster, &order, joining_node.clone()))
             .await?;
         tracing::info!(event = "operation_ordered", number, %order, "operation started");
         for warning in &warnings {
@@ -54,7 +54,7 @@ impl Operations {
     ///
     /// # Errors
     /// When it would be refused.
-    pub async fn preview(&self, order: &Order) -> Result<Vec<String>, OrderRefused> {
+    pub async fn preview(&self, order: &AdminRequest) -> Result<Vec<String>, AdminRequestRefused> {
         self.prepare(order).await.map(|(_, warnings)| warnings)
     }
 
@@ -62,7 +62,7 @@ impl Operations {
     ///
     /// # Errors
     /// When the roster cannot be read on this node.
-    pub async fn list(&self) -> Result<OperationList, OrderRefused> {
+    pub async fn list(&self) -> Result<OperationList, AdminRequestRefused> {
         Ok(Operation::list(self.known_roster().await?.operations))
     }
 
@@ -70,27 +70,30 @@ impl Operations {
     pub(super) fn take_order(
         &self,
         roster: &mut Roster,
-        order: &Order,
-        applicant: Option<Applicant>,
-    ) -> Result<u64, OrderRefused> {
-        let is_outdated = applicant
+        order: &AdminRequest,
+        joining_node: Option<JoiningNode>,
+    ) -> Result<u64, AdminRequestRefused> {
+        let is_outdated = joining_node
             .as_ref()
             .is_some_and(|it| it.log_format < LOG_FORMAT_PLACEMENT);
-        let is_special = applicant.as_ref().is_some_and(|it| !it.profile.role.is_storage());
+        let is_special = joining_node.as_ref().is_some_and(|it| !it.profile.role.is_storage());
         let may_place = self.service.membership.supports_placement() && !is_outdated;
         let needs_support = match roster.placement {
             Some(_) => is_outdated,
-            None => is_special || matches!(order, Order::Move { .. } | Order::Set { .. }),
+            None => is_special || matches!(order, AdminRequest::Move { .. } | AdminRequest::Set { .. }),
         };
         if needs_support && !may_place {
             return Err(Infeasible::PlacementUnsupported.into());
         }
-        if matches!(order, Order::Move { .. }) {
+        if matches!(order, AdminRequest::Move { .. }) {
             self.place(roster)?;
         }
-        let number = roster.order(order.clone(), applicant, self.clock.now_ms())?;
+        let number = roster.order(order.clone(), joining_node, self.clock.now_ms())?;
         // An upgraded cluster moves nothing until an operator changes its size.
-        let changes_size = matches!(order, Order::Add { .. } | Order::Remove { .. } | Order::Set { .. });
+        let changes_size = matches!(
+            order,
+            AdminRequest::Add { .. } | AdminRequest::Remove { .. } | AdminRequest::Set { .. }
+        );
         if may_place && (changes_size || is_special) && roster.needs_placement() {
             self.place(roster)?;
         }
@@ -106,15 +109,15 @@ impl Operations {
     }
 
     /// Checks an order. Returns the new data directory that it needs, if any, and the warnings.
-    async fn prepare(&self, order: &Order) -> Result<(Option<Applicant>, Vec<String>), OrderRefused> {
+    async fn prepare(&self, order: &AdminRequest) -> Result<(Option<JoiningNode>, Vec<String>), AdminRequestRefused> {
         let mut roster = self.store.read(false, self.deadline()).await?;
         self.check(&roster, order)?;
         let request = match *order {
-            Order::Replace { node } => self.new_directory(&roster, node).await,
+            AdminRequest::Replace { node } => self.new_directory(&roster, node).await,
             _ => None,
         };
-        let applicant = request.as_ref().map(|request| request.applicant.clone());
-        self.take_order(&mut roster, order, applicant.clone())?;
+        let joining_node = request.as_ref().map(|request| request.joining_node.clone());
+        self.take_order(&mut roster, order, joining_node.clone())?;
         if let Some((node, request)) = order.node().zip(request) {
             self.screen(node, &request).await?;
         }
@@ -122,14 +125,14 @@ impl Operations {
         let mut facts = self.facts(&roster);
         if roster.placement.is_some() && order.changes_members() {
             self.measure(&roster, &mut facts).await;
-            return Ok((applicant, planner::assess(order, &roster, &facts)?));
+            return Ok((joining_node, planner::assess(order, &roster, &facts)?));
         }
         let wanted = wanted_members(&roster, false, &conditions.reachable);
         let mut warnings = assess(order, &roster, &wanted, &conditions)?;
-        if matches!(order, Order::Set { .. }) {
+        if matches!(order, AdminRequest::Set { .. }) {
             warnings.extend(planner::shortfalls(&roster, &facts));
         }
-        Ok((applicant, warnings))
+        Ok((joining_node, warnings))
     }
 
     async fn conditions(&self) -> Conditions {
@@ -150,7 +153,7 @@ impl Operations {
     ///
     /// # Errors
     /// When there is none of that number, or it has ended.
-    pub async fn set_state(&self, number: u64, state: OperationState) -> Result<(), OrderRefused> {
+    pub async fn set_state(&self, number: u64, state: OperationState) -> Result<(), AdminRequestRefused> {
         let now_ms = self.clock.now_ms();
         self.update(|roster| roster.set_state(number, state, now_ms)).await
     }
@@ -159,11 +162,11 @@ impl Operations {
     ///
     /// # Errors
     /// When there is none, or the roster cannot be read or written.
-    pub async fn cancel_open(&self) -> Result<(), OrderRefused> {
+    pub async fn cancel_open(&self) -> Result<(), AdminRequestRefused> {
         let now_ms = self.clock.now_ms();
         let cancel = |roster: &mut Roster| match roster.open() {
             Some((number, _)) => roster.set_state(number, OperationState::Cancelled, now_ms),
-            None => Err(OrderError::NoOpenOperation),
+            None => Err(AdminRequestError::NoOpenOperation),
         };
         self.update(cancel).await
     }
@@ -182,7 +185,7 @@ impl Operations {
     }
 
     /// Refuses what would cost the groups their majority, or take a living node for a lost one.
-    fn check(&self, roster: &Roster, order: &Order) -> Result<(), Infeasible> {
+    fn check(&self, roster: &Roster, order: &AdminRequest) -> Result<(), Infeasible> {
         let node = order.node().unwrap_or_default();
         let reachable = self.reachable();
         let is_reachable = roster
@@ -190,22 +193,24 @@ impl Operations {
             .get(&node)
             .is_some_and(|node| reachable.contains(&node.member));
         match order {
-            Order::Replace { .. } if is_reachable => return Err(Infeasible::ReplaceRunning(node)),
-            Order::Remove { lost: true, .. } if is_reachable => return Err(Infeasible::LostButRunning(node)),
-            Order::Remove { lost: false, .. } if !is_reachable && roster.nodes.contains_key(&node) => {
+            AdminRequest::Replace { .. } if is_reachable => return Err(Infeasible::ReplaceRunning(node)),
+            AdminRequest::Remove { lost: true, .. } if is_reachable => return Err(Infeasible::LostButRunning(node)),
+            AdminRequest::Remove { lost: false, .. } if !is_reachable && roster.nodes.contains_key(&node) => {
                 return Err(Infeasible::RemoveUnreachable(node));
             }
-            Order::Add { .. } => return Err(Infeasible::ManualAdd),
-            Order::Transfer { group, .. } | Order::Move { group, .. } if group.0 >= self.service.groups.count() => {
+            AdminRequest::Add { .. } => return Err(Infeasible::ManualAdd),
+            AdminRequest::Transfer { group, .. } | AdminRequest::Move { group, .. }
+                if group.0 >= self.service.groups.count() =>
+            {
                 return Err(Infeasible::NoSuchGroup {
                     group: *group,
                     groups: self.service.groups.count(),
                 });
             }
-            Order::Transfer { .. } if roster.nodes.get(&node).is_some_and(|node| node.role != Role::Active) => {
+            AdminRequest::Transfer { .. } if roster.nodes.get(&node).is_some_and(|node| node.role != Role::Active) => {
                 return Err(Infeasible::Inactive(node));
             }
-            Order::Remove { lost: true, .. } => {}
+            AdminRequest::Remove { lost: true, .. } => {}
             _ => self.check_versions(roster, order, &reachable)?,
         }
         // Each group is checked by itself then.
@@ -215,7 +220,7 @@ impl Operations {
         let stays = roster.nodes.iter().filter(|(number, other)| {
             let leaves = matches!(
                 order,
-                Order::Remove { .. } | Order::Drain { .. } | Order::Replace { .. }
+                AdminRequest::Remove { .. } | AdminRequest::Drain { .. } | AdminRequest::Replace { .. }
             );
             other.role == Role::Active && !(leaves && **number == node)
         });
@@ -231,22 +236,27 @@ impl Operations {
     }
 
     /// Refuses an order while a node may run a version that can't change members.
-    fn check_versions(&self, roster: &Roster, order: &Order, reachable: &BTreeSet<MemberId>) -> Result<(), Infeasible> {
+    fn check_versions(
+        &self,
+        roster: &Roster,
+        order: &AdminRequest,
+        reachable: &BTreeSet<MemberId>,
+    ) -> Result<(), Infeasible> {
         let membership = &self.service.membership;
         if membership.supports_membership_changes() {
             return Ok(());
         }
         let mut unknown = membership.nodes_without_membership_changes();
-        if let Order::Replace { node } = order {
+        if let AdminRequest::Replace { node } = order {
             // A lost directory never says what it reads. If several are lost, each replacement would wait for the others.
-            let applicants = membership.applicants();
+            let joining_nodes = membership.joining_nodes();
             let is_away = |number| {
                 roster
                     .nodes
                     .get(&number)
                     .is_none_or(|it| !reachable.contains(&it.member))
             };
-            unknown.retain(|number| number != node && !(applicants.contains_key(number) && is_away(*number)));
+            unknown.retain(|number| number != node && !(joining_nodes.contains_key(number) && is_away(*number)));
         }
         match unknown.first() {
             None => Ok(()),
@@ -263,12 +273,12 @@ impl Operations {
         // It may have asked other nodes only.
         let known = roster.nodes.get(&node)?;
         let request = membership.join_request_at(node, &known.address).await;
-        request.filter(|request| request.applicant.data != known.data)
+        request.filter(|request| request.joining_node.data != known.data)
     }
 
     /// Rejects a new directory whose node lacks the settings or the object store of the cluster. One that has just started gets time to
     /// show them.
-    async fn screen(&self, node: NodeId, request: &JoinRequest) -> Result<(), OrderRefused> {
+    async fn screen(&self, node: NodeId, request: &JoinRequest) -> Result<(), AdminRequestRefused> {
         let (service, deadline) = (&self.service, self.deadline());
         let mut request = request.clone();
         loop {
@@ -283,9 +293,11 @@ impl Operations {
             }
             let newer = service
                 .membership
-                .join_request_at(node, &request.applicant.address)
+                .join_request_at(node, &request.joining_node.address)
                 .await;
-            request = newer.filter(|it| it.applicant == request.applicant).unwrap_or(request);
+            request = newer
+                .filter(|it| it.joining_node == request.joining_node)
+                .unwrap_or(request);
         }
     }
 }

@@ -75,7 +75,7 @@ impl Operations {
                 .map(MemberId::node)
                 .collect(),
             space: BTreeMap::new(),
-            is_growing: self.next_applicant(Some(roster)).is_some(),
+            is_growing: self.next_joining_node(Some(roster)).is_some(),
             groups: service.groups.ids().map(group).collect(),
         }
     }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{Operations, OrderRefused};
+use super::{AdminRequestRefused, Operations};
 use crate::{
-    cluster::roster::{Operation, Order, Roster},
+    cluster::roster::{AdminRequest, Operation, Roster},
     peer::PeerState,
 };
 
@@ -62,7 +62,7 @@ impl Operations {
     }
 
     /// Stops this node for its turn. If it would not come back as ordered, it keeps running and pauses the operation.
-    async fn take_turn(&self, number: u64, order: &Order) -> Result<(), OrderRefused> {
+    async fn take_turn(&self, number: u64, order: &AdminRequest) -> Result<(), AdminRequestRefused> {
         let check = self.restart_check.acquire().clone();
         let next_version = match check {
             Some(check) => check.run().await,
@@ -106,11 +106,11 @@ impl Operations {
 }
 
 /// Why a node must not stop for this order, given the result of its [`RestartCheck`].
-fn obstacle(order: &Order, next_version: Result<String, RestartCheckError>) -> Option<String> {
+fn obstacle(order: &AdminRequest, next_version: Result<String, RestartCheckError>) -> Option<String> {
     match (order, next_version) {
         (_, Err(reason)) => Some(reason.to_string()),
         (
-            Order::Restart {
+            AdminRequest::Restart {
                 version: Some(wanted), ..
             },
             Ok(installed),
@@ -137,7 +137,7 @@ mod tests {
             (None, Err("invalid"), Some("invalid")),
             (Some("2"), Err("invalid"), Some("invalid")),
         ] {
-            let order = Order::Restart {
+            let order = AdminRequest::Restart {
                 nodes: Vec::new(),
                 version: wanted.map(str::to_owned),
             };

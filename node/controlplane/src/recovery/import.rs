@@ -1,7 +1,7 @@
 //! Import: copies groups into the survivor's data directory, from other directories and from the backup.
 //!
 //! The groups run without a node, and receive each copy as in a restore. A replica that is a copy itself is only brought up to date, so a
-//! failed import does not lose it. Any other is discarded first: a vacant one may be at a later entry than the best copy.
+//! failed import does not lose it. Any other is discarded first: a released one may be at a later entry than the best copy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn an_intact_copy_is_preferred_and_a_vacant_replica_shows_what_it_lacks() {
+    fn an_intact_copy_is_preferred_and_a_released_replica_shows_what_it_lacks() {
         let mut replicas = [replica(0, None), replica(1, Some((3, 50))), replica(2, Some((3, 50)))];
         replicas[0].committed = 61;
         replicas[2].corrupt_records = 1;

@@ -95,7 +95,7 @@ pub enum ReadError {
     },
     /// The replica cannot be read.
     #[error(transparent)]
-    Broken(Broken),
+    Failed(ReadFailure),
 }
 
 /// One of the two offsets that delimit a read. Displays as the name of its parameter.
@@ -125,7 +125,7 @@ impl ReadError {
             | Self::InsideMessage { token, .. }
             | Self::BeforeBelowOffset { token }
             | Self::IncarnationMismatch { current: token } => Some(*token),
-            Self::NotFound | Self::Gone | Self::UpgradeUnfinished | Self::Unavailable { .. } | Self::Broken(_) => None,
+            Self::NotFound | Self::Gone | Self::UpgradeUnfinished | Self::Unavailable { .. } | Self::Failed(_) => None,
         }
     }
 
@@ -144,7 +144,7 @@ impl ReadError {
 /// Bytes that exist and cannot be read. Responses to queries contain it: the order of its fields is a format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{because}")]
-pub struct Broken {
+pub struct ReadFailure {
     /// What stands in the way.
     pub because: String,
     /// Whether that may pass by itself: the object store, or every replica, does not answer.
@@ -158,7 +158,7 @@ pub struct Broken {
     is_unreachable: bool,
 }
 
-impl Broken {
+impl ReadFailure {
     /// For good, as far as this node knows.
     pub fn of(because: impl ToString) -> Self {
         Self {
@@ -185,24 +185,24 @@ impl Broken {
     }
 }
 
-impl From<Broken> for ReadError {
-    fn from(broken: Broken) -> Self {
-        match broken.is_unreachable {
+impl From<ReadFailure> for ReadError {
+    fn from(failure: ReadFailure) -> Self {
+        match failure.is_unreachable {
             true => Self::Unavailable {
-                because: broken.because,
+                because: failure.because,
             },
-            false => Self::Broken(broken),
+            false => Self::Failed(failure),
         }
     }
 }
 
-impl From<io::Error> for Broken {
+impl From<io::Error> for ReadFailure {
     fn from(error: io::Error) -> Self {
         Self::of(error)
     }
 }
 
-impl From<replication::ReadError> for Broken {
+impl From<replication::ReadError> for ReadFailure {
     fn from(error: replication::ReadError) -> Self {
         Self {
             may_pass: matches!(error, replication::ReadError::Cold(ColdReadError::Unreachable { .. })),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use net::rt::Instant;
 
 use super::{
-    error::{Broken, ReadError},
+    error::{ReadError, ReadFailure},
     reader::Reader,
     view::{TimedRun, View},
 };
@@ -121,10 +121,10 @@ async fn lost(reader: &Reader, fork: &Link, stream: &StreamName, deadline: Insta
     match fork.view.until(deadline).row(stream).await {
         Ok(Some(now)) if now.incarnation == fork.incarnation => {
             tracing::error!(%stream, "fork source is missing from the index");
-            Broken::of("the source of this fork is missing from the index").into()
+            ReadFailure::of("the source of this fork is missing from the index").into()
         }
         Ok(_) => ReadError::NotFound,
-        Err(broken) => broken.into(),
+        Err(failure) => failure.into(),
     }
 }
 
@@ -158,7 +158,7 @@ impl ForkChain {
 
     /// Where appends end, the next ones from `from` on, and up to where that is all of them. Where a fork begins counts as an end,
     /// also in the middle of an append of its source.
-    pub(super) async fn ends(&self, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), Broken> {
+    pub(super) async fn ends(&self, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), ReadFailure> {
         let link = self.of(from);
         let found = link.view.append_ends(link.incarnation, from, to.min(link.until));
         let (mut ends, known) = found.await?;
@@ -170,7 +170,7 @@ impl ForkChain {
     }
 
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
-    pub(super) async fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+    pub(super) async fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, ReadFailure> {
         let link = self.of(from);
         link.view.times(link.incarnation, from, to.min(link.until)).await
     }
@@ -191,13 +191,13 @@ impl ForkChain {
     }
 
     /// The bytes from `at` on, in pieces: at least one byte, at most up to `to`, and at most about a MiB.
-    pub(super) async fn read(&self, at: Offset, to: Offset) -> Result<Vec<Bytes>, Broken> {
+    pub(super) async fn read(&self, at: Offset, to: Offset) -> Result<Vec<Bytes>, ReadFailure> {
         let link = self.of(at);
         link.view.read(link.incarnation, at, to.min(link.until)).await
     }
 
     /// Whether a message ends at `at`, which is past the beginning. Messages end with the byte `end`.
-    pub(super) async fn ends_message(&self, at: Offset, end: u8) -> Result<bool, Broken> {
+    pub(super) async fn ends_message(&self, at: Offset, end: u8) -> Result<bool, ReadFailure> {
         let last = Offset(at.0 - 1);
         let pieces = match self.recent(last, at) {
             Some(pieces) => pieces,
@@ -209,7 +209,7 @@ impl ForkChain {
     }
 
     /// Whether an append ends at `at`, which is past the beginning.
-    async fn ends_append(&self, at: Offset) -> Result<bool, Broken> {
+    async fn ends_append(&self, at: Offset) -> Result<bool, ReadFailure> {
         let last = Offset(at.0 - 1);
         let link = self.of(last);
         let end = link.view.append_end(link.incarnation, last);
@@ -217,7 +217,7 @@ impl ForkChain {
     }
 
     /// Where the append ends that has the byte at `at`, or the part of it that the fork has.
-    pub(super) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, Broken> {
+    pub(super) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, ReadFailure> {
         let link = self.of(at);
         let end = link.view.append_end(link.incarnation, at).await?;
         Ok(end.map(|end| end.min(link.until)))

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     buckets::Buckets,
-    error::{Broken, ReadError},
+    error::{ReadError, ReadFailure},
     view::{Handler, Query, View, WireRow},
 };
 use crate::{
@@ -123,7 +123,7 @@ impl Buckets {
 ///
 /// # Errors
 /// If a group cannot be read.
-pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, Broken> {
+pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, ReadFailure> {
     let mut page = Page::default();
     for views in views.chunks(GROUPS_AT_ONCE) {
         let last = page.streams.last_key_value().filter(|_| page.has_more);
@@ -151,7 +151,7 @@ pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listin
 }
 
 /// Repeats a query whose limit exceeds [`STREAMS_MAX`].
-async fn list_group(view: &View, mut query: StreamPage) -> Result<Vec<(String, WireRow)>, Broken> {
+async fn list_group(view: &View, mut query: StreamPage) -> Result<Vec<(String, WireRow)>, ReadFailure> {
     let mut all = Vec::new();
     loop {
         let streams = view.query(query.clone()).await?;
@@ -181,7 +181,7 @@ impl Query for StreamPage {
     const SCANS: bool = true;
     type Output = Vec<(String, WireRow)>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let now_ms = self.now_ms.max(replica.now_ms());
         let limit = self.limit.min(STREAMS_MAX);
         let mut after = self.after.clone();
@@ -228,7 +228,7 @@ impl Query for BucketPage {
     const SCANS: bool = true;
     type Output = Vec<String>;
 
-    fn run(&self, registry: &GroupView) -> Result<Vec<String>, Broken> {
+    fn run(&self, registry: &GroupView) -> Result<Vec<String>, ReadFailure> {
         let (prefix, after) = (&self.prefix, self.after.as_deref());
         let Some(only) = &self.only else {
             return Ok(registry.buckets(prefix, after, self.limit)?);

@@ -71,8 +71,12 @@ use std::sync::Arc;
 
 use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rt::Instant, serve::Shutdown};
 
-pub use error::{Bound, Broken, ReadError, WriteError};
+pub use error::{Bound, ReadError, ReadFailure, WriteError};
 pub use reader::{Query, Window};
+
+// Former name.
+#[doc(hidden)]
+pub use error::ReadFailure as Broken;
 
 use crate::{
     access::Access,
@@ -107,7 +111,7 @@ pub struct Service {
     pub membership: ClusterMembership,
     pub groups: Groups,
     pub peers: Peers,
-    pub tails: Arc<Waiters>,
+    pub waiters: Arc<Waiters>,
     /// The object store, if cold data moves there.
     pub cold: Option<Arc<objects::Store>>,
     /// What its objects are called.
@@ -135,7 +139,7 @@ pub struct Resources {
     pub membership: ClusterMembership,
     pub groups: Groups,
     pub peers: Peers,
-    pub tails: Arc<Waiters>,
+    pub waiters: Arc<Waiters>,
     pub cold: Option<Arc<objects::Store>>,
     pub names: objects::Names,
     pub shutdown: Shutdown,
@@ -169,7 +173,7 @@ impl Service {
             window::QUERIES,
         ];
         let views = Arc::new(Views::new(&leaders, &base.membership, &queries, base.clock.now_ms()));
-        let mirrors = Arc::new(Mirrors::new(leaders.clone(), views.clone(), base.tails.clone()));
+        let mirrors = Arc::new(Mirrors::new(leaders.clone(), views.clone(), base.waiters.clone()));
         let store_check = StoreCheck::new(leaders.clone(), base.membership.clone(), base.cold.clone());
         let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
         let writer = Arc::new(Writer::new(leaders.clone(), base.membership.clone(), uploads));
@@ -198,7 +202,7 @@ impl Service {
             membership: base.membership,
             groups: base.groups,
             peers: base.peers,
-            tails: base.tails,
+            waiters: base.waiters,
             cold: base.cold,
             names: base.names,
             shutdown: base.shutdown,

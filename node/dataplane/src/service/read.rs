@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 pub use super::view::TimedRun;
 use super::{
-    error::Broken,
+    error::ReadFailure,
     fork_chain::ForkChain,
     keep_alive::KeepAlive,
     view::{Hold, View},
@@ -125,7 +125,7 @@ impl Reading {
     ///
     /// # Errors
     /// When this is no longer known.
-    pub async fn ends(&self, from: Offset) -> Result<(Vec<Offset>, Offset), Broken> {
+    pub async fn ends(&self, from: Offset) -> Result<(Vec<Offset>, Offset), ReadFailure> {
         self.chain.ends(from, self.plan.end).await
     }
 
@@ -133,7 +133,7 @@ impl Reading {
     ///
     /// # Errors
     /// When they are no longer known.
-    pub async fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+    pub async fn times(&self, from: Offset, to: Offset) -> Result<Vec<TimedRun>, ReadFailure> {
         self.chain.times(from, to).await
     }
 
@@ -218,7 +218,7 @@ impl Reading {
     ///
     /// # Errors
     /// When they cannot be had.
-    pub(super) async fn begin(&mut self) -> Result<(), Broken> {
+    pub(super) async fn begin(&mut self) -> Result<(), ReadFailure> {
         let next = Offset(self.at.0 + 1);
         if self.left() > 0 && self.fetched.is_empty() && self.chain.recent(self.at, next).is_none() {
             self.fetched = detached(self.fetch(self.at, self.plan.end).await?);
@@ -230,7 +230,7 @@ impl Reading {
     ///
     /// # Errors
     /// When they cannot be had.
-    pub async fn next(&mut self) -> Result<Bytes, Broken> {
+    pub async fn next(&mut self) -> Result<Bytes, ReadFailure> {
         if self.fetched.is_empty() {
             self.fetched = detached(self.fetch(self.at, self.plan.end).await?);
         }
@@ -254,7 +254,7 @@ impl Reading {
     ///
     /// # Errors
     /// When the bytes around the ends cannot be had.
-    pub async fn align(&mut self, end: u8) -> Result<bool, Broken> {
+    pub async fn align(&mut self, end: u8) -> Result<bool, ReadFailure> {
         let ReadPlan { start, tail, .. } = self.plan;
         let is_inner = start > self.row.earliest && start < tail;
         if is_inner && !self.is_page && !self.chain.ends_message(start, end).await? {
@@ -268,7 +268,7 @@ impl Reading {
     ///
     /// # Errors
     /// When the bytes around the end cannot be had.
-    pub async fn align_end(&mut self, end: u8) -> Result<(), Broken> {
+    pub async fn align_end(&mut self, end: u8) -> Result<(), ReadFailure> {
         let ReadPlan {
             start, end: stop, tail, ..
         } = self.plan;
@@ -296,7 +296,7 @@ impl Reading {
     ///
     /// # Errors
     /// When they cannot be had.
-    pub async fn last_before_more(&self, count: u64) -> Result<Vec<Bytes>, Broken> {
+    pub async fn last_before_more(&self, count: u64) -> Result<Vec<Bytes>, ReadFailure> {
         let ReadPlan { start, end, .. } = self.plan;
         let (mut at, mut last) = (Offset(end.0.saturating_sub(count)).max(start), Vec::new());
         while at < end && !self.reaches_end() {
@@ -318,12 +318,12 @@ impl Reading {
     ///
     /// # Errors
     /// When the replica cannot be read.
-    pub(crate) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, Broken> {
+    pub(crate) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, ReadFailure> {
         self.chain.append_end(at).await
     }
 
     /// About one piece of the bytes from `at` on, at most up to `to`: at least one byte.
-    pub async fn fetch(&self, at: Offset, to: Offset) -> Result<Vec<Bytes>, Broken> {
+    pub async fn fetch(&self, at: Offset, to: Offset) -> Result<Vec<Bytes>, ReadFailure> {
         self.chain.read(at, self.piece_end(at, to)).await
     }
 

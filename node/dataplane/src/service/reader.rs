@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use net::rt::Instant;
 
 use super::{
-    error::{Bound, Broken, ReadError},
+    error::{Bound, ReadError, ReadFailure},
     keep_alive::KeepAlives,
     leaders::Leaders,
     read::{Identity, Reading},
@@ -103,7 +103,7 @@ async fn retrying<T, F: Future<Output = Result<T, ReadError>>>(attempt: impl Fn(
     let mut attempts = 1;
     loop {
         match attempt().await {
-            Err(ReadError::Broken(broken)) if broken.gone && attempts < ATTEMPTS_MAX => attempts += 1,
+            Err(ReadError::Failed(failure)) if failure.gone && attempts < ATTEMPTS_MAX => attempts += 1,
             result => return result,
         }
     }
@@ -112,7 +112,7 @@ async fn retrying<T, F: Future<Output = Result<T, ReadError>>>(attempt: impl Fn(
 /// Decides which part of a planned read a response contains.
 pub trait Framing: Sync {
     /// Moves the end of the read to a boundary at which a response may end. Returns `false` if its start is not such a boundary.
-    fn limit(&self, reading: &mut Reading) -> impl Future<Output = Result<bool, Broken>> + Send;
+    fn limit(&self, reading: &mut Reading) -> impl Future<Output = Result<bool, ReadFailure>> + Send;
 
     /// Whether the response contains the data. That to a conditional request may not.
     fn sends_data(&self, plan: &ReadPlan) -> bool;
@@ -122,7 +122,7 @@ pub trait Framing: Sync {
 struct Unframed;
 
 impl Framing for Unframed {
-    fn limit(&self, _: &mut Reading) -> impl Future<Output = Result<bool, Broken>> + Send {
+    fn limit(&self, _: &mut Reading) -> impl Future<Output = Result<bool, ReadFailure>> + Send {
         std::future::ready(Ok(true))
     }
 

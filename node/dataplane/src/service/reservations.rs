@@ -6,9 +6,9 @@ impl Service {
     /// Each kind of reservation, and how much of it is taken now.
     pub fn reservations(&self) -> Vec<(&'static str, u64)> {
         let mut all = vec![
-            ("waiting readers", self.tails.waiters() as u64),
-            ("streams with waiting readers", self.tails.topics() as u64),
-            ("bytes of shared events", self.tails.shared_bytes() as u64),
+            ("waiting readers", self.waiters.count() as u64),
+            ("streams with waiting readers", self.waiters.topics() as u64),
+            ("bytes of shared events", self.waiters.shared_bytes() as u64),
             ("out-of-order producer appends", self.writer.early_appends()),
             ("quota reservations", self.quotas.reserved()),
             ("read index requests", self.leaders.read_index_requests()),

@@ -7,7 +7,7 @@ use net::rt::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    error::{Broken, ReadError, WriteError},
+    error::{ReadError, ReadFailure, WriteError},
     reader::Reader,
     view::{Handler, Query, WireRow},
 };
@@ -86,7 +86,7 @@ impl Query for SampleMarks {
     const NAME: &'static str = "sample-marks";
     type Output = Vec<Mark>;
 
-    fn run(&self, replica: &GroupView) -> Result<Vec<Mark>, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Vec<Mark>, ReadFailure> {
         let row = &self.row.0;
         let append_at = |offset: Offset| {
             let Some(end) = replica.append_end(row.incarnation, offset)? else {

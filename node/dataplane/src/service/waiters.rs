@@ -48,7 +48,7 @@ const SHARDS: u32 = 64;
 pub struct Waiters {
     shards: Vec<Mutex<BTreeMap<StreamName, Watched>>>,
     prefixes: Prefixes,
-    waiters: AtomicUsize,
+    count: AtomicUsize,
     waiters_max: usize,
     /// The waiters of clients' streams, by group modulo [`SHARDS`].
     by_group: Vec<AtomicUsize>,
@@ -67,7 +67,7 @@ struct Watched {
 
 /// A reader that waits for a stream, until it is dropped.
 pub(crate) struct Waiter {
-    tails: Arc<Waiters>,
+    waiters: Arc<Waiters>,
     topic: Arc<Topic>,
     /// Its slot among the topic's wakers.
     slot: usize,
@@ -79,7 +79,7 @@ pub(crate) struct Waiter {
 
 /// A reader that waits for streams with a prefix to be created, until it is dropped.
 pub(crate) struct PrefixWaiter {
-    tails: Arc<Waiters>,
+    waiters: Arc<Waiters>,
     watch: Arc<PrefixWatch>,
 }
 
@@ -92,7 +92,7 @@ impl Waiters {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             prefixes: Prefixes::default(),
-            waiters: AtomicUsize::new(0),
+            count: AtomicUsize::new(0),
             waiters_max,
             by_group: (0..SHARDS).map(|_| AtomicUsize::new(0)).collect(),
             shared_bytes: Arc::default(),
@@ -101,8 +101,8 @@ impl Waiters {
     }
 
     /// How many readers wait.
-    pub fn waiters(&self) -> usize {
-        self.waiters.load(Ordering::Relaxed)
+    pub fn count(&self) -> usize {
+        self.count.load(Ordering::Relaxed)
     }
 
     /// How many streams and prefixes have waiting readers.
@@ -132,7 +132,7 @@ impl Waiters {
         drop(shard);
         let (slot, seen) = topic.enter();
         Ok(Waiter {
-            tails: self.clone(),
+            waiters: self.clone(),
             topic,
             slot,
             seen,
@@ -149,7 +149,7 @@ impl Waiters {
     ) -> Result<PrefixWaiter, TooMany> {
         self.admit()?;
         Ok(PrefixWaiter {
-            tails: self.clone(),
+            waiters: self.clone(),
             watch: self.prefixes.add(bucket, prefix, capacity),
         })
     }
@@ -159,8 +159,8 @@ impl Waiters {
     }
 
     fn admit(&self) -> Result<(), TooMany> {
-        if self.waiters.fetch_add(1, Ordering::Relaxed) >= self.waiters_max {
-            self.waiters.fetch_sub(1, Ordering::Relaxed);
+        if self.count.fetch_add(1, Ordering::Relaxed) >= self.waiters_max {
+            self.count.fetch_sub(1, Ordering::Relaxed);
             return Err(TooMany);
         }
         Ok(())
@@ -217,7 +217,7 @@ impl Waiters {
                 shard.remove(&topic.stream);
             }
         }
-        self.waiters.fetch_sub(1, Ordering::Relaxed);
+        self.count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -260,7 +260,7 @@ impl Waiter {
         self.listening = listened;
         self.seen = seen;
         match last_change {
-            _ if self.tails.over.load(Ordering::SeqCst) => StreamChange::Shutdown,
+            _ if self.waiters.over.load(Ordering::SeqCst) => StreamChange::Shutdown,
             Some(last_change) if listened => last_change,
             _ => StreamChange::Unknown,
         }
@@ -274,7 +274,7 @@ impl Waiter {
             "a live reader waits for a change that has already happened"
         );
         debug_assert!(
-            !self.tails.visibly_lacks(&self.topic),
+            !self.waiters.visibly_lacks(&self.topic),
             "a live reader waits on a topic that receives no notifications"
         );
         changed
@@ -310,14 +310,14 @@ impl PrefixWaiter {
 
 impl Drop for PrefixWaiter {
     fn drop(&mut self) {
-        self.tails.prefixes.remove(&self.watch);
-        self.tails.waiters.fetch_sub(1, Ordering::Relaxed);
+        self.waiters.prefixes.remove(&self.watch);
+        self.waiters.count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        self.tails.leave(&self.topic, self.slot);
+        self.waiters.leave(&self.topic, self.slot);
     }
 }
 

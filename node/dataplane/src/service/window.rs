@@ -6,7 +6,7 @@ mod since;
 use std::sync::Arc;
 
 use super::{
-    error::{Bound, Broken, ReadError},
+    error::{Bound, ReadError, ReadFailure},
     fork_chain::ForkChain,
     read::{Identity, MESSAGE_END, Reading},
     reader::{Query, Reader, Window},
@@ -98,7 +98,7 @@ impl Reader {
 }
 
 /// The current row of the same incarnation, held so that no trim deletes its chunks during a search.
-async fn retained(view: &View, query: &Query, row: &StreamRow) -> Result<Held, Broken> {
+async fn retained(view: &View, query: &Query, row: &StreamRow) -> Result<Held, ReadFailure> {
     let held = view.hold(&query.stream, query.deadline).await?;
     let held = held.filter(|held| held.row.incarnation == row.incarnation && !held.row.is_tombstone);
     held.ok_or_else(|| replication::ReadError::Gone.into())

@@ -14,7 +14,7 @@ use super::{
     identity_file::Identity,
     object_stores::{DeclaredStore, StoreName},
     rejection::not_admitted,
-    roster::{Applicant, Roster},
+    roster::{JoiningNode, Roster},
 };
 use crate::config::NodeRole;
 use crate::identity::{Exclusion, Hello, Mark, UniqueId};
@@ -43,7 +43,7 @@ pub(super) struct Admission {
 /// A request to join, with what decides whether the node may.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRequest {
-    pub applicant: Applicant,
+    pub joining_node: JoiningNode,
     /// Why its settings do not fit into this cluster, if so.
     pub conflict: Option<String>,
     pub store: DeclaredStore,
@@ -164,7 +164,7 @@ impl ClusterMembership {
             start: start.token,
         });
         JoinRequest {
-            applicant: Applicant {
+            joining_node: JoiningNode {
                 data: hello.data,
                 address: hello.advertise.clone(),
                 replaces: extension.replaces,
@@ -194,9 +194,9 @@ impl ClusterMembership {
     }
 
     /// The directories that ask to join, by node number, whether or not they may.
-    pub fn applicants(&self) -> BTreeMap<NodeId, Applicant> {
+    pub fn joining_nodes(&self) -> BTreeMap<NodeId, JoiningNode> {
         let requests = self.join_requests().into_iter();
-        requests.map(|(number, (it, _))| (number, it.applicant)).collect()
+        requests.map(|(number, (it, _))| (number, it.joining_node)).collect()
     }
 
     /// Records the decision on a request, unless the node has sent another one meanwhile. Returns whether it is new.

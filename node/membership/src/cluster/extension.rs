@@ -18,7 +18,7 @@ pub(super) struct HelloExtension {
     /// The sender's current start: see `starts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) start: Option<Start>,
-    /// In a join request, the quarantined data directory that the sender's replaces: see `refill`.
+    /// In a join request, the quarantined data directory that the sender's replaces: see `quarantine`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replaces: Option<UniqueId>,
     /// The last restore of the sender's cluster.

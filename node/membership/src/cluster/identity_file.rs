@@ -62,7 +62,7 @@ pub(super) struct Identity {
     /// The newest log format that every member reads; absent while that is the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_format: Option<u8>,
-    /// What becomes of damaged data; see `refill`.
+    /// What becomes of damaged data; see `quarantine`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) refill: Option<Refill>,
     /// The last restore or forced recovery of the cluster. Every member has it.

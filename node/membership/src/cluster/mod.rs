@@ -22,7 +22,7 @@
 //! | `profiles` | zones and roles of the members, and the first roster |
 //! | `admission` | what a node makes of the roster, and of nodes that ask to join |
 //! | `recovery` | the identities of the directories of a forced recovery |
-//! | `refill` | quarantine of corrupt data, after which the node is rebuilt from its peers |
+//! | `quarantine` | quarantine of corrupt data, after which the node is rebuilt from its peers |
 //! | `witnesses` | nodes that show that the cluster exists; the search for running members |
 //! | `object_stores` | what nodes say of their object stores in the handshake |
 //! | `promises` | the election timeouts of the members, which limit the lease |
@@ -42,8 +42,8 @@ mod object_stores;
 mod peer_policy;
 mod profiles;
 mod promises;
+pub mod quarantine;
 mod recovery;
-pub mod refill;
 mod rejection;
 pub mod roster;
 mod settings;
@@ -64,3 +64,7 @@ pub use recovery::FormerMember;
 pub use rejection::{Excluded, Rejection, not_admitted};
 pub use settings::MembershipSettings;
 pub use shared_settings::SharedSettings;
+
+// Former name.
+#[doc(hidden)]
+pub use quarantine as refill;

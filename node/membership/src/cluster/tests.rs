@@ -23,7 +23,7 @@ use storage::{
 };
 use tokio::io::AsyncReadExt;
 
-use super::roster::{OperationState, Order, Roster};
+use super::roster::{AdminRequest, OperationState, Roster};
 use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Joined, MembershipSettings};
 use crate::identity::UniqueId;
 use crate::ids::{GroupId, MemberId, NodeId};
@@ -621,13 +621,15 @@ fn a_node_that_the_cluster_does_not_know_asks_to_join_and_becomes_a_member() {
             assert_eq!(node.joined().await.unwrap(), Joined::Serving);
         }
         until("it asks", || {
-            members[0].membership.applicants().contains_key(&NodeId(3))
+            members[0].membership.joining_nodes().contains_key(&NodeId(3))
         })
         .await;
 
         let mut roster = Roster::of_bootstrap(&members[0].membership.bootstrap_record().unwrap());
-        let applicant = members[0].membership.applicants().remove(&NodeId(3));
-        roster.order(Order::Add { node: NodeId(3) }, applicant, 0).unwrap();
+        let joining_node = members[0].membership.joining_nodes().remove(&NodeId(3));
+        roster
+            .order(AdminRequest::Add { node: NodeId(3) }, joining_node, 0)
+            .unwrap();
         for node in &members {
             node.membership.follow_roster(&roster, &node.peers).await.unwrap();
         }
@@ -727,7 +729,7 @@ fn a_wiped_bootstrap_node_without_routes_hears_its_members_and_waits() {
         )
         .await;
         assert_eq!(node.cluster(), None);
-        assert!(nodes[0].membership.applicants().contains_key(&NodeId(1)));
+        assert!(nodes[0].membership.joining_nodes().contains_key(&NodeId(1)));
     });
 }
 
@@ -745,7 +747,7 @@ fn a_bootstrap_node_without_routes_admits_no_other_node() {
             waiting_for.iter().any(|why| why.contains("has no `cluster.routes`"))
         })
         .await;
-        assert!(member.membership.applicants().is_empty());
+        assert!(member.membership.joining_nodes().is_empty());
     });
 }
 

@@ -139,9 +139,9 @@ key_layout! {
     0x02 Generation { group: GroupId };
     /// The last applied Raft membership of the group, as `replication` encodes it.
     0x03 Membership { group: GroupId };
-    /// Present while the replica is vacant: it has no rows, whatever [`Key::Applied`] says. A [`number`]: the last segment of the journal
+    /// Present while the replica is released: it has no rows, whatever [`Key::Applied`] says. A [`number`]: the last segment of the journal
     /// when it was released. Absent before log format 8.
-    0x04 Vacant { group: GroupId };
+    0x04 Released { group: GroupId };
 
     rows:
     /// A [`StreamRow`](crate::stream::StreamRow).

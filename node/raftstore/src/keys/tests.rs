@@ -16,7 +16,7 @@ fn keys_are_written_as_they_were_by_the_first_release() {
         (Key::Applied { group }, "0100000003"),
         (Key::Generation { group }, "0200000003"),
         (Key::Membership { group }, "0300000003"),
-        (Key::Vacant { group }, "0400000003"),
+        (Key::Released { group }, "0400000003"),
         (
             Key::Stream {
                 group,
@@ -425,7 +425,7 @@ fn rank<'a>(key: Key<'a>) -> (u8, u64, u64, u8, Key<'a>) {
         Key::Applied { .. } => (1, 0, 0, 0, key),
         Key::Generation { .. } => (2, 0, 0, 0, key),
         Key::Membership { .. } => (3, 0, 0, 0, key),
-        Key::Vacant { .. } => (4, 0, 0, 0, key),
+        Key::Released { .. } => (4, 0, 0, 0, key),
         Key::Stream { group, generation, .. } => (5, group.0.into(), generation, 1, key),
         Key::Producer { group, generation, .. } => (5, group.0.into(), generation, 2, key),
         Key::Chunk { group, generation, .. } => (5, group.0.into(), generation, 3, key),

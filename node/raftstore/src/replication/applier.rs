@@ -132,8 +132,8 @@ impl Applier {
                 }
             }
             let Some(last) = batch.last() else { break };
-            if self.machine.is_vacant() {
-                return Err(io::Error::other("a vacant replica was given entries to apply"));
+            if self.machine.is_released() {
+                return Err(io::Error::other("a released replica was given entries to apply"));
             }
             // A quorum may have it while this node's disk has not, and a chunk row must never outlive its bytes.
             self.machine.log.wait_synced(last.log_id.index).await?;

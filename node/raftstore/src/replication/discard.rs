@@ -37,7 +37,7 @@ pub async fn discard_replicas(
     for &group in groups {
         let rows = KeyRange::group(group);
         batch.delete_range(rows.from, rows.to);
-        batch.delete(Key::Vacant { group }.encode());
+        batch.delete(Key::Released { group }.encode());
         empty.put(&mut batch, group, true);
         // In this order every prefix is a valid log.
         let kinds = [RecordKind::Truncate, RecordKind::Committed, RecordKind::Purge];

@@ -63,7 +63,7 @@ pub(crate) enum RequestError {
     #[error("this node has just restarted, and does not vote until the lease of the previous leader has expired")]
     VoteWithheld,
     #[error("this node has released its replica, and needs a Raft snapshot")]
-    Vacant,
+    Released,
     #[error("this node is not the leader of the group, or the members are changing")]
     NotLeader,
     #[error("node {0} is a member of the group")]

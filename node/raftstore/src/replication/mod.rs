@@ -70,8 +70,8 @@ pub use discard::discard_replicas;
 pub use divergence::comparison::DivergedReplica;
 pub use error::{GroupError, ReadIndexError, StartError};
 pub use group::Leader;
+pub use group::locality::{LocalEpoch, LocalRead};
 pub use group::propose::ProposeError;
-pub use group::residence::{LocalRead, Tenure};
 pub use group::status::{EntryId, GroupStatus};
 pub use groups::Groups;
 pub use groups::backup::{ColdRunLocation, Inventory, LoggedEntry, StateBackup};
@@ -83,8 +83,8 @@ pub use membership::{MembersStatus, WantedMembers};
 pub use observer::{IgnoreChanges, Observer};
 pub use read::error::ReadError;
 pub use read::layout::Layout;
+pub use read::observed_row::ObservedRow;
 pub use read::pending::UnconfirmedReference;
-pub use read::sighting::Sighting;
 pub use read::subscriptions::SubscriptionView;
 pub use read::tiers::{TierSizes, TieringLimits};
 pub use read::view::{GroupView, RetentionGuard};
@@ -102,3 +102,7 @@ pub use tail_cache::TailCache;
 #[cfg(test)]
 pub(crate) use tests::subscriptions::SubscribedNode;
 pub use transport::Transport;
+
+// Former name.
+#[doc(hidden)]
+pub use LocalEpoch as Tenure;

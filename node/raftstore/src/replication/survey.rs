@@ -48,7 +48,7 @@ pub struct LogEnd {
 
 /// The data of a stopped node.
 pub struct StoppedNode {
-    /// The ends of the replicas that are copies of their groups: not those that are vacant, never had data, or have lost their rows.
+    /// The ends of the replicas that are copies of their groups: not those that are released, never had data, or have lost their rows.
     pub ends: BTreeMap<GroupId, LogEnd>,
     /// For each group, how many entries the node knows to be committed, whether or not it has them.
     pub committed: BTreeMap<GroupId, u64>,
@@ -113,8 +113,8 @@ impl StoppedNode {
         for (group, position) in positions {
             let log = logs.remove(&group).unwrap_or_default();
             let committed = next_index(log.committed.max(log.purged).max(position.applied));
-            let is_vacant = node.index.get(&Key::Vacant { group }.encode())?.is_some();
-            if let Some(last) = last_entry(&log, &position).filter(|_| !is_vacant) {
+            let is_released = node.index.get(&Key::Released { group }.encode())?.is_some();
+            if let Some(last) = last_entry(&log, &position).filter(|_| !is_released) {
                 let applied_ms = Some(position.last_now_ms).filter(|now_ms| *now_ms > 0);
                 let end = LogEnd {
                     last,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node::admin_api::{Accepted, ClusterScrub, Operation, OperationState, Order, Role, ScrubState};
+use node::admin_api::{Accepted, AdminRequest, ClusterScrub, Operation, OperationState, Role, ScrubState};
 use node::ids::{GroupId, MemberId, NodeId};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -61,7 +61,7 @@ fn parse_scrub(body: &str) -> ClusterScrub {
     serde_json::from_str(body).expect("the response has its documented format")
 }
 
-fn to_json(order: &Order) -> String {
+fn to_json(order: &AdminRequest) -> String {
     serde_json::to_string(order).expect("an order can be written as JSON")
 }
 
@@ -188,30 +188,30 @@ impl Cluster {
     }
 
     /// Every kind of operation on every node, and on one that does not exist.
-    fn all_orders(&self) -> Vec<Order> {
-        let restart = |nodes| Order::Restart { nodes, version: None };
+    fn all_orders(&self) -> Vec<AdminRequest> {
+        let restart = |nodes| AdminRequest::Restart { nodes, version: None };
         let (group, unknown) = (GroupId(self.0.shape.groups), NodeId(UNKNOWN.into()));
         let mut orders = vec![
             restart(Vec::new()),
             restart(vec![unknown]),
-            Order::Add { node: unknown },
+            AdminRequest::Add { node: unknown },
         ];
         let node = NodeId(self.any_node(0).into());
-        orders.push(Order::Transfer { group, node });
+        orders.push(AdminRequest::Transfer { group, node });
         for node in self.deployed().into_iter().chain([UNKNOWN]) {
             let node = NodeId(node.into());
             let group = GroupId(self.rng().random_range(0..self.0.shape.groups));
             orders.extend([
-                Order::Replace { node },
-                Order::Remove { node, lost: false },
-                Order::Remove { node, lost: true },
-                Order::Drain { node },
-                Order::Activate { node },
-                Order::Transfer { group, node },
+                AdminRequest::Replace { node },
+                AdminRequest::Remove { node, lost: false },
+                AdminRequest::Remove { node, lost: true },
+                AdminRequest::Drain { node },
+                AdminRequest::Activate { node },
+                AdminRequest::Transfer { group, node },
             ]);
             if self.is_spread() {
                 let from = NodeId(self.any_node(0).into());
-                orders.push(Order::Move { group, from, to: node });
+                orders.push(AdminRequest::Move { group, from, to: node });
             }
         }
         orders.shuffle(&mut *self.rng());
@@ -233,7 +233,7 @@ impl Cluster {
         })
     }
 
-    async fn check_guard(&self, id: u32, model: Model<'_>, order: &Order) -> Checked {
+    async fn check_guard(&self, id: u32, model: Model<'_>, order: &AdminRequest) -> Checked {
         let (is_forbidden, body) = (!model.rejections(order).is_empty(), to_json(order));
         let status = if is_forbidden { 409 } else { 200 };
         self.expect(id, "POST operations/check", &body, status).await?;
@@ -245,7 +245,7 @@ impl Cluster {
     }
 
     /// Starts an operation that must be accepted, and returns its number.
-    async fn start_operation(&self, order: &Order) -> Checked<u64> {
+    async fn start_operation(&self, order: &AdminRequest) -> Checked<u64> {
         let body = self
             .expect(self.any_node(0), "POST operations", &to_json(order), 202)
             .await?;
@@ -274,7 +274,7 @@ impl Cluster {
     }
 
     /// Checks that some node has applied such voters in each group, as it must have once an operation is done.
-    fn ensure_voters(&self, order: &Order, are_wanted: impl Fn(&[NodeId]) -> bool) -> Checked {
+    fn ensure_voters(&self, order: &AdminRequest, are_wanted: impl Fn(&[NodeId]) -> bool) -> Checked {
         (0..self.0.shape.groups).try_for_each(|group| {
             let has_them = self.others(0).iter().any(|(_, node)| {
                 let (voters, _) = node.groups().applied_members(GroupId(group));
@@ -290,7 +290,7 @@ impl Cluster {
     /// A node is drained. Its activation is paused, and then resumed or cancelled.
     async fn drill_drain(&self, id: u32) -> Checked {
         let node = NodeId(id.into());
-        let (drain, activate) = (Order::Drain { node }, Order::Activate { node });
+        let (drain, activate) = (AdminRequest::Drain { node }, AdminRequest::Activate { node });
         let number = self.start_operation(&drain).await?;
         self.complete(number, || ()).await?;
         self.ensure_voters(&drain, |voters| !voters.contains(&node))?;
@@ -390,7 +390,7 @@ impl Cluster {
         let (group, node) = (GroupId(0), NodeId(id.into()));
         let leads = || self.leaders()[0] == Some(id);
         let mut has_led = leads();
-        let number = self.start_operation(&Order::Transfer { group, node }).await?;
+        let number = self.start_operation(&AdminRequest::Transfer { group, node }).await?;
         self.complete(number, || has_led |= leads()).await?;
         ensure(has_led, || {
             format!("operation {number} is done, but n{id} has not led group {group}")

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use node::Node;
 use node::config::WriteRouting;
 use node::ids::{GroupId, NodeId};
-use node::operations::Order;
+use node::operations::AdminRequest;
 use rand::seq::SliceRandom;
 
 use super::probe::{Probe, WRITE_TIMEOUT};
@@ -162,7 +162,7 @@ impl Cluster {
         let voters = self.voters();
         let leaving = voters[self.member_for(&target) as usize % voters.len()];
         self.state().lifecycle.may_exit.insert(leaving);
-        let order = Order::Remove {
+        let order = AdminRequest::Remove {
             node: NodeId(leaving.into()),
             lost: false,
         };

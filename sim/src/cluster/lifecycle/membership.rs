@@ -2,7 +2,7 @@
 
 use node::config::ColdBackend;
 use node::ids::NodeId;
-use node::operations::Order;
+use node::operations::AdminRequest;
 
 use super::{Cluster, Outcome, Target, VOTERS, require};
 use crate::engine::Down;
@@ -60,7 +60,7 @@ impl Cluster {
     /// Orders the removal of a node until it is done, and wipes its machine.
     pub(super) async fn remove(&self, id: u32, lost: bool) {
         self.state().lifecycle.may_exit.insert(id);
-        let order = Order::Remove {
+        let order = AdminRequest::Remove {
             node: NodeId(id.into()),
             lost,
         };
@@ -112,7 +112,7 @@ impl Cluster {
             if self.open_operation().is_none() {
                 self.place_order(
                     id,
-                    &Order::Replace {
+                    &AdminRequest::Replace {
                         node: NodeId(id.into()),
                     },
                 )

@@ -1,7 +1,7 @@
 //! Requests for a quarantine that must be denied, because the directory may hold the last copy of acknowledged writes.
 
 use net::rt;
-use node::cluster::refill::{self, Denied, QuarantineError};
+use node::cluster::quarantine::{self, Denied, QuarantineError};
 use node::config::Config;
 use node::server::request_quarantine;
 
@@ -35,7 +35,7 @@ impl Cluster {
         let (disk, rng) = (machine.disk.mount(), self.engine().rng().fork("denied quarantine"));
         let request = async move {
             let requested = request_quarantine(&config, disk.clone(), None, &rng).await;
-            (requested, refill::is_ordered(&*disk).await)
+            (requested, quarantine::is_ordered(&*disk).await)
         };
         let ended = rt::timeout(
             EXITS_WITHIN,

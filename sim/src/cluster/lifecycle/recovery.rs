@@ -250,7 +250,7 @@ impl Cluster {
         let logs = self.durable_on(machine).await;
         let state = self.state();
         let last = |group| {
-            if machine.index.rows().contains_key(&Key::Vacant { group }.encode()) {
+            if machine.index.rows().contains_key(&Key::Released { group }.encode()) {
                 return None;
             }
             let row = machine.index.durable_row(&Key::Applied { group }.encode());

@@ -4,10 +4,10 @@ mod placement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::admin_api::{OperationList, Order, Role};
+use node::admin_api::{AdminRequest, OperationList, Role};
 use node::identity::{Profile, UniqueId};
 use node::ids::{GroupId, MemberId, NodeId};
-use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
+use node::operations::{AdminRequestError, AdminRequestRefused, Duty, Infeasible};
 use node::stream::LOG_FORMAT_PLACEMENT;
 use serde::Deserialize;
 
@@ -59,21 +59,21 @@ pub(in crate::cluster) struct Model<'a>(
 
 impl Model<'_> {
     /// The reasons for which this request must be rejected, provided that no node waits with an empty directory.
-    pub(in crate::cluster) fn rejections(self, order: &Order) -> Vec<OrderRefused> {
+    pub(in crate::cluster) fn rejections(self, order: &AdminRequest) -> Vec<AdminRequestRefused> {
         let Self(roster, connectivity) = self;
         let (node, groups) = (order.node().unwrap_or_default(), connectivity.voters.len() as u32);
         let mut invalid = vec![
-            OrderError::NoNewDirectory(node),
-            OrderError::OnlyNode(node),
-            OrderError::OnlyActiveNode(node),
-            OrderError::AlreadyDrained(node),
-            OrderError::AlreadyActive(node),
+            AdminRequestError::NoNewDirectory(node),
+            AdminRequestError::OnlyNode(node),
+            AdminRequestError::OnlyActiveNode(node),
+            AdminRequestError::AlreadyDrained(node),
+            AdminRequestError::AlreadyActive(node),
         ];
-        invalid.extend(named(order).into_iter().map(|node| OrderError::NoSuchNode {
+        invalid.extend(named(order).into_iter().map(|node| AdminRequestError::NoSuchNode {
             node,
             nodes: roster.nodes.keys().copied().collect(),
         }));
-        invalid.extend(roster.operations.keys().map(|number| OrderError::Busy {
+        invalid.extend(roster.operations.keys().map(|number| AdminRequestError::Busy {
             number: *number,
             order: order.clone(),
         }));
@@ -101,72 +101,81 @@ impl Model<'_> {
                 .cloned()
                 .map(Infeasible::NoSuccessor),
         );
-        if let Order::Transfer { group, .. } = *order {
+        if let AdminRequest::Transfer { group, .. } = *order {
             infeasible.push(Infeasible::NoSuchGroup { group, groups });
             let voters = connectivity.voters.get(group.index()).cloned().flatten();
             infeasible.extend(voters.map(|voters| Infeasible::Learner { node, group, voters }));
         }
-        let all = invalid.into_iter().map(OrderRefused::from);
-        let all = all.chain(infeasible.into_iter().map(OrderRefused::from));
+        let all = invalid.into_iter().map(AdminRequestRefused::from);
+        let all = all.chain(infeasible.into_iter().map(AdminRequestRefused::from));
         let all = all.chain(self.placement_reasons(order));
         all.filter(|reason| self.justifies(order, reason)).collect()
     }
 
     /// Whether this is a true reason to reject the request. A full disk and an unavailable roster are outside of the model.
-    pub(super) fn justifies(self, order: &Order, reason: &OrderRefused) -> bool {
+    pub(super) fn justifies(self, order: &AdminRequest, reason: &AdminRequestRefused) -> bool {
         match reason {
-            OrderRefused::Order(reason) => self.is_invalid(order, reason),
-            OrderRefused::Harmful(reason) => self.is_infeasible(order, reason),
-            OrderRefused::Unavailable(_) => false,
+            AdminRequestRefused::Invalid(reason) => self.is_invalid(order, reason),
+            AdminRequestRefused::Harmful(reason) => self.is_infeasible(order, reason),
+            AdminRequestRefused::Unavailable(_) => false,
         }
     }
 
-    fn is_invalid(self, order: &Order, reason: &OrderError) -> bool {
+    fn is_invalid(self, order: &AdminRequest, reason: &AdminRequestError) -> bool {
         let Self(roster, _) = self;
         match (reason, order) {
-            (OrderError::Busy { number, .. }, _) => roster.operations.get(number).is_some_and(|it| it.is_open()),
-            (OrderError::NoSuchNode { node, .. }, _) => named(order).contains(node) && self.role(*node).is_none(),
-            (OrderError::NoNewDirectory(_), Order::Replace { node }) => self.role(*node).is_some(),
-            (OrderError::OnlyNode(_), Order::Remove { node, .. }) => roster.nodes.keys().eq([node]),
-            (OrderError::OnlyActiveNode(_), Order::Drain { .. }) => self.remaining(order).is_empty(),
-            (OrderError::AlreadyDrained(_), Order::Drain { node }) => self.role(*node) == Some(Role::Drained),
-            (OrderError::AlreadyActive(_), Order::Activate { node }) => self.role(*node) == Some(Role::Active),
+            (AdminRequestError::Busy { number, .. }, _) => roster.operations.get(number).is_some_and(|it| it.is_open()),
+            (AdminRequestError::NoSuchNode { node, .. }, _) => {
+                named(order).contains(node) && self.role(*node).is_none()
+            }
+            (AdminRequestError::NoNewDirectory(_), AdminRequest::Replace { node }) => self.role(*node).is_some(),
+            (AdminRequestError::OnlyNode(_), AdminRequest::Remove { node, .. }) => roster.nodes.keys().eq([node]),
+            (AdminRequestError::OnlyActiveNode(_), AdminRequest::Drain { .. }) => self.remaining(order).is_empty(),
+            (AdminRequestError::AlreadyDrained(_), AdminRequest::Drain { node }) => {
+                self.role(*node) == Some(Role::Drained)
+            }
+            (AdminRequestError::AlreadyActive(_), AdminRequest::Activate { node }) => {
+                self.role(*node) == Some(Role::Active)
+            }
             _ => self.contradicts_placement(order, reason),
         }
     }
 
-    fn is_infeasible(self, order: &Order, reason: &Infeasible) -> bool {
+    fn is_infeasible(self, order: &AdminRequest, reason: &Infeasible) -> bool {
         let Self(_, connectivity) = self;
         let remaining = self.remaining(order);
         let is_unreachable = |node: &NodeId| self.role(*node).is_some() && !self.reaches(*node);
         let lacks_quorum = |nodes: &[NodeId]| !nodes.is_empty() && self.count_reachable(nodes) * 2 <= nodes.len();
         let changes_voters = matches!(
             order,
-            Order::Drain { .. }
-                | Order::Remove { .. }
-                | Order::Activate { .. }
-                | Order::Move { .. }
-                | Order::Set { .. }
+            AdminRequest::Drain { .. }
+                | AdminRequest::Remove { .. }
+                | AdminRequest::Activate { .. }
+                | AdminRequest::Move { .. }
+                | AdminRequest::Set { .. }
         );
         match (reason, order) {
-            (Infeasible::ManualAdd, Order::Add { .. }) => true,
-            (Infeasible::ReplaceRunning(_), Order::Replace { node })
-            | (Infeasible::LostButRunning(_), Order::Remove { node, lost: true }) => self.reaches(*node),
-            (Infeasible::RemoveUnreachable(_), Order::Remove { node, lost: false })
-            | (Infeasible::Unreachable(_, Duty::Lead), Order::Transfer { node, .. })
-            | (Infeasible::RestartUnreachable(node), Order::Restart { .. }) => is_unreachable(node),
-            (Infeasible::NoSuchGroup { .. }, Order::Transfer { group, .. } | Order::Move { group, .. }) => {
-                group.index() >= connectivity.voters.len()
-            }
-            (Infeasible::Inactive(_), Order::Transfer { node, .. }) => {
+            (Infeasible::ManualAdd, AdminRequest::Add { .. }) => true,
+            (Infeasible::ReplaceRunning(_), AdminRequest::Replace { node })
+            | (Infeasible::LostButRunning(_), AdminRequest::Remove { node, lost: true }) => self.reaches(*node),
+            (Infeasible::RemoveUnreachable(_), AdminRequest::Remove { node, lost: false })
+            | (Infeasible::Unreachable(_, Duty::Lead), AdminRequest::Transfer { node, .. })
+            | (Infeasible::RestartUnreachable(node), AdminRequest::Restart { .. }) => is_unreachable(node),
+            (
+                Infeasible::NoSuchGroup { .. },
+                AdminRequest::Transfer { group, .. } | AdminRequest::Move { group, .. },
+            ) => group.index() >= connectivity.voters.len(),
+            (Infeasible::Inactive(_), AdminRequest::Transfer { node, .. }) => {
                 self.role(*node).is_some_and(|role| role != Role::Active)
             }
-            (Infeasible::Learner { .. }, Order::Transfer { group, node }) => {
+            (Infeasible::Learner { .. }, AdminRequest::Transfer { group, node }) => {
                 let voters = connectivity.voters.get(group.index());
                 voters.is_some_and(|voters| voters.as_ref().is_none_or(|voters| !voters.contains(node)))
             }
             (Infeasible::Unreachable(node, Duty::Vote), _) => changes_voters && is_unreachable(node),
-            (Infeasible::NoActiveNode, Order::Drain { .. } | Order::Remove { .. }) => remaining.is_empty(),
+            (Infeasible::NoActiveNode, AdminRequest::Drain { .. } | AdminRequest::Remove { .. }) => {
+                remaining.is_empty()
+            }
             (Infeasible::NoSuccessor(voters), _) => {
                 changes_voters
                     && !voters
@@ -201,10 +210,10 @@ impl Model<'_> {
     }
 
     /// The active storage nodes, without the one that the request takes out of service.
-    fn remaining(self, order: &Order) -> Vec<NodeId> {
+    fn remaining(self, order: &AdminRequest) -> Vec<NodeId> {
         let leaves = matches!(
             order,
-            Order::Drain { .. } | Order::Remove { .. } | Order::Replace { .. }
+            AdminRequest::Drain { .. } | AdminRequest::Remove { .. } | AdminRequest::Replace { .. }
         );
         let leaving = order.node().filter(|_| leaves);
         let nodes = self.0.nodes.keys().copied().filter(|node| self.0.is_storage(*node));
@@ -215,11 +224,11 @@ impl Model<'_> {
 }
 
 /// The nodes that a request names, and that must be members.
-fn named(order: &Order) -> Vec<NodeId> {
+fn named(order: &AdminRequest) -> Vec<NodeId> {
     match order {
-        Order::Add { .. } => Vec::new(),
-        Order::Restart { nodes, .. } => nodes.clone(),
-        Order::Move { from, to, .. } => vec![*from, *to],
+        AdminRequest::Add { .. } => Vec::new(),
+        AdminRequest::Restart { nodes, .. } => nodes.clone(),
+        AdminRequest::Move { from, to, .. } => vec![*from, *to],
         order => order.node().into_iter().collect(),
     }
 }
@@ -257,9 +266,9 @@ mod tests {
         (roster, connectivity)
     }
 
-    fn remove(node: u64, lost: bool) -> Order {
+    fn remove(node: u64, lost: bool) -> AdminRequest {
         let node = NodeId(node);
-        Order::Remove { node, lost }
+        AdminRequest::Remove { node, lost }
     }
 
     #[test]
@@ -271,9 +280,9 @@ mod tests {
             remaining: 2,
         };
         assert!(rejections(remove(3, true)).is_empty());
-        assert_eq!(rejections(remove(2, false)), [OrderRefused::from(no_quorum)]);
+        assert_eq!(rejections(remove(2, false)), [AdminRequestRefused::from(no_quorum)]);
         let unreachable = Infeasible::RemoveUnreachable(NodeId(3));
-        assert_eq!(rejections(remove(3, false)), [OrderRefused::from(unreachable)]);
+        assert_eq!(rejections(remove(3, false)), [AdminRequestRefused::from(unreachable)]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Orders that change the placement of replicas. They apply only to a cluster whose groups are spread.
 
-use node::admin_api::Order;
+use node::admin_api::AdminRequest;
 use node::ids::{GroupId, MemberId, NodeId};
 use rand::seq::IndexedRandom;
 
@@ -42,14 +42,14 @@ impl Cluster {
             return self.exempt(Exemption::ProcedureSkipped);
         };
         let [from, to] = [from, to].map(|id| NodeId(id.into()));
-        self.supervise_operation(Order::Move { group, from, to }, LOOKS_AT_RESTART);
+        self.supervise_operation(AdminRequest::Move { group, from, to }, LOOKS_AT_RESTART);
     }
 
     /// Orders another number of voters.
     pub(crate) fn set_voters(&self, voters: u32) {
         if !self.exempt_if(!self.is_spread(), Exemption::ProcedureSkipped) {
             let voters = voters as usize;
-            self.supervise_operation(Order::Set { voters }, LOOKS_AT_RESTART);
+            self.supervise_operation(AdminRequest::Set { voters }, LOOKS_AT_RESTART);
         }
     }
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use net::rt::Instant;
 use node::Node;
-use node::admin_api::{Order, Role};
+use node::admin_api::{AdminRequest, Role};
 use node::identity::Profile;
 use node::ids::{GroupId, MemberId, NodeId};
-use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
+use node::operations::{AdminRequestError, AdminRequestRefused, Duty, Infeasible};
 use node::peer::PeerState;
 use node::service::{Query, ReadError};
 use node::stream::{ReadPosition, StreamName};
@@ -113,7 +113,7 @@ pub(in crate::cluster) async fn read_roster(node: &Node, local: bool) -> Option<
 
 impl Cluster {
     /// Submits an operation to the other nodes, until one accepts it. Returns whether one did.
-    pub(in crate::cluster) async fn place_order(&self, id: u32, order: &Order) -> bool {
+    pub(in crate::cluster) async fn place_order(&self, id: u32, order: &AdminRequest) -> bool {
         for other in (1..=self.0.shape.nodes).filter(|other| *other != id) {
             if let Some(number) = self.submit(other, order).await {
                 self.pause_if_planned(number);
@@ -124,7 +124,7 @@ impl Cluster {
     }
 
     /// Submits an operation to one node, and checks the response. Returns the number of the operation if it is accepted.
-    pub(in crate::cluster) async fn submit(&self, id: u32, order: &Order) -> Option<u64> {
+    pub(in crate::cluster) async fn submit(&self, id: u32, order: &AdminRequest) -> Option<u64> {
         let machine = self.machine(id);
         let (node, submitted) = (machine.node()?, order.clone());
         let undisturbed = self.undisturbed_incarnations();
@@ -169,8 +169,8 @@ impl Cluster {
     /// `is_undisturbed`: no fault, restart or operation has affected the cluster during the request.
     fn is_justified(
         &self,
-        order: &Order,
-        reason: &OrderRefused,
+        order: &AdminRequest,
+        reason: &AdminRequestRefused,
         [before, after]: &[View; 2],
         is_undisturbed: bool,
     ) -> bool {
@@ -182,7 +182,7 @@ impl Cluster {
             .into_iter()
             .flat_map(|roster| views.map(|view| Model(roster, view)));
         match reason {
-            OrderRefused::Unavailable(_) => {
+            AdminRequestRefused::Unavailable(_) => {
                 let is_connected = models.all(|model| model.0.nodes.keys().all(|node| model.reaches(*node)));
                 let has_leaders = views[0].leaders.iter().all(|(_, leader)| leader.is_some());
                 let is_stable = old.version == new.version && views[0].leaders == views[1].leaders;
@@ -192,9 +192,11 @@ impl Cluster {
                 let is_healthy = is_undisturbed && is_complete && is_connected && has_leaders && is_stable;
                 self.exempt_if(!is_healthy, Exemption::FailureDuringFaults)
             }
-            OrderRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => self.has_filled_disks(),
+            AdminRequestRefused::Harmful(Infeasible::DiskFull(..) | Infeasible::NoSpace { .. }) => {
+                self.has_filled_disks()
+            }
             // With a placement, a node that looks connected counts as unreachable if it does not report its free space in time.
-            OrderRefused::Harmful(
+            AdminRequestRefused::Harmful(
                 Infeasible::Unreachable(_, Duty::Vote)
                 | Infeasible::GroupUnavailable(_)
                 | Infeasible::NoQuorumOfVoters(_)
@@ -204,10 +206,14 @@ impl Cluster {
                     || self.exempt_if(!is_undisturbed, Exemption::FailureDuringFaults)
             }
             // It may have begun and ended during the request.
-            OrderRefused::Order(OrderError::Busy { number, .. }) if !old.operations.contains_key(number) => {
+            AdminRequestRefused::Invalid(AdminRequestError::Busy { number, .. })
+                if !old.operations.contains_key(number) =>
+            {
                 new.operations.contains_key(number)
             }
-            OrderRefused::Order(OrderError::Busy { .. }) => models.any(|model| model.justifies(order, reason)),
+            AdminRequestRefused::Invalid(AdminRequestError::Busy { .. }) => {
+                models.any(|model| model.justifies(order, reason))
+            }
             // After several concurrent changes, the node may have decided on a version in between.
             _ => new.version > old.version + 1 || models.any(|model| model.justifies(order, reason)),
         }
@@ -266,22 +272,22 @@ impl Cluster {
 }
 
 /// Whether an order gives a roster its first placement, and is therefore assessed by the planner.
-fn creates_placement(order: &Order, roster: &Roster) -> bool {
+fn creates_placement(order: &AdminRequest, roster: &Roster) -> bool {
     match *order {
-        Order::Move { .. } => true,
-        Order::Set { voters } => voters < roster.nodes.len(),
+        AdminRequest::Move { .. } => true,
+        AdminRequest::Set { voters } => voters < roster.nodes.len(),
         _ => false,
     }
 }
 
 /// Why the roster forbids an operation that was accepted. Connectivity is not judged: it may change after the node has checked it.
-fn overlooked(order: &Order, number: u64, [before, after]: &[View; 2]) -> Option<OrderRefused> {
+fn overlooked(order: &AdminRequest, number: u64, [before, after]: &[View; 2]) -> Option<AdminRequestRefused> {
     let (old, new) = (before.roster.as_ref()?, after.roster.as_ref()?);
     let is_decided_on_old = new.version == old.version + 1 && new.operations.contains_key(&number);
     let mut reasons = Model(old, &before.connectivity).rejections(order).into_iter();
     reasons.find(|reason| match reason {
-        OrderRefused::Order(OrderError::NoNewDirectory(_)) => false,
-        OrderRefused::Order(_) => is_decided_on_old,
+        AdminRequestRefused::Invalid(AdminRequestError::NoNewDirectory(_)) => false,
+        AdminRequestRefused::Invalid(_) => is_decided_on_old,
         _ => false,
     })
 }

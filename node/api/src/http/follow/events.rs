@@ -13,7 +13,7 @@ use crate::{
     config::Config,
     http::usage::FollowUsage,
     service::{
-        Broken, ReadError,
+        ReadError, ReadFailure,
         follow::{FollowError, Follower, Key, Update},
     },
     stream::StreamName,
@@ -79,7 +79,7 @@ impl Events {
         let (key, mut messages) = self.unfinished.take()?;
         let mut out = Vec::new();
         let written = messages.write_next(&mut out).await;
-        if written.inspect_err(|broken| self.fail(broken)).ok()? {
+        if written.inspect_err(|failure| self.fail(failure)).ok()? {
             out.push(b'}');
             out.extend_from_slice(EVENT_END);
         } else {
@@ -198,9 +198,9 @@ impl Events {
         Ok(())
     }
 
-    fn name(&self, key: Key) -> Result<&StreamName, Broken> {
+    fn name(&self, key: Key) -> Result<&StreamName, ReadFailure> {
         let name = self.follower.name(key);
-        name.ok_or_else(|| Broken::of("a stream with an update is not followed"))
+        name.ok_or_else(|| ReadFailure::of("a stream with an update is not followed"))
     }
 
     fn frame(&self, round: &Round) -> Bytes {

@@ -10,7 +10,7 @@ use crate::{
         offsets::PrintedOffset,
     },
     service::{
-        Broken,
+        ReadFailure,
         follow::{Key, Progress},
         read::Reading,
     },
@@ -48,7 +48,7 @@ pub(super) struct Messages {
 
 impl Messages {
     /// Appends the next part of the array, and returns whether it was the last.
-    pub(super) async fn write_next(&mut self, out: &mut Vec<u8>) -> Result<bool, Broken> {
+    pub(super) async fn write_next(&mut self, out: &mut Vec<u8>) -> Result<bool, ReadFailure> {
         let reading = &mut *self.reading;
         if let Some(envelopes) = &mut self.envelopes {
             return envelopes.next(reading, out).await;
@@ -66,7 +66,7 @@ impl Messages {
 
 impl Format {
     /// Fetches and encodes the data of a plan. JSON is extended to the end of a message, and encoded only up to about `buffer_bytes`.
-    pub(super) async fn encode(&self, mut reading: Box<Reading>, buffer_bytes: usize) -> Result<Data, Broken> {
+    pub(super) async fn encode(&self, mut reading: Box<Reading>, buffer_bytes: usize) -> Result<Data, ReadFailure> {
         let (token, encoding) = (reading.token(), EventEncoding::of(&reading));
         if encoding == EventEncoding::Json {
             reading.align_end(json::END).await?;

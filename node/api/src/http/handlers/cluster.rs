@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{context::Context, subscriptions};
 use crate::{
-    admin_api::{Accepted, Acknowledged, Checked, ClusterScrub, Order},
+    admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub},
     http::{
         body,
         connection::ConnectionInfo,
@@ -18,7 +18,7 @@ use crate::{
         response::{self, HttpResult},
         routes::ClusterPath,
     },
-    operations::{OrderError, OrderRefused},
+    operations::{AdminRequestError, AdminRequestRefused},
     replication::Unavailable,
 };
 
@@ -80,13 +80,13 @@ pub(super) async fn cluster(
         ClusterPath::Operations => json!(operations.list().await.map_err(refused)?),
         ClusterPath::Operation(number) => {
             let known = operations.list().await.map_err(refused)?.remove(&number);
-            json!(known.ok_or_else(|| refused(OrderError::NoSuchOperation(number).into()))?)
+            json!(known.ok_or_else(|| refused(AdminRequestError::NoSuchOperation(number).into()))?)
         }
     };
     Ok(response::json(StatusCode::OK, &answer))
 }
 
-async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -> Result<Order, ApiError> {
+async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -> Result<AdminRequest, ApiError> {
     let limits = body::Limits {
         max_bytes: ORDER_BYTES_MAX,
         ..cx.bodies.limits(&head.headers)
@@ -107,11 +107,11 @@ fn check_operator(head: &Parts) -> Result<(), ApiError> {
     ))
 }
 
-fn refused(error: OrderRefused) -> ApiError {
+fn refused(error: AdminRequestRefused) -> ApiError {
     let code = match &error {
-        OrderRefused::Order(OrderError::NoSuchOperation(_)) => ErrorCode::OperationNotFound,
-        OrderRefused::Order(_) | OrderRefused::Harmful(_) => ErrorCode::OrderRefused,
-        OrderRefused::Unavailable(_) => ErrorCode::NoLeader,
+        AdminRequestRefused::Invalid(AdminRequestError::NoSuchOperation(_)) => ErrorCode::OperationNotFound,
+        AdminRequestRefused::Invalid(_) | AdminRequestRefused::Harmful(_) => ErrorCode::AdminRequestRefused,
+        AdminRequestRefused::Unavailable(_) => ErrorCode::NoLeader,
     };
     code.with_message(error.to_string())
 }

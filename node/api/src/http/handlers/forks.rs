@@ -55,7 +55,7 @@ pub(super) async fn fork(
                     Some(tuple) => view.until(deadline).producer(&stream, &tuple.id).await,
                     None => Ok(None),
                 };
-                let known = known.map_err(|broken| refusal::read_failed(broken.into()))?;
+                let known = known.map_err(|failure| refusal::read_failed(failure.into()))?;
                 let producer_state = known
                     .and_then(|(now, producer_state)| producer_state.filter(|_| now.incarnation == row.incarnation));
                 // As in `Service::create_sequence`: a request without bytes appends nothing.

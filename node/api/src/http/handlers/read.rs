@@ -21,7 +21,7 @@ use crate::{
         response::{self, HttpResult},
         response_body::ResponseBody,
     },
-    service::{Broken, Query, ReadError, Window, log_format, read::Reading, reader::Framing},
+    service::{Query, ReadError, ReadFailure, Window, log_format, read::Reading, reader::Framing},
     stream::{
         LOG_FORMAT_HISTORY, Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
     },
@@ -159,7 +159,7 @@ pub(super) async fn check_boundary(
         return Ok(());
     }
     let query = Query::new(stream.clone(), ReadPosition::At(offset), true, cx.deadline());
-    let failed = |broken: Broken| refusal::read_failed(ReadError::from(broken));
+    let failed = |failure: ReadFailure| refusal::read_failed(ReadError::from(failure));
     // This node has applied at least `row`, so its own state suffices.
     let mut reading: Reading = match cx.node.reader.read(query).await {
         Ok(reading) => reading,
@@ -233,7 +233,7 @@ fn stays_true(read: &ReadRequest, plan: &ReadPlan, lifetime: Lifetime) -> bool {
 
 /// Limits a response to about `want_bytes`, between two messages of a JSON stream or two characters of a text; `false` if it would
 /// begin inside a message.
-async fn limited(reading: &mut Reading, want_bytes: u64) -> Result<bool, Broken> {
+async fn limited(reading: &mut Reading, want_bytes: u64) -> Result<bool, ReadFailure> {
     let least = event::first_character(reading, want_bytes).await?;
     reading.limit(want_bytes.max(least));
     if reading.is_json() {
@@ -251,7 +251,7 @@ pub(super) async fn limit(reading: &mut Reading, want_bytes: u64) -> Result<(), 
     match limited(reading, want_bytes).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(refusal::not_a_boundary().with_token(Some(reading.token()))),
-        Err(broken) => Err(refusal::read_failed(ReadError::from(broken))),
+        Err(failure) => Err(refusal::read_failed(ReadError::from(failure))),
     }
 }
 
@@ -262,7 +262,7 @@ struct ResponseFraming<'a> {
 }
 
 impl Framing for ResponseFraming<'_> {
-    async fn limit(&self, reading: &mut Reading) -> Result<bool, Broken> {
+    async fn limit(&self, reading: &mut Reading) -> Result<bool, ReadFailure> {
         // A page is within its limit already. Only events divide it further.
         if reading.is_page() && !self.read.is_sse() {
             return Ok(true);

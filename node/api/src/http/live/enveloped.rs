@@ -11,7 +11,7 @@ use crate::{
         envelope::{self, Encoder},
         json,
     },
-    service::{Broken, read::Reading},
+    service::{ReadFailure, read::Reading},
     stream::Offset,
 };
 
@@ -23,7 +23,11 @@ pub(super) struct Part {
 }
 
 /// Encodes the next part of the event that holds all of `reading`. The first part has no `encoder` yet.
-pub(super) async fn part(reading: &mut Reading, encoder: Option<Encoder>, format: EventFormat) -> Result<Part, Broken> {
+pub(super) async fn part(
+    reading: &mut Reading,
+    encoder: Option<Encoder>,
+    format: EventFormat,
+) -> Result<Part, ReadFailure> {
     let mut bytes = Vec::new();
     if encoder.is_none() {
         reading.align_end(json::END).await?;

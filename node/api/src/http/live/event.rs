@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use crate::{
     http::{json, offsets::PrintedOffset},
-    service::{Broken, read::Reading},
+    service::{ReadFailure, read::Reading},
     stream::Offset,
 };
 
@@ -103,7 +103,7 @@ impl EventEncoding {
 
 /// Ends a response that does not reach the tail before an incomplete character or line end: a reader that goes on with events
 /// begins there, and no event can hold the rest of a character.
-pub(in super::super) async fn end_between_characters(reading: &mut Reading) -> Result<(), Broken> {
+pub(in super::super) async fn end_between_characters(reading: &mut Reading) -> Result<(), ReadFailure> {
     let encoding = EventEncoding::of(reading);
     if encoding == EventEncoding::Text {
         let mut last = reading.last_before_more(4).await?;
@@ -113,7 +113,7 @@ pub(in super::super) async fn end_between_characters(reading: &mut Reading) -> R
 }
 
 /// The least length of a response: that of the first character if fewer than four bytes of a text are wanted, else 1.
-pub(in super::super) async fn first_character(reading: &Reading, want_bytes: u64) -> Result<u64, Broken> {
+pub(in super::super) async fn first_character(reading: &Reading, want_bytes: u64) -> Result<u64, ReadFailure> {
     let plan = reading.plan();
     let to = Offset(plan.start.0 + CHARACTER_BYTES_MAX).min(plan.end);
     if want_bytes >= CHARACTER_BYTES_MAX || plan.is_empty() || EventEncoding::of(reading) != EventEncoding::Text {

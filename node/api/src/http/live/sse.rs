@@ -38,7 +38,7 @@ use crate::{
         response_body::ResponseBody,
     },
     service::{
-        Broken,
+        ReadFailure,
         leaders::Leaders,
         mirror::Watch,
         read::Reading,
@@ -93,7 +93,7 @@ enum State {
     /// The bytes of an event are being fetched, and whether they are its first.
     Fetching(BoxFuture<'static, Fetched>, bool),
     /// A part of an event with envelopes is being encoded.
-    Enveloping(BoxFuture<'static, (Box<Reading>, Result<Part, Broken>)>),
+    Enveloping(BoxFuture<'static, (Box<Reading>, Result<Part, ReadFailure>)>),
     /// The data of an event is sent; this is its control event.
     PendingControl(Box<Reading>, Bytes),
     /// Nothing follows.
@@ -101,7 +101,7 @@ enum State {
 }
 
 /// Bytes of an event, the last of them if nothing of the reading is left.
-type Fetched = (Box<Reading>, Result<Vec<Bytes>, Broken>);
+type Fetched = (Box<Reading>, Result<Vec<Bytes>, ReadFailure>);
 
 /// The next step.
 enum Next {
@@ -158,9 +158,9 @@ pub(in crate::http) fn response(
 
 impl Body for EventStream {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = ReadFailure;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ReadFailure>>> {
         self.get_mut().poll_bytes(cx).map(|bytes| Some(Ok(Frame::data(bytes?))))
     }
 
@@ -189,7 +189,7 @@ impl EventStream {
                             return Poll::Ready(Some(bytes));
                         }
                     }
-                    Poll::Ready((_, Err(broken))) => self.log_error(&broken),
+                    Poll::Ready((_, Err(failure))) => self.log_error(&failure),
                 },
                 State::Enveloping(mut encoding) => match encoding.as_mut().poll(cx) {
                     Poll::Pending => {
@@ -197,7 +197,7 @@ impl EventStream {
                         return Poll::Pending;
                     }
                     Poll::Ready((reading, Ok(part))) => return Poll::Ready(Some(self.enveloped(reading, part))),
-                    Poll::Ready((_, Err(broken))) => self.log_error(&broken),
+                    Poll::Ready((_, Err(failure))) => self.log_error(&failure),
                 },
                 State::Between(reading) => match self.next(reading, cx) {
                     // After the step, which may have chosen bytes that were appended after the end of the lease.
@@ -215,8 +215,8 @@ impl EventStream {
         lease.is_some_and(|lease| Pin::new(lease).poll(cx).is_ready())
     }
 
-    fn log_error(&self, broken: &Broken) {
-        tracing::debug!(stream = ?self.waiter.stream(), %broken, "SSE response ended by a read error");
+    fn log_error(&self, failure: &ReadFailure) {
+        tracing::debug!(stream = ?self.waiter.stream(), broken = %failure, "SSE response ended by a read error");
     }
 
     /// The step after an event. The response ends unless this sets a state.
@@ -374,7 +374,7 @@ impl EventStream {
                 while !is_json && reading.left() > 0 {
                     pieces.push(reading.next().await?);
                 }
-                Ok::<_, Broken>(pieces)
+                Ok::<_, ReadFailure>(pieces)
             };
             let fetched = pieces.await;
             (reading, fetched)

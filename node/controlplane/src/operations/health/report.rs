@@ -11,7 +11,7 @@ use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::{ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, PlacementReport, Verdict},
     cluster::roster::{Roster, quorum::has_quorum},
-    operations::{Operations, OrderRefused, planner},
+    operations::{AdminRequestRefused, Operations, planner},
 };
 
 const ROSTER_UNKNOWN: &str =
@@ -22,7 +22,7 @@ impl Operations {
     ///
     /// # Errors
     /// When the roster cannot be read on this node.
-    pub async fn report(&self) -> Result<ClusterReport, OrderRefused> {
+    pub async fn report(&self) -> Result<ClusterReport, AdminRequestRefused> {
         let survey = survey(&self.service).await;
         // After the survey, in which this node has caught up if it can.
         let (roster, warning) = match self.roster_without_quorum(&survey) {

@@ -312,8 +312,8 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
     let applied = view.applied_next();
     let status = groups.status_of(group);
     ReplicaReport {
-        // A vacant replica has a position, but none of the data.
-        applied: if status.is_vacant { 0 } else { applied },
+        // A released replica has a position, but none of the data.
+        applied: if status.is_released { 0 } else { applied },
         hot_bytes: Some(view.tier_sizes().hot_bytes),
         incoming_bytes: status.incoming_bytes,
         committed: confirmed.filter(|_| leader == Leader::ThisNode).map(|index| index + 1),

@@ -8,7 +8,7 @@ use super::{
     verdict::{ClusterHealth, quorum_without, verdict},
 };
 use crate::admin_api::{DiskCondition, OutageScope, PlacementReport};
-use crate::cluster::roster::{Move, MoveReason, Order, Role, Roster, testing::roster};
+use crate::cluster::roster::{AdminRequest, Move, MoveReason, Role, Roster, testing::roster};
 use crate::ids::{MemberId, NodeId};
 
 type Change = fn(&mut Cluster);
@@ -184,7 +184,7 @@ fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
 #[test]
 fn other_problems_leave_the_tolerance_unchanged() {
     let restart = |it: &mut Cluster| {
-        let order = Order::Restart {
+        let order = AdminRequest::Restart {
             nodes: Vec::new(),
             version: None,
         };

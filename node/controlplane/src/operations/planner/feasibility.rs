@@ -1,7 +1,7 @@
 //! Feasibility of an order in a cluster with a placement: the planner is run to its end.
 
 use super::{Facts, outlook::forecast, shortfalls};
-use crate::cluster::roster::{Order, Roster};
+use crate::cluster::roster::{AdminRequest, Roster};
 use crate::ids::{GroupId, NodeId};
 use crate::operations::{
     error::{Duty, Infeasible},
@@ -12,8 +12,12 @@ use crate::operations::{
 ///
 /// # Errors
 /// Why its operation could not finish, and the remedy.
-pub(in crate::operations) fn assess(order: &Order, roster: &Roster, facts: &Facts) -> Result<Vec<String>, Infeasible> {
-    if !roster.nodes.values().any(|node| node.takes_replicas()) && matches!(order, Order::Remove { .. }) {
+pub(in crate::operations) fn assess(
+    order: &AdminRequest,
+    roster: &Roster,
+    facts: &Facts,
+) -> Result<Vec<String>, Infeasible> {
+    if !roster.nodes.values().any(|node| node.takes_replicas()) && matches!(order, AdminRequest::Remove { .. }) {
         return Err(Infeasible::NoActiveNode);
     }
     if let Some(group) = facts.group_ids().find(|group| !facts.has_quorum(roster, *group)) {
@@ -21,13 +25,13 @@ pub(in crate::operations) fn assess(order: &Order, roster: &Roster, facts: &Fact
     }
     match *order {
         // The new member is not connected yet, and the number of voters does not fall.
-        Order::Add { .. } | Order::Replace { .. } => return Ok(Vec::new()),
-        Order::Move { group, to, .. } => {
+        AdminRequest::Add { .. } | AdminRequest::Replace { .. } => return Ok(Vec::new()),
+        AdminRequest::Move { group, to, .. } => {
             check_target(roster, facts, group, to)?;
             check_quorum(roster, facts, group, None)?;
             return Ok(Vec::new());
         }
-        Order::Activate { node } if !facts.is_reachable(roster, node) => {
+        AdminRequest::Activate { node } if !facts.is_reachable(roster, node) => {
             return Err(Infeasible::Unreachable(node, Duty::Vote));
         }
         _ => {}
@@ -47,7 +51,7 @@ pub(in crate::operations) fn assess(order: &Order, roster: &Roster, facts: &Fact
 }
 
 /// Checks that a group ends up as ordered, as far as there are nodes for that.
-fn check_outcome(order: &Order, outcome: &Roster, facts: &Facts, group: GroupId) -> Result<(), Infeasible> {
+fn check_outcome(order: &AdminRequest, outcome: &Roster, facts: &Facts, group: GroupId) -> Result<(), Infeasible> {
     let Some(placed) = outcome.placement_of(group) else {
         return Ok(());
     };
@@ -60,13 +64,13 @@ fn check_outcome(order: &Order, outcome: &Roster, facts: &Facts, group: GroupId)
     let no_target = targets.first().filter(|_| targets.iter().all(Result::is_err));
     let no_target = no_target.cloned().unwrap_or(Ok(()));
     match *order {
-        Order::Drain { node } | Order::Remove { node, .. } if placed.voters.contains(&node) => {
+        AdminRequest::Drain { node } | AdminRequest::Remove { node, .. } if placed.voters.contains(&node) => {
             no_target?;
             check_quorum(outcome, facts, group, Some(node))?;
             Err(Infeasible::NoSuccessor(vec![node]))
         }
-        Order::Set { voters } if placed.voters.len() < voters => no_target,
-        Order::Set { voters } if placed.voters.len() > voters => {
+        AdminRequest::Set { voters } if placed.voters.len() < voters => no_target,
+        AdminRequest::Set { voters } if placed.voters.len() > voters => {
             Err(Infeasible::NoQuorumOfVoters(placed.voters.iter().copied().collect()))
         }
         _ => Ok(()),

@@ -23,7 +23,7 @@ pub(super) use facts::{Facts, GroupFacts};
 pub(super) use feasibility::assess;
 pub(super) use outlook::{is_at_rest, shortfalls};
 
-use crate::cluster::roster::{GroupPlacement, Move, MoveReason, OperationState, Order, Role, Roster};
+use crate::cluster::roster::{AdminRequest, GroupPlacement, Move, MoveReason, OperationState, Role, Roster};
 use crate::ids::{GroupId, NodeId};
 use facts::is_settled;
 use round::{Pace, Round};
@@ -96,7 +96,7 @@ fn has_failed(roster: &Roster, facts: &Facts, number: GroupId, placed: &GroupPla
 
 fn cancel_ordered_move(roster: &mut Roster, facts: &Facts) {
     let mut operations = roster.operations.values_mut();
-    if let Some(operation) = operations.find(|it| it.state.is_open() && matches!(it.order, Order::Move { .. })) {
+    if let Some(operation) = operations.find(|it| it.state.is_open() && matches!(it.order, AdminRequest::Move { .. })) {
         operation.state = OperationState::Cancelled;
         operation.changed_ms = facts.now_ms;
         operation.note = Some("the move was undone: a node that it needs is unreachable, or its disk is full".into());

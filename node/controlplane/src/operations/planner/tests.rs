@@ -9,8 +9,8 @@ use storage::disk::Space;
 
 use super::{Facts, GroupFacts, assess, facts::TARGET_TIMEOUT, is_at_rest, outlook::follow, plan, shortfalls};
 use crate::cluster::roster::{
-    Applicant, MoveReason, OperationState, Order, Roster,
-    testing::{applicant, roster},
+    AdminRequest, JoiningNode, MoveReason, OperationState, Roster,
+    testing::{joining_node, roster},
 };
 use crate::config::NodeRole;
 use crate::identity::Profile;
@@ -70,15 +70,15 @@ impl Model {
     fn add(&mut self, node: u64, role: NodeRole) -> u64 {
         let data = u128::from(1000 * (self.roster.version + 1) + node);
         let profile = self.profile(node, role);
-        let applicant = applicant(data).map(|it| Applicant { profile, ..it });
-        let order = Order::Add { node: NodeId(node) };
-        let operation = self.roster.order(order, applicant, 0).unwrap();
+        let joining_node = joining_node(data).map(|it| JoiningNode { profile, ..it });
+        let order = AdminRequest::Add { node: NodeId(node) };
+        let operation = self.roster.order(order, joining_node, 0).unwrap();
         self.roster.version += 1;
         operation
     }
 
     /// The number of the operation and the warnings, or why the order is rejected.
-    fn order(&mut self, order: &Order) -> Result<(u64, Vec<String>), String> {
+    fn order(&mut self, order: &AdminRequest) -> Result<(u64, Vec<String>), String> {
         let mut roster = self.roster.clone();
         let operation = roster.order(order.clone(), None, 0).map_err(|it| it.to_string())?;
         let warnings = assess(order, &roster, &self.facts).map_err(|it| it.to_string())?;
@@ -90,7 +90,7 @@ impl Model {
         self.roster.set_state(operation, state, 0).unwrap();
     }
 
-    fn carry_out(&mut self, order: &Order) {
+    fn carry_out(&mut self, order: &AdminRequest) {
         let (operation, _) = self.order(order).unwrap();
         self.settle();
         self.end(operation, OperationState::Done);
@@ -153,7 +153,7 @@ impl Model {
     }
 
     /// A move of group 0 that is valid without zones.
-    fn some_move(&self) -> (Order, u64) {
+    fn some_move(&self) -> (AdminRequest, u64) {
         let voters = self.voters(0);
         let to = (1..).find(|node| !voters.contains(node)).unwrap();
         (move_of(0, voters[0], to), to)
@@ -187,17 +187,17 @@ impl Model {
     }
 }
 
-fn remove(node: u64, lost: bool) -> Order {
+fn remove(node: u64, lost: bool) -> AdminRequest {
     let node = NodeId(node);
-    Order::Remove { node, lost }
+    AdminRequest::Remove { node, lost }
 }
 
-fn drain(node: u64) -> Order {
-    Order::Drain { node: NodeId(node) }
+fn drain(node: u64) -> AdminRequest {
+    AdminRequest::Drain { node: NodeId(node) }
 }
 
-fn move_of(group: u32, from: u64, to: u64) -> Order {
-    Order::Move {
+fn move_of(group: u32, from: u64, to: u64) -> AdminRequest {
+    AdminRequest::Move {
         group: GroupId(group),
         from: NodeId(from),
         to: NodeId(to),
@@ -239,10 +239,10 @@ fn random_orders_and_failures_end_in_an_even_cluster() {
             let [node, other] = [(); 2].map(|()| model.rng.random_range(1..=9));
             let order = match model.rng.random_range(0..9) {
                 0 => drain(node),
-                1 => Order::Activate { node: NodeId(node) },
+                1 => AdminRequest::Activate { node: NodeId(node) },
                 2 if model.roster.nodes.len() > 6 => remove(node, model.facts.away.contains_key(&NodeId(node))),
                 3 => move_of(model.rng.random_range(0..8), node, other),
-                4 => Order::Set {
+                4 => AdminRequest::Set {
                     voters: 3 + 2 * (node as usize % 2),
                 },
                 5 | 6 => {
@@ -252,10 +252,10 @@ fn random_orders_and_failures_end_in_an_even_cluster() {
                     continue;
                 }
                 _ if model.roster.nodes.contains_key(&NodeId(node)) => continue,
-                _ => Order::Add { node: NodeId(node) },
+                _ => AdminRequest::Add { node: NodeId(node) },
             };
             let opened = match order {
-                Order::Add { .. } => Ok(model.add(node, NodeRole::Storage)),
+                AdminRequest::Add { .. } => Ok(model.add(node, NodeRole::Storage)),
                 _ => model.order(&order).map(|(operation, _)| operation),
             };
             let Ok(operation) = opened else { continue };
@@ -264,7 +264,7 @@ fn random_orders_and_failures_end_in_an_even_cluster() {
             if model.roster.open().is_some() {
                 let is_done = !is_cancelled && is_at_rest(&model.roster, &model.facts);
                 let is_empty = !model.roster.is_named_by_placement(NodeId(node));
-                match is_done && (is_empty || !matches!(order, Order::Remove { .. })) {
+                match is_done && (is_empty || !matches!(order, AdminRequest::Remove { .. })) {
                     true => model.end(operation, OperationState::Done),
                     false => model.end(operation, OperationState::Cancelled),
                 }
@@ -276,7 +276,7 @@ fn random_orders_and_failures_end_in_an_even_cluster() {
             let operation = model.add(node, NodeRole::Storage);
             model.end(operation, OperationState::Done);
         }
-        model.carry_out(&Order::Set { voters: 3 });
+        model.carry_out(&AdminRequest::Set { voters: 3 });
         model.assert_even();
     }
 }
@@ -358,7 +358,7 @@ fn an_ordered_move_is_not_undone_until_a_rebalance() {
     model.carry_out(&order);
     model.settle();
     assert_eq!(model.groups_on(to).len(), 5);
-    model.carry_out(&Order::Set { voters: 3 });
+    model.carry_out(&AdminRequest::Set { voters: 3 });
     model.assert_even();
 }
 
@@ -415,7 +415,7 @@ fn an_order_that_would_cost_a_quorum_or_fill_a_disk_is_rejected() {
         (cramped, move_of(0, 1, 4), "too little free disk space"),
         (cramped, drain(1), "too little free disk space"),
         (cramped, remove(1, false), "too little free disk space"),
-        (cramped, Order::Set { voters: 5 }, "too little free disk space"),
+        (cramped, AdminRequest::Set { voters: 5 }, "too little free disk space"),
         (away, move_of(0, 1, 4), "node 4 would have to become a voter"),
         (away, drain(1), "node 4 would have to become a voter"),
         (degraded, drain(1), "group 0 has no quorum"),
@@ -423,7 +423,7 @@ fn an_order_that_would_cost_a_quorum_or_fill_a_disk_is_rejected() {
         (nothing, move_of(0, 2, 4), "zone `z1` already has a voter"),
         (nothing, move_of(0, 4, 1), "node 4 has no voting replica"),
         (nothing, move_of(0, 1, 2), "node 2 already has a replica"),
-        (nothing, Order::Set { voters: 4 }, "use 3, 5, 7 or 9"),
+        (nothing, AdminRequest::Set { voters: 4 }, "use 3, 5, 7 or 9"),
     ];
     for (change, order, expected) in table {
         let mut model = Model::new(4, 1, 3, 1);
@@ -451,7 +451,7 @@ fn the_space_for_all_replicas_of_a_drained_node_is_added_up() {
 #[test]
 fn with_too_few_nodes_the_cluster_does_what_it_can_and_warns() {
     let mut model = Model::new(4, 4, 3, 1);
-    let (operation, warnings) = model.order(&Order::Set { voters: 5 }).unwrap();
+    let (operation, warnings) = model.order(&AdminRequest::Set { voters: 5 }).unwrap();
     assert!(warnings[0].starts_with("5 voters are wanted"), "{warnings:?}");
     model.settle();
     model.end(operation, OperationState::Done);

@@ -27,7 +27,7 @@ pub use ready::Key;
 pub use start::{FollowQuery, Start, StartOffset};
 
 use super::{
-    error::{Broken, ReadError},
+    error::{ReadError, ReadFailure},
     fork_chain::ForkChain,
     keep_alive::KeepAlive,
     listing::{self, Listing},
@@ -147,7 +147,7 @@ enum Presence {
 }
 
 /// The row of a stream that exists as of the read floor.
-async fn live_row(view: &View, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, Broken> {
+async fn live_row(view: &View, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, ReadFailure> {
     let (row, now_ms) = view.timed_row(stream).await?;
     Ok(row.filter(|row| !row.is_tombstone && !row.is_expired(now_ms)))
 }
@@ -165,7 +165,7 @@ impl Follower {
 
     /// Whether the node is shutting down. [`Follower::poll_ready`] wakes its task then.
     pub fn is_shutting_down(&self) -> bool {
-        self.mirrors.tails.is_over()
+        self.mirrors.waiters.is_over()
     }
 
     /// Ready if a stream may have changed or been created.
@@ -359,16 +359,16 @@ impl Follower {
         if changed.is_ready() {
             self.ready.push(key);
         }
-        let Some(sighting) = stream.waiter.look(stream.known)? else {
+        let Some(observed_row) = stream.waiter.look(stream.known)? else {
             return Ok(stream.row.clone().map_or(Presence::Unknown, Presence::Present));
         };
-        stream.row = sighting.live_row().cloned();
+        stream.row = observed_row.live_row().cloned();
         if let Some(row) = &stream.row {
             stream.known = Known::row(row);
             return Ok(Presence::Present(row.clone()));
         }
-        stream.known = Known::as_of(sighting.applied_next.max(stream.discovered_at));
-        if sighting.applied_next < stream.discovered_at {
+        stream.known = Known::as_of(observed_row.applied_next.max(stream.discovered_at));
+        if observed_row.applied_next < stream.discovered_at {
             // The next lookup asks for a newer mirror.
             self.ready.push(key);
             return Ok(Presence::Unknown);

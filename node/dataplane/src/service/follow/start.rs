@@ -165,7 +165,7 @@ impl Follower {
     fn watch_prefix(&mut self) -> Result<(), FollowError> {
         if let Selection::Prefix { bucket, prefix } = &self.selection {
             self.discovery = Some(Discovery {
-                waiter: self.mirrors.tails.wait_for_prefix(bucket, prefix, self.limit())?,
+                waiter: self.mirrors.waiters.wait_for_prefix(bucket, prefix, self.limit())?,
                 mirror: self.mirrors.mirror_prefix(bucket, prefix),
                 names: BTreeMap::new(),
                 is_incomplete: false,
@@ -328,7 +328,7 @@ impl Follower {
 
 /// Whether a read failed because its stream was deleted or trimmed since it had this row.
 async fn is_overtaken(error: &ReadError, selected: &Selected, row: &StreamRow) -> bool {
-    let is_gone = matches!(error, ReadError::NotFound) || matches!(error, ReadError::Broken(broken) if broken.gone);
+    let is_gone = matches!(error, ReadError::NotFound) || matches!(error, ReadError::Failed(failure) if failure.gone);
     let is_same = |now: Arc<StreamRow>| (now.incarnation, now.earliest) == (row.incarnation, row.earliest);
     is_gone
         && live_row(&selected.view, &selected.stream)

@@ -7,7 +7,7 @@ use net::rt::Instant;
 use super::Forks;
 use crate::{
     service::{
-        error::{Broken, ReadError},
+        error::{ReadError, ReadFailure},
         read::Reading,
         reader::Query,
     },
@@ -131,8 +131,8 @@ impl From<ForkRefusal> for NoOrigin {
     }
 }
 
-impl From<Broken> for NoOrigin {
-    fn from(broken: Broken) -> Self {
-        Self::Read(broken.into())
+impl From<ReadFailure> for NoOrigin {
+    fn from(failure: ReadFailure) -> Self {
+        Self::Read(failure.into())
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Forks, error::CleanupError};
 use crate::ids::GroupId;
 use crate::service::{
-    error::{Broken, ReadError},
+    error::{ReadError, ReadFailure},
     leftovers::Leftovers,
     view::{Handler, Query},
 };
@@ -192,7 +192,7 @@ impl Query for StateOf {
     const NAME: &'static str = "fork-state";
     type Output = TokenState;
 
-    fn run(&self, replica: &GroupView) -> Result<TokenState, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<TokenState, ReadFailure> {
         // The intent first: once it isn't open any more, the fork exists, or never will.
         let intent = replica.intent(self.token)?;
         if intent.is_some_and(|intent| !intent.release_pending) {

@@ -32,7 +32,7 @@ pub(crate) use watch::Known;
 pub use watch::Watch;
 
 use super::{leaders::Leaders, view::Views, waiters::Waiters};
-use crate::{ids::GroupId, replication::Sighting, stream::StreamName};
+use crate::{ids::GroupId, replication::ObservedRow, stream::StreamName};
 
 /// How long a replica holds a request without news. A call cannot be cancelled, so an abandoned one occupies the replica as long.
 const HOLD: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ const STALE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Mirrors {
     leaders: Arc<Leaders>,
     views: Arc<Views>,
-    pub(super) tails: Arc<Waiters>,
+    pub(super) waiters: Arc<Waiters>,
     /// The number of mirrored streams.
     streams: AtomicUsize,
     /// By bucket and prefix.
@@ -52,11 +52,11 @@ pub struct Mirrors {
 }
 
 impl Mirrors {
-    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, tails: Arc<Waiters>) -> Self {
+    pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, waiters: Arc<Waiters>) -> Self {
         Self {
             leaders,
             views,
-            tails,
+            waiters,
             streams: AtomicUsize::new(0),
             prefixes: Mutex::default(),
         }
@@ -69,12 +69,12 @@ impl Mirrors {
     }
 
     /// A stream in the local replica, if there is one that has applied `minimum` entries.
-    fn local_sighting(&self, group: GroupId, stream: &StreamName, minimum: u64) -> io::Result<Option<Sighting>> {
+    fn local_row(&self, group: GroupId, stream: &StreamName, minimum: u64) -> io::Result<Option<ObservedRow>> {
         let groups = &self.leaders.groups;
         let Some(local) = groups.begin_local_read(group) else {
             return Ok(None);
         };
-        let sighting = local.finish(groups.view(group).sighting(stream)?);
-        Ok(sighting.filter(|sighting| sighting.applied_next >= minimum))
+        let observed_row = local.finish(groups.view(group).observed_row(stream)?);
+        Ok(observed_row.filter(|observed_row| observed_row.applied_next >= minimum))
     }
 }

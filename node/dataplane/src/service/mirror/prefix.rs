@@ -80,9 +80,9 @@ impl Mirrors {
         let mut upstream = Upstream::new(self, group);
         let mut since = 0;
         loop {
-            let tenure = groups.tenure(group);
-            if tenure.is_some() {
-                groups.tenure_changed(group, tenure).await;
+            let epoch = groups.local_epoch(group);
+            if epoch.is_some() {
+                groups.local_epoch_changed(group, epoch).await;
                 continue;
             }
             let request = Request {
@@ -94,7 +94,7 @@ impl Mirrors {
                 },
             };
             let call = upstream.call(&request, PrefixNews::decode);
-            let Either::Left(Some(news)) = rt::race(call, groups.tenure_changed(group, tenure)).await else {
+            let Either::Left(Some(news)) = rt::race(call, groups.local_epoch_changed(group, epoch)).await else {
                 continue;
             };
             // Before the followers wake: they look these streams up.
@@ -102,10 +102,10 @@ impl Mirrors {
             match news.names {
                 Some(names) => {
                     for name in names {
-                        self.tails.created(&StreamName::from_parts(bucket, &name));
+                        self.waiters.created(&StreamName::from_parts(bucket, &name));
                     }
                 }
-                None => self.tails.invalidate_prefix(bucket, prefix),
+                None => self.waiters.invalidate_prefix(bucket, prefix),
             }
             since = news.since;
             rt::sleep(PAUSE).await;

@@ -90,7 +90,7 @@ impl Mirrors {
 
     /// Waits for a notification, for at most [`STALE_TIMEOUT`]. Fails if none came and none may come.
     async fn hold(&self, group: GroupId, notified: impl Future<Output = ()>) -> Result<(), Rejection> {
-        if self.tails.is_over() {
+        if self.waiters.is_over() {
             return Err(Rejection::ShuttingDown);
         }
         match rt::timeout(STALE_TIMEOUT, notified).await {
@@ -107,17 +107,17 @@ impl Mirrors {
         holds: bool,
     ) -> Result<StreamNews, Rejection> {
         let until = Instant::now() + HOLD;
-        let mut waiter = self.tails.wait(group, stream);
+        let mut waiter = self.waiters.wait(group, stream);
         loop {
             if let Ok(waiter) = &mut waiter {
                 waiter.last_change();
             }
-            let sighting = self.local_sighting(group, stream, 0)?.ok_or(Rejection::NoReplica)?;
-            if !holds || sighting.position() != known || Instant::now() >= until {
+            let observed_row = self.local_row(group, stream, 0)?.ok_or(Rejection::NoReplica)?;
+            if !holds || observed_row.position() != known || Instant::now() >= until {
                 let view = self.leaders.groups.view(group);
-                let row = sighting.live_row().filter(|_| holds || known.is_some());
+                let row = observed_row.live_row().filter(|_| holds || known.is_some());
                 let runs = row.and_then(|row| new_runs(&view, row, known)).unwrap_or_default();
-                return Ok(StreamNews { sighting, runs });
+                return Ok(StreamNews { observed_row, runs });
             }
             let waiter = waiter.as_mut().map_err(|_| Rejection::TooManyWaiters)?;
             self.hold(group, waiter.change()).await?;
@@ -132,7 +132,7 @@ impl Mirrors {
         since: u64,
     ) -> Result<PrefixNews, Rejection> {
         let until = Instant::now() + HOLD;
-        let waiter = self.tails.wait_for_prefix(bucket, prefix, NAMES_MAX);
+        let waiter = self.waiters.wait_for_prefix(bucket, prefix, NAMES_MAX);
         let news = self.list_created(group, bucket, prefix, since).await?;
         if news.names.as_ref().is_none_or(|names| !names.is_empty()) {
             return Ok(news);

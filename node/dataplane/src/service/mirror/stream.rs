@@ -66,19 +66,19 @@ impl Mirrors {
             } else {
                 call.await
             };
-            let Some(StreamNews { sighting, runs }) = news else {
+            let Some(StreamNews { observed_row, runs }) = news else {
                 continue;
             };
             // Both before the readers wake: they fetch the bytes of this row.
-            groups.raise_read_floor(group, sighting.applied_next);
-            if let Some(row) = &sighting.row {
+            groups.raise_read_floor(group, observed_row.applied_next);
+            if let Some(row) = &observed_row.row {
                 let view = groups.view(group);
                 for run in runs {
                     view.cache_run(row.incarnation, run.from, run.bytes, run.time_ms);
                 }
             }
-            last = Some((sighting.applied_next, sighting.position()));
-            feed.publish(sighting);
+            last = Some((observed_row.applied_next, observed_row.position()));
+            feed.publish(observed_row);
         }
     }
 
@@ -101,9 +101,9 @@ impl Mirrors {
     async fn locally_readable(&self, group: GroupId) {
         let groups = &self.leaders.groups;
         loop {
-            let tenure = groups.tenure(group);
-            if tenure.is_none() {
-                groups.tenure_changed(group, tenure).await;
+            let epoch = groups.local_epoch(group);
+            if epoch.is_none() {
+                groups.local_epoch_changed(group, epoch).await;
                 continue;
             }
             let floor = groups.read_floor(group);
@@ -111,7 +111,7 @@ impl Mirrors {
                 return;
             }
             let applied = groups.wait_applied(group, floor - 1);
-            if let Either::Left(Err(_)) = rt::race(applied, groups.tenure_changed(group, tenure)).await {
+            if let Either::Left(Err(_)) = rt::race(applied, groups.local_epoch_changed(group, epoch)).await {
                 rt::sleep(STALE_TIMEOUT).await;
             }
         }

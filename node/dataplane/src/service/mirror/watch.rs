@@ -8,9 +8,9 @@ use std::{
 use super::Mirrors;
 use crate::{
     ids::GroupId,
-    replication::Sighting,
+    replication::ObservedRow,
     service::{
-        error::Broken,
+        error::ReadFailure,
         waiters::{Event, EventPlace, Mirrored, StreamChange, TooMany, Waiter},
     },
     stream::{StreamName, StreamPosition, StreamRow, group_of},
@@ -26,7 +26,7 @@ pub struct Watch {
 /// What a reader knows of its stream. It may have that from another replica than the mirror's, and so be ahead of the mirror.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Known {
-    /// A sighting with fewer applied entries may show an earlier incarnation, or none.
+    /// An observed row with fewer applied entries may show an earlier incarnation, or none.
     minimum: u64,
     position: Option<StreamPosition>,
 }
@@ -49,8 +49,8 @@ impl Known {
         }
     }
 
-    fn is_ahead_of(self, sighting: &Sighting) -> bool {
-        let positions = sighting.position().zip(self.position);
+    fn is_ahead_of(self, observed_row: &ObservedRow) -> bool {
+        let positions = observed_row.position().zip(self.position);
         positions.is_some_and(|(mirrored, known)| mirrored.is_behind(known))
     }
 }
@@ -60,7 +60,7 @@ impl Mirrors {
     pub fn watch(self: &Arc<Self>, stream: &StreamName) -> Result<Watch, TooMany> {
         let group = group_of(stream, self.leaders.groups.count());
         Ok(Watch {
-            waiter: self.tails.wait(group, stream)?,
+            waiter: self.waiters.wait(group, stream)?,
             group,
             mirrors: self.clone(),
         })
@@ -80,20 +80,22 @@ impl Watch {
     ///
     /// # Errors
     /// If the index fails.
-    pub(crate) fn look(&self, known: Known) -> Result<Option<Sighting>, Broken> {
+    pub(crate) fn look(&self, known: Known) -> Result<Option<ObservedRow>, ReadFailure> {
         loop {
             match self.waiter.mirrored(known.minimum) {
-                Mirrored::Current(sighting) => return Ok((!known.is_ahead_of(&sighting)).then_some(sighting)),
+                Mirrored::Current(observed_row) => {
+                    return Ok((!known.is_ahead_of(&observed_row)).then_some(observed_row));
+                }
                 Mirrored::Pending => return Ok(None),
                 Mirrored::No => {}
             }
             let floor = self.mirrors.leaders.groups.read_floor(self.group);
-            let local = self.mirrors.local_sighting(self.group, self.stream(), floor);
-            if let Some(sighting) = local.map_err(Broken::of)? {
-                return Ok(Some(sighting));
+            let local = self.mirrors.local_row(self.group, self.stream(), floor);
+            if let Some(observed_row) = local.map_err(ReadFailure::of)? {
+                return Ok(Some(observed_row));
             }
             if self.mirrors.mirror_stream(&self.waiter, self.group) {
-                // The first sighting wakes every reader.
+                // The first observed row wakes every reader.
                 return Ok(None);
             }
         }
@@ -168,12 +170,12 @@ mod tests {
             ("created again", 12, Some(row(11, 0)), true),
         ];
         for (name, applied_next, row, is_news) in table {
-            let sighting = Sighting {
+            let observed_row = ObservedRow {
                 row: row.map(Arc::new),
                 applied_next,
                 now_ms: 0,
             };
-            let counts = applied_next >= known.minimum && !known.is_ahead_of(&sighting);
+            let counts = applied_next >= known.minimum && !known.is_ahead_of(&observed_row);
             assert_eq!(counts, is_news, "{name}");
         }
     }

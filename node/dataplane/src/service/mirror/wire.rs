@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     peer::detach_short,
-    replication::Sighting,
+    replication::ObservedRow,
     stream::{Offset, StreamName, StreamPosition, StreamRow},
 };
 
@@ -44,7 +44,7 @@ pub(super) enum Subject {
 /// A stream, and its newest bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StreamNews {
-    pub(super) sighting: Sighting,
+    pub(super) observed_row: ObservedRow,
     /// Consecutive runs that end at the tail. Empty if the new bytes are many, or not in the replica's memory.
     pub(super) runs: Vec<Run>,
 }
@@ -101,11 +101,11 @@ impl Request {
 
 impl StreamNews {
     pub(super) fn encode(self) -> Vec<Bytes> {
-        let row = self.sighting.row.as_deref().map(StreamRow::encode);
+        let row = self.observed_row.row.as_deref().map(StreamRow::encode);
         let header = StreamHeader {
             row: row.as_deref(),
-            applied_next: self.sighting.applied_next,
-            now_ms: self.sighting.now_ms,
+            applied_next: self.observed_row.applied_next,
+            now_ms: self.observed_row.now_ms,
             runs: self.runs.iter().map(|run| (run.bytes.len(), run.time_ms)).collect(),
         };
         let data = self.runs.into_iter().map(|run| run.bytes);
@@ -129,12 +129,12 @@ impl StreamNews {
         if !data.is_empty() {
             return Err(Malformed);
         }
-        let sighting = Sighting {
+        let observed_row = ObservedRow {
             row: row.map(Arc::new),
             applied_next: header.applied_next,
             now_ms: header.now_ms,
         };
-        Ok(Self { sighting, runs })
+        Ok(Self { observed_row, runs })
     }
 }
 
@@ -164,7 +164,7 @@ mod tests {
             time_ms,
         };
         StreamNews {
-            sighting: Sighting {
+            observed_row: ObservedRow {
                 row: Some(Arc::new(row)),
                 applied_next: 20,
                 now_ms: 1_000,
@@ -196,7 +196,7 @@ mod tests {
     fn requests_are_stable() {
         let stream = Subject::Stream {
             stream: StreamName::from_parts("b", "s"),
-            known: news(10).sighting.position(),
+            known: news(10).observed_row.position(),
             holds: true,
         };
         let prefix = Subject::Prefix {

@@ -9,7 +9,7 @@ use super::{at_limit::charged_bytes, tally::Amount};
 use crate::{
     access::Quota,
     replication::GroupView,
-    service::{error::Broken, view::Query},
+    service::{error::ReadFailure, view::Query},
 };
 
 /// Streams that are read at once.
@@ -50,7 +50,7 @@ impl Query for Count {
     /// The amount, and how long the replica was busy.
     type Output = (Amount, Duration);
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let began = Instant::now();
         Ok((count(replica, self)?, began.elapsed()))
     }

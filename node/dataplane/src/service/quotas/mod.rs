@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 pub use tally::{Amount, QuotaFull, Resource};
 
 use super::{
-    error::{Broken, ReadError},
+    error::{ReadError, ReadFailure},
     leaders::Leaders,
     reader::Reader,
     view::Handler,
@@ -108,7 +108,7 @@ pub enum NoRoom {
     /// Other writes were ahead of it until its deadline.
     Busy,
     /// The streams can't be counted, because the index can't be read.
-    Uncounted(Broken),
+    Uncounted(ReadFailure),
     /// A group is unavailable that has never been counted, or that decides whether a write at a full quota would increase its usage.
     Lookup(ReadError),
 }
@@ -286,7 +286,7 @@ impl Quotas {
                 busy,
                 timeout: CATCH_UP + 2 * busy,
             }),
-            Err(ReadError::Broken(broken)) => Err(NoRoom::Uncounted(broken)),
+            Err(ReadError::Failed(failure)) => Err(NoRoom::Uncounted(failure)),
             Err(error) => Ok(GroupCount {
                 amount: last.ok_or(NoRoom::Lookup(error))?.amount,
                 busy: Duration::ZERO,

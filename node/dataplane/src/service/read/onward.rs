@@ -45,16 +45,16 @@ impl Reading {
 
     /// The row of the incarnation that is read. The reader's own, if this node has no newer one.
     fn newest_row(&self, watch: &Watch) -> Result<Arc<StreamRow>, ReadError> {
-        let Some(sighting) = watch.look(Known::row(&self.row))? else {
+        let Some(observed_row) = watch.look(Known::row(&self.row))? else {
             return Ok(self.row.clone());
         };
-        let Some(row) = sighting.row.filter(|row| row.incarnation == self.plan.incarnation) else {
+        let Some(row) = observed_row.row.filter(|row| row.incarnation == self.plan.incarnation) else {
             return Err(ReadError::NotFound);
         };
         if row.is_tombstone {
             return Err(ReadError::Gone);
         }
-        if row.is_expired(sighting.now_ms) {
+        if row.is_expired(observed_row.now_ms) {
             return Err(ReadError::of_expired(&row));
         }
         Ok(row)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use net::rt::{self, JoinHandle};
 
 use super::{Reading, detached};
-use crate::service::error::Broken;
+use crate::service::error::ReadFailure;
 use crate::stream::Offset;
 
 /// A reading that fetches one piece ahead. It begins to do so only after its first piece has been taken, so a client that reads nothing
@@ -12,7 +12,7 @@ use crate::stream::Offset;
 pub struct PipelinedReading {
     reading: Reading,
     /// The fetch of the bytes that follow those that `reading` holds.
-    ahead: Option<JoinHandle<Result<Vec<Bytes>, Broken>>>,
+    ahead: Option<JoinHandle<Result<Vec<Bytes>, ReadFailure>>>,
 }
 
 impl Reading {
@@ -35,11 +35,11 @@ impl PipelinedReading {
     ///
     /// # Errors
     /// When the bytes cannot be read.
-    pub async fn next(&mut self) -> Result<Bytes, Broken> {
+    pub async fn next(&mut self) -> Result<Bytes, ReadFailure> {
         let reading = &mut self.reading;
         if reading.fetched.is_empty() && reading.at > reading.plan.start {
             let pieces = match &mut self.ahead {
-                Some(ahead) => ahead.await.map_err(Broken::of)?,
+                Some(ahead) => ahead.await.map_err(ReadFailure::of)?,
                 None => reading.fetch(reading.at, reading.plan.end).await,
             };
             self.ahead = None;

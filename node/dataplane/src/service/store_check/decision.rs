@@ -192,7 +192,7 @@ impl Poll {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::roster::Applicant;
+    use crate::cluster::roster::JoiningNode;
     use crate::identity::{Mark, Profile, UniqueId};
 
     /// One word for each node from 1: `+` found, `-` missing, `?` unknown, `0` no store; then `V` verified, `H` holds the cluster, `o` has
@@ -278,7 +278,7 @@ mod tests {
         for (responses, store, is_marked, expected) in table {
             let data = UniqueId(9);
             let request = JoinRequest {
-                applicant: Applicant {
+                joining_node: JoiningNode {
                     data,
                     address: String::new(),
                     replaces: None,

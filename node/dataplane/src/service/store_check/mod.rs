@@ -160,7 +160,7 @@ impl StoreCheck {
         let (cluster, mark) = (self.membership.status().cluster, self.membership.mark());
         let others = self.membership.store_users();
         let may_join = cluster.is_none() && self.leaders.config.cluster.is_some();
-        // An applicant cannot tell whether members have missed its mark.
+        // A joining node cannot tell whether members have missed its mark.
         if may_join || !others.is_empty() && !progress.is_marked {
             store.put_mark(mark).await?;
             self.membership.set_marked();
@@ -288,7 +288,7 @@ impl StoreCheck {
             return Err(Unfit::Rejected(conflict.clone()));
         }
         let is_any_bucket = || self.membership.store_users().iter().any(|(_, store)| store.is_bucket());
-        if request.applicant.profile.role == NodeRole::Edge || self.store.is_none() && !is_any_bucket() {
+        if request.joining_node.profile.role == NodeRole::Edge || self.store.is_none() && !is_any_bucket() {
             return Ok(());
         }
         let mark = request.mark.and_then(|(mark, is_put)| is_put.then_some(mark));

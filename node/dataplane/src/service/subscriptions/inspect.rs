@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     service::{
-        Broken, ReadError,
+        ReadError, ReadFailure,
         listing::{Listing, gather},
         view::View,
     },
@@ -140,7 +140,7 @@ impl Subscriptions {
 }
 
 /// Repeats a query whose limit exceeds [`BATCH_MAX`].
-async fn subscriptions_in(view: &View, mut query: SubscriptionPage) -> Result<Vec<Subscription>, Broken> {
+async fn subscriptions_in(view: &View, mut query: SubscriptionPage) -> Result<Vec<Subscription>, ReadFailure> {
     let mut all = Vec::new();
     loop {
         let page = view.query(query.clone()).await?;
@@ -159,7 +159,7 @@ async fn matching_streams(
     views: &[(View, u64)],
     subscription: &Subscription,
     after: Option<&StreamName>,
-) -> Result<Range, Broken> {
+) -> Result<Range, ReadFailure> {
     let mut range = Range::default();
     let mut examined = 0;
     for (bucket, prefix) in places(&views[REGISTRY_GROUP.index()].0, subscription, after).await? {
@@ -207,7 +207,7 @@ async fn places(
     registry: &View,
     subscription: &Subscription,
     after: Option<&StreamName>,
-) -> Result<BTreeMap<String, String>, Broken> {
+) -> Result<BTreeMap<String, String>, ReadFailure> {
     let pattern = subscription.config.pattern.as_ref();
     let literal = pattern.map_or("", |pattern| pattern.literal_prefix());
     let first = after.map(StreamName::bucket);
@@ -237,7 +237,7 @@ async fn unlinked(
     views: &[(View, u64)],
     subscription: &Subscription,
     matching: Vec<(StreamName, StreamRow)>,
-) -> Result<Vec<SnapshotEntry>, Broken> {
+) -> Result<Vec<SnapshotEntry>, ReadFailure> {
     let names = matching.iter().map(|(stream, _)| stream.clone());
     let mut reads = Vec::new();
     for (group, streams) in by_group(names, |stream| group_of(stream, views.len() as u32)) {

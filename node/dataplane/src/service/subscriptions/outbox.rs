@@ -12,7 +12,7 @@ use super::{
     error::SubscriptionError,
     jobs::Jobs,
     queries::{Outbox, WatchedGroups},
-    router::{broken, by_group},
+    router::{by_group, failure},
 };
 use crate::{
     ids::GroupId,
@@ -66,7 +66,7 @@ impl Subscriptions {
             deliveries.reap();
             let from = after.as_ref().map(|(subscription, stream)| (subscription, stream));
             let page = view.subscriptions(|rows, _| rows.outbox(None, from, BATCH_MAX));
-            let page = page.map_err(broken)?;
+            let page = page.map_err(failure)?;
             after = next_page(&page);
             oldest_ms = page.iter().map(|entry| entry.since_ms).chain(oldest_ms).min();
 

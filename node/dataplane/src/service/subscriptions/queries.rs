@@ -10,7 +10,7 @@ use crate::{
     ids::GroupId,
     replication::{GroupView, SubscriptionView},
     service::{
-        Broken,
+        ReadFailure,
         view::{Handler, Query},
     },
     stream::{
@@ -64,7 +64,7 @@ impl<D: Detail> Query for OfSubscription<D> {
     const NAME: &'static str = D::NAME;
     type Output = Option<D::Output>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let now_ms = self.now_ms.max(replica.now_ms());
         Ok(replica.subscriptions(|rows, _| {
             let row = rows.subscription(&self.id)?.filter(|row| row.phase != Phase::Deleting);
@@ -171,7 +171,7 @@ impl Query for Unsettled {
     const NAME: &'static str = "subscription-unsettled";
     type Output = Option<(Subscription, Vec<Registration>)>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         Ok(replica.subscriptions(|rows, _| {
             let Some(row) = rows.subscription(&self.id)? else {
                 return Ok(None);
@@ -193,7 +193,7 @@ impl Query for WatchedGroups {
     const NAME: &'static str = "subscription-groups";
     type Output = BTreeSet<GroupId>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let mut groups = BTreeSet::new();
         for registration in replica.subscriptions(|rows, _| rows.registrations(&self.id))? {
             if let Target::Stream(stream) = &registration.target {
@@ -212,7 +212,7 @@ impl Query for Verdicts {
     const NAME: &'static str = "watch-verdicts";
     type Output = Vec<WatchStep>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let watches = batch(&self.0)?.iter();
         Ok(replica.subscriptions(|rows, _| watches.map(|watch| Ok(watch.verdict(rows.wants(watch)?))).collect())?)
     }
@@ -229,7 +229,7 @@ impl Query for Outbox {
     const NAME: &'static str = "outbox";
     type Output = Vec<Notification>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let from = self.after.as_ref().map(|(subscription, stream)| (subscription, stream));
         Ok(replica.subscriptions(|rows, _| rows.outbox(Some(&self.subscription), from, BATCH_MAX))?)
     }
@@ -247,7 +247,7 @@ impl Query for Changes {
     const SCANS: bool = true;
     type Output = Vec<(StreamName, Change)>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let mut changes = Vec::new();
         for stream in batch(&self.streams)? {
             let change = replica.subscriptions(|rows, catalog| match catalog.outbox_rows() {
@@ -268,7 +268,7 @@ impl Query for Tails {
     const NAME: &'static str = "stream-tails";
     type Output = Vec<Option<StreamTail>>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let tail = |stream| Ok(replica.row(stream)?.and_then(|row| StreamTail::of(&row)));
         batch(&self.0)?.iter().map(tail).collect()
     }
@@ -287,7 +287,7 @@ impl Query for SubscriptionPage {
     const SCANS: bool = true;
     type Output = Vec<Subscription>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let prefix = self.prefix.as_str();
         let limit = self.limit.min(BATCH_MAX);
         let mut after = self.after.clone();
@@ -325,7 +325,7 @@ impl Query for BucketNames {
     const SCANS: bool = true;
     type Output = Vec<String>;
 
-    fn run(&self, registry: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, registry: &GroupView) -> Result<Self::Output, ReadFailure> {
         Ok(registry.buckets("", self.after.as_deref(), EXAMINED_MAX)?)
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     config::WriteRouting,
     ids::GroupId,
     service::{
-        Broken, ReadError, WriteError,
+        ReadError, ReadFailure, WriteError,
         leaders::Leaders,
         view::{Query, View, Views},
         write::Writer,
@@ -59,8 +59,8 @@ pub(super) fn by_group<T>(
 }
 
 /// The error of a failed read of the index.
-pub(super) fn broken(error: impl ToString) -> ReadError {
-    Broken::of(error).into()
+pub(super) fn failure(error: impl ToString) -> ReadError {
+    ReadFailure::of(error).into()
 }
 
 impl Router {
@@ -152,7 +152,7 @@ impl Router {
                 Some(Ok(tails)) => tails.next(),
                 None => None,
             };
-            next.ok_or_else(|| broken("a replica returned too few streams"))
+            next.ok_or_else(|| failure("a replica returned too few streams"))
         };
         items.iter().map(stream_of).map(tail).collect()
     }

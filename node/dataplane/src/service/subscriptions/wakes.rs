@@ -7,7 +7,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 
-use super::{Subscriptions, error::SubscriptionError, payload, queries::Undelivered, router::broken};
+use super::{Subscriptions, error::SubscriptionError, payload, queries::Undelivered, router::failure};
 use crate::{
     replication::GroupView,
     stream::{
@@ -79,7 +79,7 @@ impl Subscriptions {
 
     fn row(&self, id: &SubscriptionId) -> Result<Option<Subscription>, SubscriptionError> {
         let row = self.home(id).subscriptions(|rows, _| rows.subscription(id));
-        Ok(row.map_err(broken)?)
+        Ok(row.map_err(failure)?)
     }
 
     fn due(&self, id: &SubscriptionId) -> Result<Option<(Subscription, WakeStep)>, SubscriptionError> {
@@ -148,7 +148,7 @@ impl Subscriptions {
         // The snapshot of a pull-wake is taken by its claim.
         let candidates: Vec<Link> = if row.config.is_webhook() {
             let candidates = self.home(&row.id).subscriptions(|rows, _| rows.candidates(row));
-            candidates.map_err(broken)?
+            candidates.map_err(failure)?
         } else {
             Vec::new()
         };

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     replication::{GroupView, Layout},
-    service::error::Broken,
+    service::error::ReadFailure,
     stream::Offset,
 };
 
@@ -50,7 +50,7 @@ impl View {
         incarnation: u64,
         from: Offset,
         to: Offset,
-    ) -> impl Future<Output = Result<Vec<Bytes>, Broken>> + Send {
+    ) -> impl Future<Output = Result<Vec<Bytes>, ReadFailure>> + Send {
         self.read_span(Span { incarnation, from, to }, true)
     }
 
@@ -60,11 +60,11 @@ impl View {
         incarnation: u64,
         from: Offset,
         to: Offset,
-    ) -> impl Future<Output = Result<Vec<Bytes>, Broken>> + Send {
+    ) -> impl Future<Output = Result<Vec<Bytes>, ReadFailure>> + Send {
         self.read_span(Span { incarnation, from, to }, false)
     }
 
-    async fn read_span(&self, span: Span, reads_ahead: bool) -> Result<Vec<Bytes>, Broken> {
+    async fn read_span(&self, span: Span, reads_ahead: bool) -> Result<Vec<Bytes>, ReadFailure> {
         // Committed bytes never change, so the tail cache is valid without a replica.
         let cached = self.replicas.local.cached(span.incarnation, span.from.0, span.to.0);
         if !cached.is_empty() {
@@ -76,7 +76,7 @@ impl View {
     }
 
     /// As [`GroupView::append_end`].
-    pub(crate) async fn append_end(&self, incarnation: u64, offset: Offset) -> Result<Option<Offset>, Broken> {
+    pub(crate) async fn append_end(&self, incarnation: u64, offset: Offset) -> Result<Option<Offset>, ReadFailure> {
         self.query(AppendEnd { incarnation, offset }).await
     }
 
@@ -86,12 +86,12 @@ impl View {
         incarnation: u64,
         from: Offset,
         to: Offset,
-    ) -> Result<(Vec<Offset>, Offset), Broken> {
+    ) -> Result<(Vec<Offset>, Offset), ReadFailure> {
         self.query(AppendEnds(Span { incarnation, from, to })).await
     }
 
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
-    pub(crate) async fn times(&self, incarnation: u64, from: Offset, to: Offset) -> Result<Vec<TimedRun>, Broken> {
+    pub(crate) async fn times(&self, incarnation: u64, from: Offset, to: Offset) -> Result<Vec<TimedRun>, ReadFailure> {
         let runs = self.times_at_hand(incarnation, from, to);
         if !runs.is_empty() {
             return Ok(runs);
@@ -113,7 +113,12 @@ impl View {
     }
 
     /// The layout of the next part of the bytes `from..to`, and where that part ends.
-    pub(crate) async fn layout(&self, incarnation: u64, from: Offset, to: Offset) -> Result<(Layout, Offset), Broken> {
+    pub(crate) async fn layout(
+        &self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Result<(Layout, Offset), ReadFailure> {
         self.query(LayoutOf(Span { incarnation, from, to })).await
     }
 }
@@ -130,7 +135,7 @@ impl Call for Read {
     const IS_SLOW: bool = true;
     type Reply = Vec<Bytes>;
 
-    async fn execute(&self, replica: &GroupView) -> Result<Vec<Bytes>, Broken> {
+    async fn execute(&self, replica: &GroupView) -> Result<Vec<Bytes>, ReadFailure> {
         let Span { incarnation, from, to } = self.span;
         Ok(match self.reads_ahead {
             true => replica.read(incarnation, from, to).await?,
@@ -161,7 +166,7 @@ impl Query for AppendEnd {
     const NAME: &'static str = "append-end";
     type Output = Option<Offset>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         Ok(replica.append_end(self.incarnation, self.offset)?)
     }
 }
@@ -173,7 +178,7 @@ impl Query for AppendEnds {
     const NAME: &'static str = "append-ends";
     type Output = (Vec<Offset>, Offset);
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let Span { incarnation, from, to } = self.0;
         Ok(replica.append_ends(incarnation, from, to)?)
     }
@@ -186,7 +191,7 @@ impl Query for Times {
     const NAME: &'static str = "times";
     type Output = Vec<TimedRun>;
 
-    fn run(&self, replica: &GroupView) -> Result<Vec<TimedRun>, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Vec<TimedRun>, ReadFailure> {
         let Span { incarnation, from, to } = self.0;
         let (appends, known) = replica.append_times(incarnation, from, to)?;
         let mut runs: Vec<TimedRun> = Vec::new();
@@ -214,7 +219,7 @@ impl Query for LayoutOf {
     const NAME: &'static str = "layout";
     type Output = (Layout, Offset);
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let Span { incarnation, from, to } = self.0;
         let mut layout = Layout::default();
         let known = replica.extend_layout(&mut layout, incarnation, from, to)?;

@@ -14,13 +14,13 @@ use super::{
 use crate::{
     ids::MemberId,
     replication::GroupView,
-    service::error::Broken,
+    service::error::ReadFailure,
     stream::{History, Offset},
 };
 
 /// The state of a group, on whichever node. Cheap to clone.
 ///
-/// Queries fail with [`Broken`], also if no replica responds. Convert that with `?` or `into`, which tell the two cases apart.
+/// Queries fail with [`ReadFailure`], also if no replica responds. Convert that with `?` or `into`, which tell the two cases apart.
 #[derive(Clone)]
 pub struct View {
     pub(super) replicas: Arc<Replicas>,
@@ -77,11 +77,11 @@ impl View {
     ///
     /// # Errors
     /// If the query fails, or no such replica responds in time.
-    pub(crate) fn query<Q: Query>(&self, query: Q) -> impl Future<Output = Result<Q::Output, Broken>> + Send {
+    pub(crate) fn query<Q: Query>(&self, query: Q) -> impl Future<Output = Result<Q::Output, ReadFailure>> + Send {
         self.call(query)
     }
 
-    pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Reply, Broken> {
+    pub(super) async fn call<C: Call>(&self, call: C) -> Result<C::Reply, ReadFailure> {
         let result = loop {
             if let Some(local) = self.replicas.begin_local_read()
                 && let Some(result) = local.finish(call.execute(&self.replicas.local).await)
@@ -89,22 +89,22 @@ impl View {
                 break result;
             }
             match self.ask_any(outgoing(&call)).await {
-                Ok(Some((_, reply))) => break call.decode(reply).map_err(Broken::of),
+                Ok(Some((_, reply))) => break call.decode(reply).map_err(ReadFailure::of),
                 Ok(None) => {}
-                Err(broken) => break Err(broken),
+                Err(failure) => break Err(failure),
             }
         };
         match result {
-            Err(broken) if broken.gone && self.lessor.strong_count() > 0 => {
-                let reply = self.ask_lessor(outgoing(&call)).await.ok_or(broken)?;
-                call.decode(reply).map_err(Broken::of)
+            Err(failure) if failure.gone && self.lessor.strong_count() > 0 => {
+                let reply = self.ask_lessor(outgoing(&call)).await.ok_or(failure)?;
+                call.decode(reply).map_err(ReadFailure::of)
             }
             result => result,
         }
     }
 
     /// Boxed to keep the futures of local reads small.
-    pub(super) fn ask_any(&self, outgoing: Outgoing) -> BoxFuture<'_, Result<Option<(MemberId, Bytes)>, Broken>> {
+    pub(super) fn ask_any(&self, outgoing: Outgoing) -> BoxFuture<'_, Result<Option<(MemberId, Bytes)>, ReadFailure>> {
         Box::pin(async move { self.replicas.ask_any(&outgoing, self.deadline).await })
     }
 

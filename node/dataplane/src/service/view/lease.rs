@@ -17,7 +17,7 @@ use super::{
 use crate::{
     ids::MemberId,
     replication::{GroupView, RetentionGuard},
-    service::error::Broken,
+    service::error::ReadFailure,
     stream::{StreamName, StreamRow},
 };
 
@@ -111,7 +111,7 @@ fn unshared(query: Bytes) -> Outgoing {
 
 impl View {
     /// As [`GroupView::hold`].
-    pub(crate) async fn hold(&self, stream: &StreamName, deadline: Instant) -> Result<Option<Held>, Broken> {
+    pub(crate) async fn hold(&self, stream: &StreamName, deadline: Instant) -> Result<Option<Held>, ReadFailure> {
         loop {
             if let Some(held) = self.locally(|replica| replica.hold(stream)) {
                 return Ok(held?.map(|(row, guards)| Held {
@@ -122,7 +122,7 @@ impl View {
             }
             let take = unshared(wire::encode_query(TAKE, stream));
             if let Some((lessor, grant)) = self.until(deadline).ask_any(take).await? {
-                let grant: Grant = wire::decode(&grant).map_err(Broken::of)?;
+                let grant: Grant = wire::decode(&grant).map_err(ReadFailure::of)?;
                 return Ok(grant.map(|(row, id)| self.leased(row.0, lessor, id)));
             }
         }
@@ -175,7 +175,7 @@ impl Leases {
     }
 
     /// Handles [`TAKE`].
-    pub(super) fn grant(self: &Arc<Self>, replica: &GroupView, stream: &StreamName) -> Result<Grant, Broken> {
+    pub(super) fn grant(self: &Arc<Self>, replica: &GroupView, stream: &StreamName) -> Result<Grant, ReadFailure> {
         let Some((row, guards)) = replica.hold(stream)? else {
             return Ok(None);
         };

@@ -6,7 +6,7 @@ use net::rt;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::wire::{self, Malformed};
-use crate::{replication::GroupView, service::error::Broken};
+use crate::{replication::GroupView, service::error::ReadFailure};
 
 /// A read of one replica's index. [`View::query`](super::View::query) runs it, and its [`Handler`] must be given to
 /// [`Views::new`](super::Views::new).
@@ -26,7 +26,7 @@ pub(crate) trait Query: Clone + Serialize + DeserializeOwned + Send + Sync + 'st
     ///
     /// # Errors
     /// If the replica cannot be read.
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken>;
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure>;
 }
 
 /// A [`Query`], or a read that waits for a disk or the object store and has an encoding of its own.
@@ -35,7 +35,7 @@ pub(super) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     const IS_SLOW: bool;
     type Reply: Send;
 
-    fn execute(&self, replica: &GroupView) -> impl Future<Output = Result<Self::Reply, Broken>> + Send;
+    fn execute(&self, replica: &GroupView) -> impl Future<Output = Result<Self::Reply, ReadFailure>> + Send;
 
     fn encode(reply: Self::Reply) -> Vec<Bytes>;
 
@@ -47,12 +47,14 @@ impl<Q: Query> Call for Q {
     const IS_SLOW: bool = Q::SCANS;
     type Reply = Q::Output;
 
-    async fn execute(&self, replica: &GroupView) -> Result<Q::Output, Broken> {
+    async fn execute(&self, replica: &GroupView) -> Result<Q::Output, ReadFailure> {
         if !Q::SCANS {
             return self.run(replica);
         }
         let (query, replica) = (self.clone(), replica.clone());
-        rt::blocking(move || query.run(&replica)).await.map_err(Broken::of)?
+        rt::blocking(move || query.run(&replica))
+            .await
+            .map_err(ReadFailure::of)?
     }
 
     fn encode(reply: Q::Output) -> Vec<Bytes> {
@@ -65,7 +67,7 @@ impl<Q: Query> Call for Q {
 }
 
 /// Yields the encoded output of a query.
-type Execution = BoxFuture<'static, Result<Vec<Bytes>, Broken>>;
+type Execution = BoxFuture<'static, Result<Vec<Bytes>, ReadFailure>>;
 
 /// Runs one type of query for other nodes.
 #[derive(Clone, Copy)]

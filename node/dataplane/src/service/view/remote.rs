@@ -19,7 +19,7 @@ use crate::{
     ids::{GroupId, MemberId},
     peer::{Message, PeerError},
     replication::{GroupView, Leader, LocalRead},
-    service::{coalesce::Coalescer, error::Broken, leaders::Leaders},
+    service::{coalesce::Coalescer, error::ReadFailure, leaders::Leaders},
     stream::History,
 };
 
@@ -52,7 +52,7 @@ pub(super) struct Outgoing {
 pub(super) enum CallError {
     /// The query ran, and failed.
     #[error(transparent)]
-    Broken(Broken),
+    Failed(ReadFailure),
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error(transparent)]
@@ -64,7 +64,7 @@ pub(super) enum CallError {
 /// The replicas of one group, as this node reaches them.
 pub(super) struct Replicas {
     pub(super) group: GroupId,
-    /// May be vacant or behind: see [`Replicas::begin_local_read`].
+    /// May be released or behind: see [`Replicas::begin_local_read`].
     pub(super) local: GroupView,
     pub(super) leaders: Arc<Leaders>,
     membership: ClusterMembership,
@@ -197,7 +197,7 @@ impl Replicas {
         &self,
         outgoing: &Outgoing,
         deadline: Option<Instant>,
-    ) -> Result<Option<(MemberId, Bytes)>, Broken> {
+    ) -> Result<Option<(MemberId, Bytes)>, ReadFailure> {
         let began = Instant::now();
         let deadline = deadline.unwrap_or(began + self.leaders.config.http.request_deadline);
         if self.catch_up_locally(deadline).await {
@@ -218,8 +218,8 @@ impl Replicas {
                         ended.overtaken.into_iter().for_each(|slower| self.avoid(slower));
                         return Ok(Some((member, output)));
                     }
-                    Err(CallError::Broken(broken)) if broken.is_of_one_replica() => damage = Some(broken),
-                    Err(CallError::Broken(broken)) => return Err(broken),
+                    Err(CallError::Failed(failure)) if failure.is_of_one_replica() => damage = Some(failure),
+                    Err(CallError::Failed(failure)) => return Err(failure),
                     Err(error) => {
                         self.avoid(member);
                         because = format!("node {}: {error}", member.node());
@@ -229,8 +229,8 @@ impl Replicas {
                     return Ok(None);
                 }
             }
-            if let Some(broken) = damage {
-                return Err(broken);
+            if let Some(failure) = damage {
+                return Err(failure);
             }
             backoff.deadline = self.leaders.may_wait(self.group, began, deadline);
             let may_retry = backoff.wait().await;
@@ -239,7 +239,7 @@ impl Replicas {
             }
             if !may_retry {
                 let group = self.group;
-                return Err(Broken::unreachable(format!(
+                return Err(ReadFailure::unreachable(format!(
                     "no replica of group {group} responded in time: {because}"
                 )));
             }
@@ -297,7 +297,7 @@ impl Replicas {
         if head.history.is_some() {
             self.learned().history = head.history;
         }
-        head.error.map_or(Ok(output), |broken| Err(CallError::Broken(broken)))
+        head.error.map_or(Ok(output), |failure| Err(CallError::Failed(failure)))
     }
 }
 

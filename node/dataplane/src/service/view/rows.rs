@@ -12,7 +12,7 @@ use super::{
 use crate::{
     ids::MemberId,
     replication::GroupView,
-    service::error::Broken,
+    service::error::ReadFailure,
     stream::{BucketRow, History, ProducerState, StreamName, StreamRow},
 };
 
@@ -42,7 +42,7 @@ fn timed_row(replica: &GroupView, stream: &StreamName) -> io::Result<TimedRow> {
 
 impl View {
     /// The row of a stream if it exists, and the group's time in Unix milliseconds, which is not later than the row.
-    pub(crate) async fn timed_row(&self, stream: &StreamName) -> Result<TimedRow, Broken> {
+    pub(crate) async fn timed_row(&self, stream: &StreamName) -> Result<TimedRow, ReadFailure> {
         if let Some(found) = self.locally(|replica| timed_row(replica, stream)) {
             return Ok(found?);
         }
@@ -51,7 +51,7 @@ impl View {
     }
 
     /// The row of a stream, if it exists.
-    pub async fn row(&self, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, Broken> {
+    pub async fn row(&self, stream: &StreamName) -> Result<Option<Arc<StreamRow>>, ReadFailure> {
         Ok(self.timed_row(stream).await?.0)
     }
 
@@ -59,13 +59,13 @@ impl View {
     pub(crate) async fn timed_rows(
         &self,
         streams: &[StreamName],
-    ) -> Result<(Vec<Option<Arc<StreamRow>>>, u64), Broken> {
+    ) -> Result<(Vec<Option<Arc<StreamRow>>>, u64), ReadFailure> {
         let mut all = Vec::with_capacity(streams.len());
         let mut first_ms = None;
         for batch in streams.chunks(STREAMS_MAX) {
             let (rows, now_ms) = self.query(Streams(batch.to_vec())).await?;
             if rows.len() != batch.len() {
-                return Err(Broken::of("a replica returned the wrong number of rows"));
+                return Err(ReadFailure::of("a replica returned the wrong number of rows"));
             }
             first_ms.get_or_insert(now_ms);
             all.extend(rows.into_iter().map(|row| row.map(|row| row.0)));
@@ -78,28 +78,28 @@ impl View {
         &self,
         stream: &StreamName,
         id: &str,
-    ) -> Result<Option<(Arc<StreamRow>, Option<ProducerState>)>, Broken> {
+    ) -> Result<Option<(Arc<StreamRow>, Option<ProducerState>)>, ReadFailure> {
         let found = self.query(Producer(stream.clone(), id.to_owned())).await?;
         Ok(found.map(|(row, state)| (row.0, state)))
     }
 
     /// As [`GroupView::bucket`].
-    pub(crate) async fn bucket(&self, name: &str) -> Result<(Option<BucketRow>, u64), Broken> {
+    pub(crate) async fn bucket(&self, name: &str) -> Result<(Option<BucketRow>, u64), ReadFailure> {
         self.query(Bucket(name.to_owned())).await
     }
 
     /// How many stream rows the group holds of each of these buckets.
-    pub(crate) async fn streams_in(&self, buckets: &[String]) -> Result<Vec<u64>, Broken> {
+    pub(crate) async fn streams_in(&self, buckets: &[String]) -> Result<Vec<u64>, ReadFailure> {
         self.query(StreamCounts(buckets.to_vec())).await
     }
 
     /// The members of the group as applied: the sets of voters, and all members.
-    pub async fn members(&self) -> Result<MemberSets, Broken> {
+    pub async fn members(&self) -> Result<MemberSets, ReadFailure> {
         self.query(Members).await
     }
 
     /// As [`View::history`], but asks a replica unless the history is known to have started.
-    pub(crate) async fn fetch_history(&self) -> Result<Option<History>, Broken> {
+    pub(crate) async fn fetch_history(&self) -> Result<Option<History>, ReadFailure> {
         match self.history() {
             Some(history) => Ok(Some(history)),
             None => self.query(GroupHistory).await,
@@ -114,7 +114,7 @@ impl Query for Streams {
     const NAME: &'static str = "streams";
     type Output = (Vec<Option<WireRow>>, u64);
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let now_ms = replica.now_ms();
         let mut rows = Vec::new();
         for stream in self.0.iter().take(STREAMS_MAX) {
@@ -131,7 +131,7 @@ impl Query for Producer {
     const NAME: &'static str = "producer";
     type Output = Option<(WireRow, Option<ProducerState>)>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let found = replica.producer(&self.0, &self.1)?;
         Ok(found.map(|(row, state)| (WireRow(row), state)))
     }
@@ -144,7 +144,7 @@ impl Query for Bucket {
     const NAME: &'static str = "bucket";
     type Output = (Option<BucketRow>, u64);
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         Ok(replica.bucket(&self.0)?)
     }
 }
@@ -157,7 +157,7 @@ impl Query for StreamCounts {
     const SCANS: bool = true;
     type Output = Vec<u64>;
 
-    fn run(&self, replica: &GroupView) -> Result<Vec<u64>, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Vec<u64>, ReadFailure> {
         self.0.iter().map(|bucket| Ok(replica.streams_in(bucket)?)).collect()
     }
 }
@@ -169,7 +169,7 @@ impl Query for Members {
     const NAME: &'static str = "members";
     type Output = MemberSets;
 
-    fn run(&self, replica: &GroupView) -> Result<MemberSets, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<MemberSets, ReadFailure> {
         Ok(replica.members())
     }
 }
@@ -181,7 +181,7 @@ impl Query for GroupHistory {
     const NAME: &'static str = "history";
     type Output = Option<History>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         Ok(replica.history())
     }
 }

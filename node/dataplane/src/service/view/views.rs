@@ -19,7 +19,7 @@ use crate::{
     ids::GroupId,
     peer::NotExecuted,
     replication::{GroupView, Groups},
-    service::{error::Broken, leaders::Leaders},
+    service::{error::ReadFailure, leaders::Leaders},
 };
 
 /// How long a replica may take to apply the caller's floor. Then the caller asks another.
@@ -102,7 +102,11 @@ impl Views {
         }
     }
 
-    async fn execute(&self, replica: &GroupView, request: &Request) -> Result<Result<Vec<Bytes>, Broken>, NotExecuted> {
+    async fn execute(
+        &self,
+        replica: &GroupView,
+        request: &Request,
+    ) -> Result<Result<Vec<Bytes>, ReadFailure>, NotExecuted> {
         let arguments = &request.arguments;
         match request.name.as_str() {
             lease::TAKE if self.leases.is_full() => Err(NotExecuted("too many retention leases".to_owned())),

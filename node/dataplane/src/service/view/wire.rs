@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 
 use crate::{
     peer::NotExecuted,
-    service::error::Broken,
+    service::error::ReadFailure,
     stream::{History, StreamRow},
 };
 
@@ -47,7 +47,7 @@ pub(super) struct Head {
     /// The output reflects no entry from this index on.
     pub(super) applied_next: u64,
     pub(super) history: Option<History>,
-    pub(super) error: Option<Broken>,
+    pub(super) error: Option<ReadFailure>,
 }
 
 /// A stream row in the arguments or the output of a query. `StreamRow` itself omits its JSON mode when it is serialized.
@@ -133,7 +133,7 @@ mod tests {
         let head = Head {
             applied_next: 9,
             history: None,
-            error: Some(Broken::of("x")),
+            error: Some(ReadFailure::of("x")),
         };
         let response = encode_response(&head, vec![Bytes::from_static(b"ab")]).concat();
         assert_eq!(response, b"\x09\0\x01\x01x\0\0\0ab");

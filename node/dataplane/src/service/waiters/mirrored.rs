@@ -12,11 +12,11 @@ use super::{
     Waiter, Waiters,
     topic::{Mirror, Topic},
 };
-use crate::{ids::GroupId, replication::Sighting, stream::StreamName};
+use crate::{ids::GroupId, replication::ObservedRow, stream::StreamName};
 
 /// The source of a mirrored topic. It keeps the topic without counting as a reader. Dropping it makes all readers look again.
 pub(crate) struct Feed {
-    tails: Arc<Waiters>,
+    waiters: Arc<Waiters>,
     topic: Arc<Topic>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) enum Mirrored {
     No,
     /// The mirror is older than the reader requires. The reader is woken when it is not.
     Pending,
-    Current(Sighting),
+    Current(ObservedRow),
 }
 
 impl Waiter {
@@ -40,8 +40,8 @@ impl Waiter {
         let Some(mirror) = &mut changes.mirror else {
             return Mirrored::No;
         };
-        if let Some(sighting) = mirror.sighting.as_ref().filter(|seen| seen.applied_next >= minimum) {
-            return Mirrored::Current(sighting.clone());
+        if let Some(observed_row) = mirror.observed_row.as_ref().filter(|seen| seen.applied_next >= minimum) {
+            return Mirrored::Current(observed_row.clone());
         }
         mirror.wanted = mirror.wanted.max(minimum);
         let feed = mirror.feed.take();
@@ -50,7 +50,7 @@ impl Waiter {
         Mirrored::Pending
     }
 
-    /// Makes the topic mirrored, unless it is. The first sighting must have applied at least `minimum` entries.
+    /// Makes the topic mirrored, unless it is. The first observed row must have applied at least `minimum` entries.
     pub(crate) fn start_feed(&self, minimum: u64) -> Option<Feed> {
         let mut changes = self.topic.changes();
         if changes.mirror.is_some() {
@@ -62,11 +62,11 @@ impl Waiter {
         }));
         Topic::record(changes, None);
         // The entry exists as long as this reader does.
-        if let Some(watched) = self.tails.shard(&self.topic.stream).get_mut(&self.topic.stream) {
+        if let Some(watched) = self.waiters.shard(&self.topic.stream).get_mut(&self.topic.stream) {
             watched.waiters += 1;
         }
         Some(Feed {
-            tails: self.tails.clone(),
+            waiters: self.waiters.clone(),
             topic: self.topic.clone(),
         })
     }
@@ -91,12 +91,12 @@ impl Feed {
         self.topic.changes().mirror.as_ref().map_or(0, |mirror| mirror.arrivals)
     }
 
-    /// Replaces the mirror with a sighting that is at least as new, and wakes the readers if that concerns them.
-    pub(crate) fn publish(&self, sighting: Sighting) {
+    /// Replaces the mirror with an observed row that is at least as new, and wakes the readers if that concerns them.
+    pub(crate) fn publish(&self, observed_row: ObservedRow) {
         let mut changes = self.topic.changes();
         let Some(mirror) = &mut changes.mirror else { return };
-        let position = sighting.position();
-        let previous = mirror.sighting.replace(sighting);
+        let position = observed_row.position();
+        let previous = mirror.observed_row.replace(observed_row);
         if previous.is_none_or(|previous| previous.position() != position || previous.applied_next < mirror.wanted) {
             Topic::record(changes, Some(position));
         }
@@ -114,7 +114,7 @@ impl Feed {
 
     /// Waits until the node shuts down.
     pub(crate) async fn shutdown(&self) {
-        self.until(|_, _| self.tails.is_over()).await;
+        self.until(|_, _| self.waiters.is_over()).await;
     }
 
     /// Waits for a condition on the mirror and the number of readers. One task must make all of these calls: the topic keeps one waker.
@@ -140,7 +140,7 @@ impl Drop for Feed {
         let mirror = changes.mirror.take();
         Topic::record(changes, None);
         drop(mirror);
-        let mut shard = self.tails.shard(&self.topic.stream);
+        let mut shard = self.waiters.shard(&self.topic.stream);
         if let Some(watched) = shard.get_mut(&self.topic.stream) {
             watched.waiters -= 1;
             if watched.waiters == 0 {

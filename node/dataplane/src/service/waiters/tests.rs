@@ -6,7 +6,7 @@ use super::*;
 use crate::ids::GroupId;
 use crate::stream::Offset;
 
-fn tails() -> Arc<Waiters> {
+fn waiters() -> Arc<Waiters> {
     Arc::new(Waiters::new(1000))
 }
 
@@ -25,17 +25,17 @@ fn poll(waiter: &mut Waiter) -> Poll<()> {
     waiter.poll_change(&mut Context::from_waker(Waker::noop()))
 }
 
-fn topics(tails: &Waiters) -> usize {
-    tails.shards.iter().map(|shard| shard.lock().unwrap().len()).sum()
+fn topics(waiters: &Waiters) -> usize {
+    waiters.shards.iter().map(|shard| shard.lock().unwrap().len()).sum()
 }
 
 #[test]
 fn a_change_between_the_read_and_the_wait_ends_the_wait() {
-    let tails = tails();
-    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
+    let waiters = waiters();
+    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
     assert_eq!(waiter.last_change(), StreamChange::Unknown);
     // Here the reader looks at the stream, and finds nothing new.
-    tails.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
+    waiters.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert_eq!(waiter.last_change(), StreamChange::At(row(1, 5).position()));
     assert_eq!(poll(&mut waiter), Poll::Pending);
@@ -43,79 +43,79 @@ fn a_change_between_the_read_and_the_wait_ends_the_wait() {
 
 #[test]
 fn a_new_reader_ignores_earlier_changes() {
-    let tails = tails();
-    let mut early = tails.wait(GroupId(0), &name("a")).unwrap();
-    tails.changed(GroupId(0), &name("a"), None);
-    let mut late = tails.wait(GroupId(0), &name("a")).unwrap();
+    let waiters = waiters();
+    let mut early = waiters.wait(GroupId(0), &name("a")).unwrap();
+    waiters.changed(GroupId(0), &name("a"), None);
+    let mut late = waiters.wait(GroupId(0), &name("a")).unwrap();
     assert_eq!(early.last_change(), StreamChange::Gone);
     // It was created again before the late one looked, and that is yet to be told.
     assert_eq!(late.last_change(), StreamChange::Unknown);
     assert_eq!(late.last_change(), StreamChange::Unknown);
-    tails.changed(GroupId(0), &name("a"), Some(&row(2, 0)));
+    waiters.changed(GroupId(0), &name("a"), Some(&row(2, 0)));
     assert_eq!(late.last_change(), StreamChange::At(row(2, 0).position()));
 }
 
 #[test]
 fn only_the_readers_of_that_stream_wake() {
-    let tails = tails();
+    let waiters = waiters();
     let (mut a, mut b) = (
-        tails.wait(GroupId(0), &name("a")).unwrap(),
-        tails.wait(GroupId(0), &name("b")).unwrap(),
+        waiters.wait(GroupId(0), &name("a")).unwrap(),
+        waiters.wait(GroupId(0), &name("b")).unwrap(),
     );
     a.last_change();
     b.last_change();
-    tails.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
+    waiters.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
     assert_eq!((poll(&mut a), poll(&mut b)), (Poll::Ready(()), Poll::Pending));
 }
 
 #[test]
 fn a_snapshot_wakes_all_readers_of_its_group() {
-    let tails = tails();
+    let waiters = waiters();
     let (mut a, mut b) = (
-        tails.wait(GroupId(3), &name("a")).unwrap(),
-        tails.wait(GroupId(4), &name("b")).unwrap(),
+        waiters.wait(GroupId(3), &name("a")).unwrap(),
+        waiters.wait(GroupId(4), &name("b")).unwrap(),
     );
     a.last_change();
     b.last_change();
-    tails.changed(GroupId(3), &name("a"), Some(&row(1, 5)));
-    tails.replaced(GroupId(3));
+    waiters.changed(GroupId(3), &name("a"), Some(&row(1, 5)));
+    waiters.replaced(GroupId(3));
     assert_eq!((poll(&mut a), poll(&mut b)), (Poll::Ready(()), Poll::Pending));
     assert_eq!(a.last_change(), StreamChange::Unknown);
 }
 
 #[test]
 fn a_shutdown_ends_all_waits() {
-    let tails = tails();
-    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
+    let waiters = waiters();
+    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
     waiter.last_change();
-    tails.end();
+    waiters.end();
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert_eq!(waiter.last_change(), StreamChange::Shutdown);
     assert_eq!(
-        tails.wait(GroupId(0), &name("a")).unwrap().last_change(),
+        waiters.wait(GroupId(0), &name("a")).unwrap().last_change(),
         StreamChange::Shutdown
     );
 }
 
 #[test]
 fn readers_are_bounded_and_a_dropped_one_leaves_nothing_behind() {
-    let tails = Arc::new(Waiters::new(3));
-    let mut waiters: Vec<Waiter> = (0..3)
-        .map(|n| tails.wait(GroupId(0), &name(["a", "b"][n % 2])).unwrap())
+    let waiters = Arc::new(Waiters::new(3));
+    let mut waiting: Vec<Waiter> = (0..3)
+        .map(|n| waiters.wait(GroupId(0), &name(["a", "b"][n % 2])).unwrap())
         .collect();
-    assert!(tails.wait(GroupId(0), &name("c")).is_err());
-    assert_eq!(topics(&tails), 2);
-    waiters.clear();
-    assert_eq!(topics(&tails), 0);
+    assert!(waiters.wait(GroupId(0), &name("c")).is_err());
+    assert_eq!(topics(&waiters), 2);
+    waiting.clear();
+    assert_eq!(topics(&waiters), 0);
     for _ in 0..10 {
-        drop(tails.wait(GroupId(0), &name("c")).unwrap());
+        drop(waiters.wait(GroupId(0), &name("c")).unwrap());
     }
-    assert_eq!((topics(&tails), tails.waiters.load(Ordering::Relaxed)), (0, 0));
+    assert_eq!((topics(&waiters), waiters.count.load(Ordering::Relaxed)), (0, 0));
 }
 
 #[test]
 fn an_event_is_encoded_once_for_all_readers_and_not_kept_for_a_single_one() {
-    let tails = tails();
+    let waiters = waiters();
     let place = EventPlace {
         incarnation: 1,
         from: Offset(0),
@@ -133,21 +133,21 @@ fn an_event_is_encoded_once_for_all_readers_and_not_kept_for_a_single_one() {
             last: false,
         })
     };
-    let one = tails.wait(GroupId(0), &name("a")).unwrap();
+    let one = waiters.wait(GroupId(0), &name("a")).unwrap();
     one.shared(place, make).unwrap();
     one.shared(place, make).unwrap();
     assert_eq!(made.get(), 2);
-    let other = tails.wait(GroupId(0), &name("a")).unwrap();
+    let other = waiters.wait(GroupId(0), &name("a")).unwrap();
     one.shared(place, make).unwrap();
     other.shared(place, make).unwrap();
     assert_eq!(made.get(), 3);
-    assert_eq!(tails.shared_bytes.load(Ordering::Relaxed), 5);
+    assert_eq!(waiters.shared_bytes.load(Ordering::Relaxed), 5);
     drop((one, other));
-    assert_eq!(tails.shared_bytes.load(Ordering::Relaxed), 0);
+    assert_eq!(waiters.shared_bytes.load(Ordering::Relaxed), 0);
 }
 
-fn sighting(row: Option<StreamRow>, applied_next: u64) -> crate::replication::Sighting {
-    crate::replication::Sighting {
+fn observed_row(row: Option<StreamRow>, applied_next: u64) -> crate::replication::ObservedRow {
+    crate::replication::ObservedRow {
         row: row.map(Arc::new),
         applied_next,
         now_ms: 0,
@@ -156,46 +156,46 @@ fn sighting(row: Option<StreamRow>, applied_next: u64) -> crate::replication::Si
 
 #[test]
 fn a_mirrored_topic_ignores_the_local_replica_until_its_feed_ends() {
-    let tails = tails();
-    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
+    let waiters = waiters();
+    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
     let feed = waiter.start_feed(0).unwrap();
     assert!(waiter.start_feed(0).is_none());
-    feed.publish(sighting(Some(row(1, 9)), 5));
-    tails.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
+    feed.publish(observed_row(Some(row(1, 9)), 5));
+    waiters.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
     assert_eq!(waiter.last_change(), StreamChange::At(row(1, 9).position()));
-    feed.publish(sighting(Some(row(1, 9)), 6));
+    feed.publish(observed_row(Some(row(1, 9)), 6));
     assert_eq!(poll(&mut waiter), Poll::Pending);
     drop(feed);
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert_eq!(waiter.last_change(), StreamChange::Unknown);
-    tails.changed(GroupId(0), &name("a"), Some(&row(1, 12)));
+    waiters.changed(GroupId(0), &name("a"), Some(&row(1, 12)));
     assert_eq!(waiter.last_change(), StreamChange::At(row(1, 12).position()));
 }
 
 #[test]
 fn a_reader_that_is_ahead_of_the_mirror_is_woken_when_that_catches_up() {
-    let tails = tails();
-    let mut waiter = tails.wait(GroupId(0), &name("a")).unwrap();
+    let waiters = waiters();
+    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
     let feed = waiter.start_feed(0).unwrap();
-    feed.publish(sighting(None, 5));
+    feed.publish(observed_row(None, 5));
     waiter.last_change();
     // The reader has seen incarnation 7, which is deleted again before the mirror does.
     assert!(matches!(waiter.mirrored(8), Mirrored::Pending));
     assert_eq!(feed.wanted(), 8);
-    feed.publish(sighting(None, 9));
+    feed.publish(observed_row(None, 9));
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert!(matches!(waiter.mirrored(8), Mirrored::Current(seen) if seen.row.is_none()));
 }
 
 #[test]
 fn a_feed_keeps_the_mirror_between_two_readers() {
-    let tails = tails();
-    let feed = tails.wait(GroupId(0), &name("a")).unwrap().start_feed(0).unwrap();
-    feed.publish(sighting(Some(row(1, 9)), 5));
-    assert_eq!((topics(&tails), tails.waiters()), (1, 0));
-    let next = tails.wait(GroupId(0), &name("a")).unwrap();
+    let waiters = waiters();
+    let feed = waiters.wait(GroupId(0), &name("a")).unwrap().start_feed(0).unwrap();
+    feed.publish(observed_row(Some(row(1, 9)), 5));
+    assert_eq!((topics(&waiters), waiters.count()), (1, 0));
+    let next = waiters.wait(GroupId(0), &name("a")).unwrap();
     assert!(matches!(next.mirrored(2), Mirrored::Current(_)));
     assert_eq!(feed.arrivals(), 1);
     drop((next, feed));
-    assert_eq!(topics(&tails), 0);
+    assert_eq!(topics(&waiters), 0);
 }

@@ -10,7 +10,7 @@ use net::rt::{Mutex, MutexGuard};
 use super::shared::{Event, EventPlace, Shared};
 use crate::ids::GroupId;
 use crate::lock_labels;
-use crate::replication::Sighting;
+use crate::replication::ObservedRow;
 use crate::stream::{StreamName, StreamPosition};
 
 /// What is known of a stream.
@@ -51,7 +51,7 @@ pub(super) struct Changes {
 #[derive(Default)]
 pub(super) struct Mirror {
     /// `None` until the first response.
-    pub(super) sighting: Option<Sighting>,
+    pub(super) observed_row: Option<ObservedRow>,
     /// The number of applied entries that readers require of it.
     pub(super) wanted: u64,
     /// The number of readers that have entered since it began.

@@ -11,7 +11,7 @@ use net::rt;
 use crate::{
     replication::Layout,
     service::{
-        error::{Broken, ReadError},
+        error::{ReadError, ReadFailure},
         fork_chain::{ForkChain, Link},
         read::MESSAGE_END,
         reader::{Query, Reader},
@@ -157,7 +157,7 @@ impl Reader {
 
 impl Scan {
     /// Scans the appends back to `from`.
-    async fn count_appends(&mut self, link: &Link, from: Offset) -> Result<(), Broken> {
+    async fn count_appends(&mut self, link: &Link, from: Offset) -> Result<(), ReadFailure> {
         for end in layout(link, from, self.at).await?.append_ends.into_iter().rev() {
             self.selection.offer(end);
         }
@@ -166,7 +166,7 @@ impl Scan {
     }
 
     /// Scans the messages back to about `from`, and not past `floor`.
-    async fn count_messages(&mut self, link: &Link, from: Offset, floor: Offset) -> Result<(), Broken> {
+    async fn count_messages(&mut self, link: &Link, from: Offset, floor: Offset) -> Result<(), ReadFailure> {
         if let Some(pieces) = link.view.recent(link.incarnation, from, self.at) {
             self.count_in(pieces);
             return Ok(());
@@ -213,7 +213,7 @@ impl Scan {
 }
 
 /// The layout of the bytes `from..to` of a link.
-async fn layout(link: &Link, from: Offset, to: Offset) -> Result<Layout, Broken> {
+async fn layout(link: &Link, from: Offset, to: Offset) -> Result<Layout, ReadFailure> {
     /// Lookups between two yields.
     const LOOKUPS: u32 = 16;
 
@@ -232,7 +232,7 @@ async fn layout(link: &Link, from: Offset, to: Offset) -> Result<Layout, Broken>
 }
 
 /// The bytes `from..to` of a link. A backward scan has no use for the blocks after them.
-async fn read(link: &Link, from: Offset, to: Offset) -> Result<Vec<Bytes>, Broken> {
+async fn read(link: &Link, from: Offset, to: Offset) -> Result<Vec<Bytes>, ReadFailure> {
     let (mut pieces, mut at) = (Vec::new(), from);
     while at < to {
         for piece in link.view.read_without_read_ahead(link.incarnation, at, to).await? {

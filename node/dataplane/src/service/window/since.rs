@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     replication::GroupView,
     service::{
-        error::{Broken, ReadError},
+        error::{ReadError, ReadFailure},
         fork_chain::ForkChain,
         view::{Query, View},
     },
@@ -39,7 +39,12 @@ pub(super) async fn wait_for_history(view: &View, deadline: Instant) -> Result<(
 /// The first record of the bytes `from..to` that was committed at `since_ms` or later, or else `to`. The chain must reach `from`.
 ///
 /// Times never decrease within a link, but may where a fork begins, because its source may be in a group with another clock.
-pub(super) async fn first_record(chain: &ForkChain, from: Offset, to: Offset, since_ms: u64) -> Result<Offset, Broken> {
+pub(super) async fn first_record(
+    chain: &ForkChain,
+    from: Offset,
+    to: Offset,
+    since_ms: u64,
+) -> Result<Offset, ReadFailure> {
     for link in chain.oldest_first() {
         let search = FirstSince {
             incarnation: link.incarnation,
@@ -70,7 +75,7 @@ impl Query for FirstSince {
     const NAME: &'static str = "first-since";
     type Output = Option<Offset>;
 
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, Broken> {
+    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         // The latest time at which a record without one can have been committed.
         let history = replica.history();
         let untimed_ms = history.map_or(self.written_ms, |history| history.times_since_ms.min(self.written_ms));
@@ -83,8 +88,8 @@ impl Query for FirstSince {
 fn first_byte(
     from: Offset,
     to: Offset,
-    mut qualifies: impl FnMut(Offset) -> Result<bool, Broken>,
-) -> Result<Option<Offset>, Broken> {
+    mut qualifies: impl FnMut(Offset) -> Result<bool, ReadFailure>,
+) -> Result<Option<Offset>, ReadFailure> {
     if from >= to || !qualifies(Offset(to.0 - 1))? {
         return Ok(None);
     }

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use operation::{Operation, OperationState, Order, OrderError, Turn, list};
+pub use operation::{AdminRequest, AdminRequestError, Operation, OperationState, Turn, list};
 pub(crate) use placement::Placement;
 pub use placement::{GroupPlacement, Move, MoveReason};
 
@@ -94,7 +94,7 @@ pub enum Role {
 
 /// A data directory that may become a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applicant {
+pub struct JoiningNode {
     /// Its id.
     pub data: UniqueId,
     /// Where its node can be reached.
@@ -188,88 +188,93 @@ impl Roster {
         )
     }
 
-    fn node(&self, number: NodeId) -> Result<&RosterNode, OrderError> {
-        self.nodes.get(&number).ok_or_else(|| OrderError::NoSuchNode {
+    fn node(&self, number: NodeId) -> Result<&RosterNode, AdminRequestError> {
+        self.nodes.get(&number).ok_or_else(|| AdminRequestError::NoSuchNode {
             node: number,
             nodes: self.nodes.keys().copied().collect(),
         })
     }
 
-    fn storage_node(&self, number: NodeId) -> Result<&RosterNode, OrderError> {
+    fn storage_node(&self, number: NodeId) -> Result<&RosterNode, AdminRequestError> {
         let node = self.node(number)?;
         let role = node.profile.role;
-        let not_storage = OrderError::NotStorage { node: number, role };
+        let not_storage = AdminRequestError::NotStorage { node: number, role };
         role.is_storage().then_some(node).ok_or(not_storage)
     }
 
-    /// Takes an order, and returns its operation. `applicant` is the directory that the node has now, if it is another one than before.
+    /// Takes an order, and returns its operation. `joining_node` is the directory that the node has now, if it is another one than before.
     ///
     /// # Errors
     /// When the order makes no sense, or another operation is open.
-    pub fn order(&mut self, order: Order, applicant: Option<Applicant>, now_ms: u64) -> Result<u64, OrderError> {
+    pub fn order(
+        &mut self,
+        order: AdminRequest,
+        joining_node: Option<JoiningNode>,
+        now_ms: u64,
+    ) -> Result<u64, AdminRequestError> {
         if let Some((number, open)) = self.open() {
             let order = open.order.clone();
-            return Err(OrderError::Busy { number, order });
+            return Err(AdminRequestError::Busy { number, order });
         }
         let number = order.node().unwrap_or_default();
         let before = self.nodes.get(&number).cloned();
         let mut voters_before = None;
         // It may have asked before it became a member, and have left since.
-        let applicant = applicant.filter(|applicant| !self.knows(applicant.data));
-        match (&order, applicant) {
-            (Order::Add { .. }, Some(applicant)) if before.is_none() => self.seat(number, applicant),
-            (Order::Add { .. }, _) => return Err(OrderError::NoJoinRequest(number)),
-            (Order::Replace { .. }, applicant) => {
+        let joining_node = joining_node.filter(|joining_node| !self.knows(joining_node.data));
+        match (&order, joining_node) {
+            (AdminRequest::Add { .. }, Some(joining_node)) if before.is_none() => self.seat(number, joining_node),
+            (AdminRequest::Add { .. }, _) => return Err(AdminRequestError::NoJoinRequest(number)),
+            (AdminRequest::Replace { .. }, joining_node) => {
                 let old = self.node(number)?.data;
-                let applicant = applicant.ok_or(OrderError::NoNewDirectory(number))?;
+                let joining_node = joining_node.ok_or(AdminRequestError::NoNewDirectory(number))?;
                 self.former.insert(old, number);
-                self.seat(number, applicant);
+                self.seat(number, joining_node);
             }
-            (Order::Remove { lost, .. }, _) => {
+            (AdminRequest::Remove { lost, .. }, _) => {
                 self.node(number)?;
                 if self.nodes.len() == 1 {
-                    return Err(OrderError::OnlyNode(number));
+                    return Err(AdminRequestError::OnlyNode(number));
                 }
                 self.set_role(number, Role::Leaving);
                 if *lost {
                     self.forget(number);
                 }
             }
-            (Order::Drain { .. } | Order::Activate { .. }, _) => {
+            (AdminRequest::Drain { .. } | AdminRequest::Activate { .. }, _) => {
                 let (role, unchanged) = match order {
-                    Order::Drain { .. } => (Role::Drained, OrderError::AlreadyDrained(number)),
-                    _ => (Role::Active, OrderError::AlreadyActive(number)),
+                    AdminRequest::Drain { .. } => (Role::Drained, AdminRequestError::AlreadyDrained(number)),
+                    _ => (Role::Active, AdminRequestError::AlreadyActive(number)),
                 };
                 let is_active = |node: &&RosterNode| node.takes_replicas();
                 if self.storage_node(number)?.role == role {
                     return Err(unchanged);
                 }
                 if role == Role::Drained && self.nodes.values().filter(is_active).count() == 1 {
-                    return Err(OrderError::OnlyActiveNode(number));
+                    return Err(AdminRequestError::OnlyActiveNode(number));
                 }
                 self.set_role(number, role);
             }
-            (Order::Transfer { group, .. }, _) => {
+            (AdminRequest::Transfer { group, .. }, _) => {
                 self.storage_node(number)?;
                 self.check_replica(*group, number)?;
                 self.leaders.insert(*group, number);
             }
-            (Order::Restart { nodes, .. }, _) => {
+            (AdminRequest::Restart { nodes, .. }, _) => {
                 for node in nodes {
                     self.node(*node)?;
                 }
             }
-            (Order::Move { group, from, to }, _) => self.order_move(*group, *from, *to)?,
-            (Order::Set { voters }, _) => {
+            (AdminRequest::Move { group, from, to }, _) => self.order_move(*group, *from, *to)?,
+            (AdminRequest::Set { voters }, _) => {
                 if !VOTER_COUNTS.contains(voters) {
-                    return Err(OrderError::InvalidVoters(*voters));
+                    return Err(AdminRequestError::InvalidVoters(*voters));
                 }
                 voters_before = Some(std::mem::replace(&mut self.voters, *voters));
             }
         }
         if order.changes_members() {
             // A rebalance would undo a move.
-            self.set_balancing(!matches!(order, Order::Move { .. }));
+            self.set_balancing(!matches!(order, AdminRequest::Move { .. }));
         }
         let operation = self.operations.last_key_value().map_or(1, |(last, _)| last + 1);
         let opened = Operation {
@@ -287,14 +292,14 @@ impl Roster {
     ///
     /// # Errors
     /// When there is none of that number, or it has ended.
-    pub fn set_state(&mut self, number: u64, state: OperationState, now_ms: u64) -> Result<(), OrderError> {
+    pub fn set_state(&mut self, number: u64, state: OperationState, now_ms: u64) -> Result<(), AdminRequestError> {
         let operation = self
             .operations
             .get_mut(&number)
-            .ok_or(OrderError::NoSuchOperation(number))?;
+            .ok_or(AdminRequestError::NoSuchOperation(number))?;
         if !operation.state.is_open() {
             let state = operation.state;
-            return Err(OrderError::Ended { number, state });
+            return Err(AdminRequestError::Ended { number, state });
         }
         (operation.state, operation.changed_ms) = (state, now_ms);
         let Operation {
@@ -335,12 +340,12 @@ impl Roster {
     }
 
     /// Gives a node a new member id with this directory.
-    fn seat(&mut self, number: NodeId, applicant: Applicant) {
+    fn seat(&mut self, number: NodeId, joining_node: JoiningNode) {
         // Each version has at most one new member, so this epoch is new.
         let epoch = self.version + 1;
-        let Applicant {
+        let JoiningNode {
             data, address, profile, ..
-        } = applicant;
+        } = joining_node;
         let node = RosterNode {
             member: MemberId::new(number, epoch),
             data,
@@ -367,13 +372,15 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use super::testing::{applicant, roster};
+    use super::testing::{joining_node, roster};
     use super::*;
 
     #[test]
     fn the_document_keeps_its_first_format() {
         let mut roster = roster(1);
-        roster.order(Order::Add { node: NodeId(2) }, applicant(5), 9).unwrap();
+        roster
+            .order(AdminRequest::Add { node: NodeId(2) }, joining_node(5), 9)
+            .unwrap();
         let golden = r#"{"cluster":"00000000000000000000000000000007","version":0,"voters":3,"nodes":{"1":{"member":1,"data":"0000000000000000000000000000000b","address":"n1:1","role":"active"},"2":{"member":4294967298,"data":"00000000000000000000000000000005","address":"a5:1","role":"active"}},"former":{},"leaders":{},"operations":{"1":{"do":"add","node":2,"state":"running","began_ms":9,"changed_ms":9}}}"#;
         assert_eq!(serde_json::to_string(&roster).unwrap(), golden);
         assert_eq!(serde_json::from_str::<Roster>(golden).unwrap(), roster);
@@ -382,10 +389,10 @@ mod tests {
     #[test]
     fn a_lost_directory_is_replaced_under_a_new_id_and_never_comes_back() {
         let mut roster = roster(3);
-        let replace = || Order::Replace { node: NodeId(3) };
+        let replace = || AdminRequest::Replace { node: NodeId(3) };
         let error = roster.order(replace(), None, 1).unwrap_err().to_string();
         assert!(error.contains("start it with an empty one"), "{error}");
-        let operation = roster.order(replace(), applicant(99), 1).unwrap();
+        let operation = roster.order(replace(), joining_node(99), 1).unwrap();
         assert_eq!(roster.nodes[&NodeId(3)].member, MemberId::new(NodeId(3), 1));
         assert_eq!(roster.former, [(UniqueId(33), NodeId(3))].into());
         let (voters, all) = roster.wanted(false);
@@ -394,7 +401,7 @@ mod tests {
         // A second loss: the id is another one.
         roster.set_state(operation, OperationState::Done, 2).unwrap();
         roster.version += 1;
-        roster.order(replace(), applicant(100), 3).unwrap();
+        roster.order(replace(), joining_node(100), 3).unwrap();
         assert_eq!(roster.nodes[&NodeId(3)].member, MemberId::new(NodeId(3), 2));
     }
 
@@ -428,23 +435,23 @@ mod tests {
     fn a_cancelled_operation_returns_to_the_node_before() {
         let before = roster(3);
         for (order, new) in [
-            (Order::Replace { node: NodeId(3) }, applicant(99)),
+            (AdminRequest::Replace { node: NodeId(3) }, joining_node(99)),
             (
-                Order::Remove {
+                AdminRequest::Remove {
                     node: NodeId(3),
                     lost: false,
                 },
                 None,
             ),
             (
-                Order::Remove {
+                AdminRequest::Remove {
                     node: NodeId(3),
                     lost: true,
                 },
                 None,
             ),
-            (Order::Drain { node: NodeId(3) }, None),
-            (Order::Add { node: NodeId(4) }, applicant(99)),
+            (AdminRequest::Drain { node: NodeId(3) }, None),
+            (AdminRequest::Add { node: NodeId(4) }, joining_node(99)),
         ] {
             let mut roster = before.clone();
             let has_new = new.is_some();
@@ -465,7 +472,7 @@ mod tests {
         let mut roster = roster(3);
         let operation = roster
             .order(
-                Order::Remove {
+                AdminRequest::Remove {
                     node: NodeId(1),
                     lost: false,
                 },
@@ -483,7 +490,7 @@ mod tests {
         assert!(!roster.record().members.contains_key(&MemberId(1)));
         // It cannot come back with the same directory.
         let error = roster
-            .order(Order::Add { node: NodeId(1) }, applicant(11), 3)
+            .order(AdminRequest::Add { node: NodeId(1) }, joining_node(11), 3)
             .unwrap_err();
         assert!(error.to_string().contains("has not requested"), "{error}");
     }
@@ -495,7 +502,7 @@ mod tests {
         let table = [
             (
                 one.order(
-                    Order::Remove {
+                    AdminRequest::Remove {
                         node: NodeId(1),
                         lost: false,
                     },
@@ -505,16 +512,16 @@ mod tests {
                 "the only node",
             ),
             (
-                one.order(Order::Drain { node: NodeId(1) }, None, 1),
+                one.order(AdminRequest::Drain { node: NodeId(1) }, None, 1),
                 "the only active node",
             ),
             (
-                one.order(Order::Drain { node: NodeId(1) }, None, 1),
+                one.order(AdminRequest::Drain { node: NodeId(1) }, None, 1),
                 "the only active node",
             ),
             (
                 three.order(
-                    Order::Remove {
+                    AdminRequest::Remove {
                         node: NodeId(7),
                         lost: true,
                     },
@@ -524,12 +531,15 @@ mod tests {
                 "has nodes 1, 2, 3",
             ),
             (
-                three.order(Order::Activate { node: NodeId(2) }, None, 1),
+                three.order(AdminRequest::Activate { node: NodeId(2) }, None, 1),
                 "already active",
             ),
-            (three.order(Order::Add { node: NodeId(2) }, applicant(5), 1), "already"),
             (
-                three.order(Order::Add { node: NodeId(4) }, None, 1),
+                three.order(AdminRequest::Add { node: NodeId(2) }, joining_node(5), 1),
+                "already",
+            ),
+            (
+                three.order(AdminRequest::Add { node: NodeId(4) }, None, 1),
                 "has not requested",
             ),
         ];
@@ -537,9 +547,9 @@ mod tests {
             let error = result.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}: {expected}");
         }
-        three.order(Order::Drain { node: NodeId(2) }, None, 1).unwrap();
+        three.order(AdminRequest::Drain { node: NodeId(2) }, None, 1).unwrap();
         let error = three
-            .order(Order::Drain { node: NodeId(3) }, None, 1)
+            .order(AdminRequest::Drain { node: NodeId(3) }, None, 1)
             .unwrap_err()
             .to_string();
         assert!(error.contains("operation 1 (drain 2) is not finished"), "{error}");

@@ -11,7 +11,7 @@ use crate::ids::{GroupId, NodeId};
 /// An order of an operator, or of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Order {
+pub enum AdminRequest {
     /// A new node takes part. The cluster orders this itself when the node asks.
     Add {
         /// Its number.
@@ -72,7 +72,7 @@ pub enum Order {
     },
 }
 
-impl Order {
+impl AdminRequest {
     /// The node that it is about, if it is one.
     #[must_use]
     pub fn node(&self) -> Option<NodeId> {
@@ -94,7 +94,7 @@ impl Order {
 }
 
 /// As it is typed after `holdfast cluster`.
-impl fmt::Display for Order {
+impl fmt::Display for AdminRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Add { node } => write!(f, "add {node}"),
@@ -119,7 +119,7 @@ impl fmt::Display for Order {
 pub struct Operation {
     /// What was ordered.
     #[serde(flatten)]
-    pub order: Order,
+    pub order: AdminRequest,
     /// How far it is.
     pub state: OperationState,
     /// When it was ordered, in Unix milliseconds.
@@ -132,7 +132,7 @@ pub struct Operation {
     /// The node before, to which a cancelled operation returns. `None`: it was not there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<RosterNode>,
-    /// The number of voters before, to which a cancelled [`Order::Set`] returns.
+    /// The number of voters before, to which a cancelled [`AdminRequest::Set`] returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) voters_before: Option<usize>,
     /// Nodes that were restarted.
@@ -144,7 +144,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    pub(super) fn new(order: Order, before: Option<RosterNode>, now_ms: u64) -> Self {
+    pub(super) fn new(order: AdminRequest, before: Option<RosterNode>, now_ms: u64) -> Self {
         Self {
             order,
             state: OperationState::Running,
@@ -202,7 +202,7 @@ impl OperationState {
 
 /// Why the roster rejects a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OrderError {
+pub enum AdminRequestError {
     /// There is no such node.
     #[error("node {node} not found; the cluster has nodes {}", list(.nodes))]
     NoSuchNode {
@@ -223,7 +223,7 @@ pub enum OrderError {
         /// The open operation.
         number: u64,
         /// What it does.
-        order: Order,
+        order: AdminRequest,
     },
     /// The operation is not in a state that allows the change.
     #[error("operation {number} is already {}", state.name())]

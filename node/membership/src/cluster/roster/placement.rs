@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{OperationState, Order, OrderError, Role, Roster};
+use super::{AdminRequest, AdminRequestError, OperationState, Role, Roster};
 use crate::config::{NodeRole, VOTERS_DEFAULT};
 use crate::ids::{GroupId, MemberId, NodeId};
 
@@ -206,9 +206,9 @@ impl Roster {
     }
 
     /// Checks that a node has a voting replica of a group.
-    pub(super) fn check_replica(&self, group: GroupId, node: NodeId) -> Result<(), OrderError> {
+    pub(super) fn check_replica(&self, group: GroupId, node: NodeId) -> Result<(), AdminRequestError> {
         match self.placement_of(group) {
-            Some(placed) if !placed.voters.contains(&node) => Err(OrderError::NoReplica {
+            Some(placed) if !placed.voters.contains(&node) => Err(AdminRequestError::NoReplica {
                 node,
                 group,
                 replicas: placed.voters.iter().copied().collect(),
@@ -218,25 +218,25 @@ impl Roster {
     }
 
     /// Begins the move that an operator has ordered.
-    pub(super) fn order_move(&mut self, group: GroupId, from: NodeId, to: NodeId) -> Result<(), OrderError> {
+    pub(super) fn order_move(&mut self, group: GroupId, from: NodeId, to: NodeId) -> Result<(), AdminRequestError> {
         self.node(from)?;
         let target = self.storage_node(to)?;
         self.check_replica(group, from)?;
         let Some(placed) = self.placement_of(group).filter(|placed| !placed.voters.contains(&to)) else {
-            return Err(OrderError::HasReplica { node: to, group });
+            return Err(AdminRequestError::HasReplica { node: to, group });
         };
         if target.role != Role::Active {
-            return Err(OrderError::InactiveTarget(to));
+            return Err(AdminRequestError::InactiveTarget(to));
         }
         if placed.moving.is_some() {
-            return Err(OrderError::Moving(group));
+            return Err(AdminRequestError::Moving(group));
         }
         if placed.voters.len() < VOTERS_DEFAULT {
-            return Err(OrderError::TooFewReplicas(group));
+            return Err(AdminRequestError::TooFewReplicas(group));
         }
         if self.zone_peers(to, &placed.voters, Some(from)) > self.zone_peers(from, &placed.voters, Some(from)) {
             let zone = target.profile.zone.clone().unwrap_or_default();
-            return Err(OrderError::SameZone { group, zone });
+            return Err(AdminRequestError::SameZone { group, zone });
         }
         if let Some(placement) = &mut self.placement {
             placement.groups[group.index()].begin(Move {
@@ -249,17 +249,17 @@ impl Roster {
     }
 
     /// Undoes the unfinished moves of a cancelled operation, and its change of the number of voters.
-    pub(super) fn cancel_moves(&mut self, order: &Order, voters_before: Option<usize>) {
+    pub(super) fn cancel_moves(&mut self, order: &AdminRequest, voters_before: Option<usize>) {
         let is_rebalance = voters_before == Some(self.voters);
         self.voters = voters_before.unwrap_or(self.voters);
         let Some(placement) = &mut self.placement else { return };
         self.voters -= usize::from(self.voters.is_multiple_of(2));
         let belongs = |moving: &Move| match *order {
-            Order::Add { node } | Order::Activate { node } => moving.to == Some(node),
-            Order::Drain { node } | Order::Remove { node, .. } => moving.from == Some(node),
-            Order::Move { .. } => moving.reason == MoveReason::Ordered,
-            Order::Set { .. } => matches!(moving.reason, MoveReason::Voters | MoveReason::Balance),
-            Order::Replace { .. } | Order::Transfer { .. } | Order::Restart { .. } => false,
+            AdminRequest::Add { node } | AdminRequest::Activate { node } => moving.to == Some(node),
+            AdminRequest::Drain { node } | AdminRequest::Remove { node, .. } => moving.from == Some(node),
+            AdminRequest::Move { .. } => moving.reason == MoveReason::Ordered,
+            AdminRequest::Set { .. } => matches!(moving.reason, MoveReason::Voters | MoveReason::Balance),
+            AdminRequest::Replace { .. } | AdminRequest::Transfer { .. } | AdminRequest::Restart { .. } => false,
         };
         for group in &mut placement.groups {
             if let Some(moving) = group.moving.filter(belongs) {
@@ -271,7 +271,7 @@ impl Roster {
             }
         }
         if order.changes_members() {
-            placement.is_balancing = !is_rebalance && !matches!(order, Order::Move { .. });
+            placement.is_balancing = !is_rebalance && !matches!(order, AdminRequest::Move { .. });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Restarts: the nodes take turns. Each hands over its groups, ends, comes back, and catches up before the next one's turn.
 
 use super::operation::{Operation, Turn};
-use super::{OperationState, Order, OrderError, Roster};
+use super::{AdminRequest, AdminRequestError, OperationState, Roster};
 use crate::ids::NodeId;
 
 /// How long a node may take to come back, in milliseconds.
@@ -12,23 +12,23 @@ impl Roster {
     pub fn restart(&self) -> Option<(u64, &Operation)> {
         let is_running = |operation: &Operation| operation.state == OperationState::Running;
         self.open()
-            .filter(|(_, open)| is_running(open) && matches!(open.order, Order::Restart { .. }))
+            .filter(|(_, open)| is_running(open) && matches!(open.order, AdminRequest::Restart { .. }))
     }
 
-    fn open_restart(&mut self, number: u64) -> Result<&mut Operation, OrderError> {
+    fn open_restart(&mut self, number: u64) -> Result<&mut Operation, AdminRequestError> {
         let operation = self
             .operations
             .get_mut(&number)
-            .ok_or(OrderError::NoSuchOperation(number))?;
+            .ok_or(AdminRequestError::NoSuchOperation(number))?;
         match operation.state {
             OperationState::Running => Ok(operation),
-            state => Err(OrderError::Ended { number, state }),
+            state => Err(AdminRequestError::Ended { number, state }),
         }
     }
 
     /// Gives the turn to the next node, or ends the operation if there is none. `leader`, the node that calls this, comes last. If the one
     /// whose turn it is doesn't come back, the operation is paused.
-    pub fn next_turn(&mut self, number: u64, leader: NodeId, now_ms: u64) -> Result<(), OrderError> {
+    pub fn next_turn(&mut self, number: u64, leader: NodeId, now_ms: u64) -> Result<(), AdminRequestError> {
         let all: Vec<NodeId> = self.nodes.keys().copied().collect();
         let operation = self.open_restart(number)?;
         if let Some(turn) = operation.turn {
@@ -41,7 +41,7 @@ impl Roster {
             }
             return Ok(());
         }
-        let Order::Restart { nodes, .. } = &operation.order else {
+        let AdminRequest::Restart { nodes, .. } = &operation.order else {
             return Ok(());
         };
         let wanted = if nodes.is_empty() { &all } else { nodes };
@@ -58,7 +58,7 @@ impl Roster {
     }
 
     /// Notes that the process of the node whose turn it is ends now.
-    pub fn leave_for_restart(&mut self, number: u64, process: u32, now_ms: u64) -> Result<(), OrderError> {
+    pub fn leave_for_restart(&mut self, number: u64, process: u32, now_ms: u64) -> Result<(), AdminRequestError> {
         let operation = self.open_restart(number)?;
         if let Some(turn) = &mut operation.turn {
             turn.process = Some(process);
@@ -70,7 +70,13 @@ impl Roster {
     }
 
     /// Pauses the operation because `node` would not start again. When it is resumed, the node gets another turn.
-    pub fn decline_restart(&mut self, number: u64, node: NodeId, reason: &str, now_ms: u64) -> Result<(), OrderError> {
+    pub fn decline_restart(
+        &mut self,
+        number: u64,
+        node: NodeId,
+        reason: &str,
+        now_ms: u64,
+    ) -> Result<(), AdminRequestError> {
         let operation = self.open_restart(number)?;
         if operation.turn.take_if(|turn| turn.node == node).is_some() {
             operation.state = OperationState::Paused;
@@ -83,14 +89,14 @@ impl Roster {
     }
 
     /// Notes that the node whose turn it was has come back with this version. If another one was asked for, the operation is paused.
-    pub fn return_from_restart(&mut self, number: u64, runs: &str, now_ms: u64) -> Result<(), OrderError> {
+    pub fn return_from_restart(&mut self, number: u64, runs: &str, now_ms: u64) -> Result<(), AdminRequestError> {
         let operation = self.open_restart(number)?;
         let Some(turn) = operation.turn.take() else {
             return Ok(());
         };
         operation.changed_ms = now_ms;
         match &operation.order {
-            Order::Restart {
+            AdminRequest::Restart {
                 version: Some(version), ..
             } if version != runs => {
                 let node = turn.node;
@@ -120,7 +126,7 @@ mod tests {
     #[test]
     fn nodes_restart_one_after_the_other_and_the_leader_last() {
         let mut roster = roster(3);
-        let order = Order::Restart {
+        let order = AdminRequest::Restart {
             nodes: Vec::new(),
             version: None,
         };
@@ -143,7 +149,7 @@ mod tests {
     #[test]
     fn a_node_that_declines_pauses_the_restart_and_gets_another_turn() {
         let mut roster = roster(3);
-        let order = Order::Restart {
+        let order = AdminRequest::Restart {
             nodes: Vec::new(),
             version: None,
         };
@@ -166,7 +172,7 @@ mod tests {
     fn a_restart_is_paused_if_a_node_stays_away_or_returns_with_another_version() {
         let start = || {
             let mut roster = roster(3);
-            let order = Order::Restart {
+            let order = AdminRequest::Restart {
                 nodes: vec![NodeId(2)],
                 version: Some("1.4.0".into()),
             };

@@ -1,6 +1,6 @@
 //! Rosters for the tests of this crate and those above it.
 
-use super::{Applicant, Roster};
+use super::{JoiningNode, Roster};
 use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
 use crate::ids::MemberId;
 
@@ -16,9 +16,9 @@ pub fn roster(nodes: u64) -> Roster {
     })
 }
 
-pub fn applicant(data: u128) -> Option<Applicant> {
+pub fn joining_node(data: u128) -> Option<JoiningNode> {
     let address = format!("a{data}:1");
-    Some(Applicant {
+    Some(JoiningNode {
         data: UniqueId(data),
         address,
         replaces: None,

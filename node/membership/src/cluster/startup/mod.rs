@@ -1,6 +1,6 @@
 //! The startup decision: a pure function of the data directory, the configuration and the responses of other nodes.
 //!
-//! [`decide`] is called until it returns a final step, and its callers (`join`, `refill`) only perform the I/O. Each step that writes is
+//! [`decide`] is called until it returns a final step, and its callers (`join`, `quarantine`) only perform the I/O. Each step that writes is
 //! durable and idempotent, so a node resumes from its identity file after a crash. `docs/internals/membership.md` has the rules as a table.
 
 #[cfg(test)]

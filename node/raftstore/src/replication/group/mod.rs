@@ -8,16 +8,16 @@
 //! | `requests`, `snapshots` | responds to the Raft messages of other nodes; receives Raft snapshots |
 //! | `reserve` | which entries a follower stores on a nearly full disk |
 //! | `members`, `status` | the voters and their progress; the status for operators |
-//! | `residence` | whether reads use this replica; what leaders have announced |
+//! | `locality` | whether reads use this replica; what leaders have announced |
 //! | `timing`, `waiting_reads`, `stalled`, `blocked_commit` | parts of its state: election timing, the next read-index batch, stalled followers, a blocked log |
 
 mod blocked_commit;
+pub(super) mod locality;
 mod members;
 pub(super) mod propose;
 mod read_index;
 mod requests;
 mod reserve;
-pub(super) mod residence;
 mod snapshots;
 pub(super) mod stalled;
 pub(super) mod start_history;
@@ -47,7 +47,7 @@ use crate::replication::{
     state_machine::StateMachine,
     transport::{Transport, client::Network, pipeline::Window},
 };
-use residence::Residence;
+use locality::Locality;
 use stalled::StalledFollowers;
 use timing::{LatestInstant, Timeouts};
 use waiting_reads::ReadIndexBatcher;
@@ -120,7 +120,7 @@ pub(crate) struct Group {
     pub(crate) has_caught_up: AtomicBool,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) network: Network,
-    pub(crate) residence: Residence,
+    pub(crate) locality: Locality,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) history: HistoryCheck,
     history_start: HistoryStart,
@@ -189,7 +189,7 @@ impl Group {
             number,
             member_id: node_id,
             raft,
-            residence: Residence::new(!machine.is_vacant()),
+            locality: Locality::new(!machine.is_released()),
             machine,
             fatal,
             proposals: Arc::new(Semaphore::new(PROPOSALS)),
@@ -266,7 +266,7 @@ impl Group {
     /// entries.
     pub(crate) fn remote_leader(&self) -> Leader {
         let age_max = 2 * self.timeouts.silence;
-        let announced = self.residence.announced_leader(age_max);
+        let announced = self.locality.announced_leader(age_max);
         let is_heard = self.last_heard.get().is_some_and(|at| at.elapsed() <= age_max);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

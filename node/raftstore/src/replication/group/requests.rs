@@ -28,13 +28,13 @@ impl Group {
                 if !self.has_space_for(&request) {
                     return Err(RequestError::DiskFull);
                 }
-                let admitted = self.residence.admit_append().filter(|_| !self.machine.is_vacant());
+                let admitted = self.locality.admit_append().filter(|_| !self.machine.is_released());
                 // openraft rejects a deposed leader, which may have no other way to learn that it is.
                 if admitted.is_none() && self.machine.log.state().vote.is_none_or(|own| own <= request.vote) {
-                    return Err(RequestError::Vacant);
+                    return Err(RequestError::Released);
                 }
                 let appended = self.raft.append_entries(request).await;
-                self.residence.note_progress();
+                self.locality.note_progress();
                 if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
                     self.last_heard.note(arrived);
                 }
@@ -69,7 +69,7 @@ impl Group {
                 drop(payload);
                 let (arrived, sender) = (rt::Instant::now(), piece.vote);
                 let reply = Box::pin(self.receive_piece(piece, tail)).await;
-                self.residence.note_progress();
+                self.locality.note_progress();
                 // The leader extends its lease by this reply, as by that to an AppendEntries.
                 if matches!(reply, Ok(wire::PieceReply::Done(vote)) if vote == sender) {
                     self.last_heard.note(arrived);

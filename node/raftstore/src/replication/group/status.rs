@@ -53,7 +53,8 @@ pub struct GroupStatus {
     /// Whether this node answers the group's reads from its own replica. If not, the other fields may be out of date.
     pub is_local: bool,
     /// Whether the replica was released: it has no rows, and its last entry is the one that confirmed the release.
-    pub is_vacant: bool,
+    #[serde(rename = "is_vacant")]
+    pub is_released: bool,
 }
 
 /// A vote on a synced disk.
@@ -90,10 +91,10 @@ impl Group {
             let log = self.machine.log.state();
             (log.last(), log.purged, log.committed, log.vote)
         };
-        let (applied, digest, flushed, is_vacant) = {
+        let (applied, digest, flushed, is_released) = {
             let state = self.machine.state();
             let AppliedPosition { applied, digest, .. } = state.position;
-            (applied, digest, state.flushed.applied, self.machine.is_vacant())
+            (applied, digest, state.flushed.applied, self.machine.is_released())
         };
         // Last: nothing else may be locked while these are borrowed.
         let metrics = self.raft.metrics();
@@ -131,8 +132,8 @@ impl Group {
             snapshot_bytes: self.snapshots.bytes.load(Ordering::Relaxed),
             incoming_bytes: self.snapshots.progress.load(Ordering::Relaxed),
             digest,
-            is_local: self.residence.tenure().is_some(),
-            is_vacant,
+            is_local: self.locality.local_epoch().is_some(),
+            is_released,
         }
     }
 }

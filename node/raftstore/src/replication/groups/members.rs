@@ -41,7 +41,7 @@ impl Groups {
     #[must_use]
     pub fn applied_members(&self, group: GroupId) -> (Vec<BTreeSet<MemberId>>, BTreeSet<MemberId>) {
         let applied = self.group(group).applied_members();
-        let announced = self.group(group).residence.announced();
+        let announced = self.group(group).locality.announced();
         let newer = announced
             .as_ref()
             .filter(|announced| announced.members.since > applied.since);

@@ -163,7 +163,7 @@ impl Groups {
         self.group(GroupId(0)).machine.cluster.restores()
     }
 
-    /// The state of a group on this node, for reading. It is empty or out of date unless the group [is local](Groups::tenure).
+    /// The state of a group on this node, for reading. It is empty or out of date unless the group [is local](Groups::local_epoch).
     #[must_use]
     pub fn view(&self, group: GroupId) -> GroupView {
         GroupView {

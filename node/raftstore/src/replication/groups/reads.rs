@@ -73,7 +73,7 @@ impl Groups {
         let replica = self.group(group);
         let mut heard = replica.last_heard.get();
         if !self.is_local(group) {
-            heard = heard.max(replica.residence.announced().as_ref().map(|announced| announced.at));
+            heard = heard.max(replica.locality.announced().as_ref().map(|announced| announced.at));
         }
         let since_leader = heard.map_or(Duration::ZERO, |heard| heard.elapsed());
         since_leader.max(self.time_since_quorum(group))

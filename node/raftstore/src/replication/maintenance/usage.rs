@@ -77,11 +77,11 @@ impl JournalUsage {
             groups: groups.len() as u64,
             released: groups
                 .iter()
-                .filter_map(|group| group.machine.vacancy.last_segment())
+                .filter_map(|group| group.machine.release_mark.last_segment())
                 .max(),
             has_moves: groups
                 .iter()
-                .any(|group| group.residence.is_moving.load(Ordering::Relaxed)),
+                .any(|group| group.locality.is_moving.load(Ordering::Relaxed)),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::peer::Message;
 use crate::replication::{
     group::{
         Group,
-        residence::{Announced, Members},
+        locality::{Announced, Members},
     },
     transport::{Transport, wire},
 };
@@ -126,15 +126,15 @@ pub(crate) fn receive(groups: &[Arc<Group>], payload: &Bytes) -> Result<(), BadF
         let Some(group) = groups.get(led.group.index()) else {
             continue;
         };
-        group.residence.note(Announced {
+        group.locality.note(Announced {
             leader: announcement.leader,
             term: led.term,
             at,
             committed: led.applied,
             members: led.members,
         });
-        group.update_residence();
-        group.residence.attention.notify_one();
+        group.update_locality();
+        group.locality.attention.notify_one();
     }
     Ok(())
 }

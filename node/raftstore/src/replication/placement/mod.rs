@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 
 use crate::replication::group::{
     Group,
-    residence::{Members, is_resident},
+    locality::{Members, is_current},
 };
 
 impl Group {
@@ -26,16 +26,17 @@ impl Group {
     }
 
     /// Makes the group local or remote, according to its replica and the announcements.
-    fn update_residence(&self) {
-        let has_changed = self.residence.update(|announced| {
-            let is_local = !self.machine.is_vacant() && is_resident(self.member_id, &self.applied_members(), announced);
+    fn update_locality(&self) {
+        let has_changed = self.locality.update(|announced| {
+            let is_local =
+                !self.machine.is_released() && is_current(self.member_id, &self.applied_members(), announced);
             if is_local && announced.is_some() {
                 self.has_caught_up.store(true, Ordering::Relaxed);
             }
             is_local
         });
         if has_changed {
-            let is_local = self.residence.tenure().is_some();
+            let is_local = self.locality.local_epoch().is_some();
             tracing::debug!(group = self.number.0, is_local, "reads of a group use another replica");
             self.machine.observer.replaced(self.number);
         }

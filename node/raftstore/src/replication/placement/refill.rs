@@ -1,4 +1,4 @@
-//! Refill of a vacant replica that is a member again.
+//! Refill of a released replica that is a member again.
 //!
 //! Its last log id matches the leader's log, so openraft would send it the entries that follow. But it has no rows to apply them to. So
 //! it rejects them, and asks the leader for a Raft snapshot.

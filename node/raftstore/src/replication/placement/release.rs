@@ -3,7 +3,7 @@
 //! 1. The node stops accepting entries and Raft snapshots.
 //! 2. The leader commits an entry on the condition that the node is no member, and returns its applied position. So no quorum includes
 //!    what the node has acknowledged before step 1.
-//! 3. The node installs a Raft snapshot without rows at that position. The replica is *vacant* from then on.
+//! 3. The node installs a Raft snapshot without rows at that position. The replica is *released* from then on.
 //!
 //! The vote and the last log id remain. Without them, released replicas could elect a former member that has missed its removal.
 
@@ -27,7 +27,7 @@ use crate::replication::{
     },
     applier::GroupSnapshot,
     error::{GroupError, RequestError},
-    group::{Group, residence::Members},
+    group::{Group, locality::Members},
     snapshot::incoming::IncomingSnapshot,
     state_machine::position::{AppliedPosition, meta_of},
     transport::wire,
@@ -68,14 +68,14 @@ impl Group {
     /// Releases the replica, if the leader confirms that this node is no member.
     pub(in crate::replication) async fn release(&self, leader: MemberId) -> Result<(), ReleaseError> {
         let _turn = self.snapshots.turn.lock().await;
-        self.residence.close().await;
-        self.update_residence();
+        self.locality.close().await;
+        self.update_locality();
         let released = match self.ask_for_confirmation(leader).await {
             Ok(confirmation) => self.vacate(confirmation).await,
             Err(error) => Err(error),
         };
         if !matches!(released, Err(ReleaseError::Group(_))) {
-            self.residence.reopen();
+            self.locality.reopen();
         }
         released
     }
@@ -98,11 +98,11 @@ impl Group {
         self.snapshots.progress.store(0, Ordering::Relaxed);
         let snapshot = Snapshot {
             meta: meta_of(&position),
-            snapshot: GroupSnapshot::Received(Box::new(IncomingSnapshot::vacant(&self.machine, position))),
+            snapshot: GroupSnapshot::Received(Box::new(IncomingSnapshot::released(&self.machine, position))),
         };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(|error| self.failed(error))?;
-        self.machine.is_vacant().then_some(()).ok_or(ReleaseError::Outdated)
+        self.machine.is_released().then_some(()).ok_or(ReleaseError::Outdated)
     }
 
     /// Handles [`Message::Release`].

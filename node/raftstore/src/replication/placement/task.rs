@@ -42,7 +42,7 @@ impl Group {
         let group = self.number.0;
         loop {
             match self.need() {
-                Need::Nothing => self.residence.attention.notified().await,
+                Need::Nothing => self.locality.attention.notified().await,
                 Need::CatchUp => rt::sleep(heartbeat / CHECKS_PER_HEARTBEAT).await,
                 Need::Release { leader } => match self.release(leader).await {
                     Ok(()) => {
@@ -63,24 +63,24 @@ impl Group {
                     if let Err(error) = self.ask_for_refill(leader).await {
                         tracing::debug!(group, %error, "failed to refill a replica; retrying");
                     }
-                    if self.machine.is_vacant() {
+                    if self.machine.is_released() {
                         rt::sleep(heartbeat).await;
                     }
                 }
             }
-            self.update_residence();
+            self.update_locality();
         }
     }
 
     fn need(&self) -> Need {
-        if self.residence.tenure().is_some() {
+        if self.locality.local_epoch().is_some() {
             return Need::Nothing;
         }
-        let Some(announced) = self.residence.announced().clone() else {
+        let Some(announced) = self.locality.announced().clone() else {
             return Need::Nothing;
         };
         let (leader, is_member) = (announced.leader, announced.members.all.contains(&self.member_id));
-        if self.machine.is_vacant() {
+        if self.machine.is_released() {
             return if is_member {
                 Need::Refill { leader }
             } else {
@@ -90,7 +90,7 @@ impl Group {
         if self.machine.log.state().last().is_none() && !is_member {
             return Need::Nothing;
         }
-        if !is_member && self.residence.is_unwanted.load(Ordering::Relaxed) {
+        if !is_member && self.locality.is_unwanted.load(Ordering::Relaxed) {
             return Need::Release { leader };
         }
         // Also if its addition was not announced: as a voter it would get no further announcement.

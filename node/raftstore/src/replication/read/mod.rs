@@ -5,7 +5,7 @@
 //! | `view` | rows and bytes of a group, as of the last entry applied |
 //! | `layout` | where appends end in a range, and which of its chunks are cold |
 //! | `times` | commit times of appends, and the history of the group |
-//! | `sighting` | what live readers on other nodes are sent |
+//! | `observed_row` | what live readers on other nodes are sent |
 //! | `tiers`, `pending` | what background tasks read: the tiers; unfinished forks and bucket deletions |
 //! | `subscriptions` | rows of subscriptions, watches and the outbox, and the wait for their changes |
 //! | `chunks` | verified bytes from the journal and the object store |
@@ -14,8 +14,8 @@
 pub(super) mod chunks;
 pub(super) mod error;
 pub(super) mod layout;
+pub(super) mod observed_row;
 pub(super) mod pending;
-pub(super) mod sighting;
 pub(super) mod subscriptions;
 pub(super) mod tiers;
 mod times;

@@ -72,8 +72,8 @@ impl GroupView {
 
     /// Whether the replica was released, so that it has no rows.
     #[must_use]
-    pub fn is_vacant(&self) -> bool {
-        self.machine.is_vacant()
+    pub fn is_released(&self) -> bool {
+        self.machine.is_released()
     }
 
     /// The group's time as of the last entry applied here, in Unix milliseconds.

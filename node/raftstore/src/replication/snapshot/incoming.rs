@@ -50,7 +50,7 @@ pub(crate) struct IncomingSnapshot {
     /// Its rows are in use, or may be.
     is_installed: bool,
     /// It releases the replica: its position is the group's, but it has no rows.
-    is_vacant: bool,
+    is_released: bool,
 }
 
 impl IncomingSnapshot {
@@ -82,14 +82,14 @@ impl IncomingSnapshot {
             buckets: 0,
             pinned,
             is_installed: false,
-            is_vacant: false,
+            is_released: false,
         }
     }
 
-    /// The snapshot that leaves the replica vacant at this position.
-    pub(crate) fn vacant(machine: &Arc<StateMachine>, position: AppliedPosition) -> Self {
+    /// The snapshot that leaves the replica released at this position.
+    pub(crate) fn released(machine: &Arc<StateMachine>, position: AppliedPosition) -> Self {
         let mut snapshot = Self::begin(machine, 0, position);
-        snapshot.is_vacant = true;
+        snapshot.is_released = true;
         snapshot
     }
 
@@ -335,8 +335,8 @@ impl StateMachine {
             batch.put(Key::Generation { group }.encode(), number::encode(generation));
             incoming.position.put(&mut batch, group, true);
             let last_segment = || self.journal.segments().last().map_or(0, |segment| segment.id);
-            self.vacancy
-                .set(&mut batch, group, incoming.is_vacant.then(last_segment));
+            self.release_mark
+                .set(&mut batch, group, incoming.is_released.then(last_segment));
 
             state.generation = generation;
             let segments = incoming.live.keys().copied().collect();

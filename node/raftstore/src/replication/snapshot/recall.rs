@@ -31,7 +31,7 @@ impl StateMachine {
     /// # Errors
     /// If the disk has too little space, or bytes cannot be read or written. Nothing has changed then.
     pub(crate) async fn recall(self: &Arc<Self>, store: &Arc<Store>, free: u64) -> io::Result<u64> {
-        if self.is_vacant() {
+        if self.is_released() {
             return Ok(0);
         }
         let view = SnapshotView::take(self.clone(), ROWS)?;

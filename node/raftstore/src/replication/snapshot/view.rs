@@ -53,11 +53,11 @@ impl SnapshotView {
     /// Takes a view of the present state, which is read `page_rows` rows at a time.
     ///
     /// # Errors
-    /// If the index fails, or the replica is vacant.
+    /// If the index fails, or the replica is released.
     pub(crate) fn take(machine: Arc<StateMachine>, page_rows: usize) -> io::Result<Arc<Self>> {
         let mut state = machine.state();
         // A task of a former leader must not send or back up the group as empty.
-        if machine.is_vacant() {
+        if machine.is_released() {
             return Err(io::Error::other("this node has released its replica of the group"));
         }
         let index = machine.index.view()?;

@@ -8,7 +8,7 @@
 //! | `rows`, `position` | keys and rows in the index; how far the log is applied |
 //! | `tiering`, `tier_accounting` | bytes that move from the journal to the cold store; which are where |
 //! | `garbage` | deleting the chunks of deleted and trimmed streams |
-//! | `vacancy` | whether the replica was released |
+//! | `release_mark` | whether the replica was released |
 //! | `digests` | recent digests of the state, to compare replicas |
 //! | `retention`, `keep_log` | what keeps log entries from being purged |
 //! | `backlog` | finding pending work without scanning finished work |
@@ -27,12 +27,12 @@ pub(super) mod garbage;
 pub(super) mod idle_producers;
 mod keep_log;
 pub(super) mod position;
+mod release_mark;
 pub(super) mod retention;
 pub(super) mod rows;
 pub(super) mod subscriptions;
 pub(super) mod tier_accounting;
 pub(super) mod tiering;
-mod vacancy;
 mod write_signal;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,10 +61,10 @@ use backlog::Backlog;
 use digests::{DigestPoint, Digests};
 use idle_producers::IdleProducers;
 use position::AppliedPosition;
+use release_mark::ReleaseMark;
 use retention::LogRetention;
 use rows::Rows;
 use tier_accounting::TierAccounting;
-use vacancy::Vacancy;
 use write_signal::WriteSignal;
 
 /// The state of a group, shared by everything that applies, reads, flushes or sends it.
@@ -86,7 +86,7 @@ pub(crate) struct StateMachine {
     pub(crate) maintenance_due: Arc<Notify>,
     /// One past the last entry applied, or a little less. Read without the lock.
     applied_next: AtomicU64,
-    pub(crate) vacancy: Vacancy,
+    pub(crate) release_mark: ReleaseMark,
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
     pub(crate) limits: Limits,
@@ -228,7 +228,7 @@ impl StateMachine {
         };
         Ok(Self {
             group,
-            vacancy: Vacancy::load(&*index, group)?,
+            release_mark: ReleaseMark::load(&*index, group)?,
             index,
             journal: log.shared.journal.clone(),
             cold,
@@ -320,8 +320,8 @@ impl StateMachine {
     }
 
     /// Whether the replica was released, and has not received a Raft snapshot since.
-    pub(crate) fn is_vacant(&self) -> bool {
-        self.vacancy.last_segment().is_some()
+    pub(crate) fn is_released(&self) -> bool {
+        self.release_mark.last_segment().is_some()
     }
 
     /// Whether the journal holds as many bytes of streams as it may.

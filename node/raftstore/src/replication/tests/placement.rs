@@ -44,7 +44,7 @@ async fn release(three: &Three, place: usize) {
     groups.set_unwanted(GROUP, true);
     until("the replica is released", || {
         let status = groups.status_of(GROUP);
-        status.is_vacant && status.flushed == status.applied && status.purged == status.applied
+        status.is_released && status.flushed == status.applied && status.purged == status.applied
     })
     .await;
 }
@@ -58,7 +58,7 @@ fn a_released_replica_stays_empty_after_a_crash_and_is_refilled_by_a_snapshot() 
         three.groups[place] = three.nodes[place].start().await;
 
         let groups = &three.groups[place];
-        assert!(groups.status_of(GROUP).is_vacant && !groups.is_local(GROUP));
+        assert!(groups.status_of(GROUP).is_released && !groups.is_local(GROUP));
         assert_eq!(groups.view(GROUP).tier_sizes().hot_bytes, 0);
         assert_eq!(content(groups, GROUP, "a").await, None);
         assert!(groups.back_up_state(GROUP, 1024).await.is_err());

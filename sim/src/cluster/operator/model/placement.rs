@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use node::admin_api::{Action, OperationState, Order, Role};
+use node::admin_api::{Action, AdminRequest, OperationState, Role};
 use node::config::{NodeRole, VOTER_COUNTS};
 use node::ids::{GroupId, NodeId};
-use node::operations::{Duty, Infeasible, OrderError, OrderRefused};
+use node::operations::{AdminRequestError, AdminRequestRefused, Duty, Infeasible};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -66,39 +66,39 @@ impl Roster {
 
 impl Model<'_> {
     /// The reasons that a placement may add to those for rejecting a request.
-    pub(super) fn placement_reasons(self, order: &Order) -> Vec<OrderRefused> {
+    pub(super) fn placement_reasons(self, order: &AdminRequest) -> Vec<AdminRequestRefused> {
         let roster = self.0;
-        let mut reasons: Vec<OrderRefused> = Vec::new();
+        let mut reasons: Vec<AdminRequestRefused> = Vec::new();
         let (replicas, zone, role) = (Vec::new(), String::new(), NodeRole::Edge);
         match *order {
-            Order::Set { voters } => reasons.push(OrderError::InvalidVoters(voters).into()),
-            Order::Transfer { group, node } => reasons.extend(
+            AdminRequest::Set { voters } => reasons.push(AdminRequestError::InvalidVoters(voters).into()),
+            AdminRequest::Transfer { group, node } => reasons.extend(
                 [
-                    OrderError::NoReplica { node, group, replicas },
-                    OrderError::NotStorage { node, role },
+                    AdminRequestError::NoReplica { node, group, replicas },
+                    AdminRequestError::NotStorage { node, role },
                 ]
                 .map(Into::into),
             ),
-            Order::Move { group, from, to } => {
+            AdminRequest::Move { group, from, to } => {
                 let invalid = [
-                    OrderError::NoReplica {
+                    AdminRequestError::NoReplica {
                         node: from,
                         group,
                         replicas,
                     },
-                    OrderError::HasReplica { node: to, group },
-                    OrderError::NotStorage { node: to, role },
-                    OrderError::InactiveTarget(to),
-                    OrderError::TooFewReplicas(group),
-                    OrderError::SameZone { group, zone },
+                    AdminRequestError::HasReplica { node: to, group },
+                    AdminRequestError::NotStorage { node: to, role },
+                    AdminRequestError::InactiveTarget(to),
+                    AdminRequestError::TooFewReplicas(group),
+                    AdminRequestError::SameZone { group, zone },
                 ];
                 reasons.extend(invalid.map(Into::into));
                 reasons.push(Infeasible::Unreachable(to, Duty::Vote).into());
             }
-            Order::Activate { node } if roster.placement.is_some() => {
+            AdminRequest::Activate { node } if roster.placement.is_some() => {
                 reasons.push(Infeasible::Unreachable(node, Duty::Vote).into());
             }
-            Order::Drain { node } | Order::Remove { node, lost: false } => {
+            AdminRequest::Drain { node } | AdminRequest::Remove { node, lost: false } => {
                 let groups = roster.groups().filter(|group| group.voters.contains(&node));
                 reasons.extend(groups.filter_map(|group| self.obstacle(order, group)).map(Into::into));
             }
@@ -108,7 +108,7 @@ impl Model<'_> {
     }
 
     /// Why a group may be unable to do without the node that an order takes out of service.
-    fn obstacle(self, order: &Order, group: &GroupPlacement) -> Option<Infeasible> {
+    fn obstacle(self, order: &AdminRequest, group: &GroupPlacement) -> Option<Infeasible> {
         let remaining = self.remaining(order).into_iter();
         let (staying, free): (Vec<NodeId>, Vec<NodeId>) = remaining.partition(|node| group.voters.contains(node));
         match free.first() {
@@ -118,28 +118,28 @@ impl Model<'_> {
     }
 
     /// Whether this is a true reason that concerns the placement.
-    pub(super) fn contradicts_placement(self, order: &Order, reason: &OrderError) -> bool {
+    pub(super) fn contradicts_placement(self, order: &AdminRequest, reason: &AdminRequestError) -> bool {
         let roster = self.0;
         let lacks = |group, node| roster.group(group).is_some_and(|group| !group.voters.contains(&node));
         let zone_of = |node: NodeId| roster.nodes.get(&node).and_then(|node| node.profile.zone.as_ref());
         match (reason, order) {
-            (OrderError::InvalidVoters(_), Order::Set { voters }) => !VOTER_COUNTS.contains(voters),
-            (OrderError::NotStorage { node, .. }, _) => !roster.is_storage(*node),
+            (AdminRequestError::InvalidVoters(_), AdminRequest::Set { voters }) => !VOTER_COUNTS.contains(voters),
+            (AdminRequestError::NotStorage { node, .. }, _) => !roster.is_storage(*node),
             (
-                OrderError::NoReplica { .. },
-                &Order::Transfer { group, node } | &Order::Move { group, from: node, .. },
+                AdminRequestError::NoReplica { .. },
+                &AdminRequest::Transfer { group, node } | &AdminRequest::Move { group, from: node, .. },
             ) => lacks(group, node),
-            (OrderError::HasReplica { .. }, &Order::Move { group, to, .. }) => !lacks(group, to),
-            (OrderError::InactiveTarget(_), Order::Move { to, .. }) => {
+            (AdminRequestError::HasReplica { .. }, &AdminRequest::Move { group, to, .. }) => !lacks(group, to),
+            (AdminRequestError::InactiveTarget(_), AdminRequest::Move { to, .. }) => {
                 self.role(*to).is_some_and(|role| role != Role::Active)
             }
-            (OrderError::Moving(_), Order::Move { group, .. }) => {
+            (AdminRequestError::Moving(_), AdminRequest::Move { group, .. }) => {
                 roster.group(*group).is_some_and(|it| it.moving.is_some())
             }
-            (OrderError::TooFewReplicas(_), Order::Move { group, .. }) => roster
+            (AdminRequestError::TooFewReplicas(_), AdminRequest::Move { group, .. }) => roster
                 .group(*group)
                 .is_some_and(|group| group.voters.len() < VOTER_COUNTS[0]),
-            (OrderError::SameZone { .. }, &Order::Move { group, from, to }) => {
+            (AdminRequestError::SameZone { .. }, &AdminRequest::Move { group, from, to }) => {
                 roster.group(group).is_some_and(|group| {
                     let neighbours = |node| {
                         let staying = group.voters.iter().filter(|other| **other != from);

@@ -12,7 +12,7 @@ use futures_util::stream;
 
 use crate::{
     http::{json, response_body::ResponseBody},
-    service::{Broken, read::Reading},
+    service::{ReadFailure, read::Reading},
     stream::Offset,
 };
 
@@ -79,7 +79,7 @@ pub(super) fn body(snapshot: Option<Reading>, rest: Reading, boundary: &str) -> 
 
 impl Parts {
     /// The next bytes of the body: at least one.
-    async fn next(&mut self) -> Result<Bytes, Broken> {
+    async fn next(&mut self) -> Result<Bytes, ReadFailure> {
         let mut out = BytesMut::new();
         if self.stage == Stage::Start {
             let kind = self
@@ -140,7 +140,7 @@ impl Parts {
     }
 
     /// One part for each append.
-    async fn appends(&mut self, out: &mut BytesMut, kind: &str, mut piece: Bytes) -> Result<(), Broken> {
+    async fn appends(&mut self, out: &mut BytesMut, kind: &str, mut piece: Bytes) -> Result<(), ReadFailure> {
         while !piece.is_empty() {
             let end = self.end(Offset(self.at.0 + piece.len() as u64)).await?;
             if self.stage == Stage::Between {
@@ -160,7 +160,7 @@ impl Parts {
     }
 
     /// The end of the append that the next byte belongs to, if that is not past `to`.
-    async fn end(&mut self, to: Offset) -> Result<Option<Offset>, Broken> {
+    async fn end(&mut self, to: Offset) -> Result<Option<Offset>, ReadFailure> {
         while self.ends.is_empty() && self.known < to {
             let (ends, known) = self.rest.ends(self.known).await?;
             self.ends.extend(ends);

@@ -12,7 +12,7 @@ use crate::{
 
 /// A stream as of one position in the log of its group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sighting {
+pub struct ObservedRow {
     pub row: Option<Arc<StreamRow>>,
     /// One past the index of the last entry that was applied.
     pub applied_next: u64,
@@ -20,7 +20,7 @@ pub struct Sighting {
     pub now_ms: u64,
 }
 
-impl Sighting {
+impl ObservedRow {
     /// The position of the stream. A tombstone has none.
     pub fn position(&self) -> Option<StreamPosition> {
         let row = self.row.as_deref().filter(|row| !row.is_tombstone);
@@ -39,9 +39,9 @@ impl GroupView {
     ///
     /// # Errors
     /// If the index fails.
-    pub fn sighting(&self, name: &StreamName) -> io::Result<Sighting> {
+    pub fn observed_row(&self, name: &StreamName) -> io::Result<ObservedRow> {
         let mut state = self.machine.state();
-        Ok(Sighting {
+        Ok(ObservedRow {
             row: self.machine.row(&mut state, name)?,
             applied_next: next_index(state.position.applied),
             now_ms: state.position.last_now_ms,

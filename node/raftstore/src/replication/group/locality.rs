@@ -1,4 +1,4 @@
-//! Residence: whether this node answers the reads of a group from its own replica, and what it knows of the group otherwise.
+//! Locality: whether this node answers the reads of a group from its own replica, and what it knows of the group otherwise.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,19 +13,19 @@ use crate::replication::{adapter::types::StoredMembership, log::codec::next_inde
 
 /// One uninterrupted period in which reads may use the replica on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Tenure(u64);
+pub struct LocalEpoch(u64);
 
 /// A read of the replica on this node, which may be released at any time.
 #[must_use]
 pub struct LocalRead<'a> {
-    residence: &'a Residence,
-    began_in: Tenure,
+    locality: &'a Locality,
+    began_in: LocalEpoch,
 }
 
 impl LocalRead<'_> {
     /// Returns what was read, if the group has been local all the time.
     pub fn finish<T>(self, result: T) -> Option<T> {
-        (self.residence.tenure() == Some(self.began_in)).then_some(result)
+        (self.locality.local_epoch() == Some(self.began_in)).then_some(result)
     }
 }
 
@@ -77,15 +77,15 @@ impl Announced {
 }
 
 /// Whether a replica that has applied these members is kept up to date by the leader, and has what was committed when it was added.
-pub(crate) fn is_resident(member: MemberId, applied: &Members, announced: Option<&Members>) -> bool {
+pub(crate) fn is_current(member: MemberId, applied: &Members, announced: Option<&Members>) -> bool {
     // Voters get no announcements, and neither do the nodes of a cluster in an earlier log format.
     announced.is_none_or(|announced| {
         applied.all.contains(&member) && (announced.all.contains(&member) || applied.since > announced.since)
     })
 }
 
-/// The residence of one group on this node.
-pub(crate) struct Residence {
+/// The locality of one group on this node.
+pub(crate) struct Locality {
     /// Counts the changes between local and remote. Even while the group is local.
     changes: AtomicU64,
     /// Notified after each of them.
@@ -106,7 +106,7 @@ pub(crate) struct Residence {
     appends: RwLock<()>,
 }
 
-impl Residence {
+impl Locality {
     pub(crate) fn new(is_local: bool) -> Self {
         Self {
             changes: AtomicU64::new((!is_local).into()),
@@ -121,22 +121,22 @@ impl Residence {
         }
     }
 
-    pub(crate) fn tenure(&self) -> Option<Tenure> {
+    pub(crate) fn local_epoch(&self) -> Option<LocalEpoch> {
         let changes = self.changes.load(Ordering::SeqCst);
-        changes.is_multiple_of(2).then_some(Tenure(changes))
+        changes.is_multiple_of(2).then_some(LocalEpoch(changes))
     }
 
     pub(crate) fn begin_read(&self) -> Option<LocalRead<'_>> {
-        let (residence, began_in) = (self, self.tenure()?);
-        Some(LocalRead { residence, began_in })
+        let (locality, began_in) = (self, self.local_epoch()?);
+        Some(LocalRead { locality, began_in })
     }
 
-    /// Waits until the tenure is another one than `seen`.
-    pub(crate) async fn tenure_changed(&self, seen: Option<Tenure>) {
+    /// Waits until the local epoch is another one than `seen`.
+    pub(crate) async fn local_epoch_changed(&self, seen: Option<LocalEpoch>) {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
-            if self.tenure() != seen {
+            if self.local_epoch() != seen {
                 return;
             }
             changed.await;
@@ -147,7 +147,7 @@ impl Residence {
     pub(crate) fn update(&self, decide: impl FnOnce(Option<&Members>) -> bool) -> bool {
         let announced = self.announced();
         let is_local = decide(announced.as_ref().map(|announced| &announced.members)) && !self.is_closed();
-        if is_local == self.tenure().is_some() {
+        if is_local == self.local_epoch().is_some() {
             return false;
         }
         self.changes.fetch_add(1, Ordering::SeqCst);
@@ -177,7 +177,7 @@ impl Residence {
 
     /// The replica has received entries or a Raft snapshot. It may have become a voter, to which nothing is announced.
     pub(crate) fn note_progress(&self) {
-        if self.tenure().is_none() {
+        if self.local_epoch().is_none() {
             self.attention.notify_one();
         }
     }
@@ -215,15 +215,15 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_resident_once_it_has_applied_its_addition_and_until_its_removal_is_announced() {
+    fn a_replica_is_current_once_it_has_applied_its_addition_and_until_its_removal_is_announced() {
         let (before, added, removed) = (members(1, &[1, 2]), members(5, &[1, 2, 4]), members(9, &[1, 2]));
-        assert!(is_resident(ME, &before, None));
-        assert!(!is_resident(ME, &before, Some(&before)));
-        assert!(!is_resident(ME, &before, Some(&added)));
-        assert!(is_resident(ME, &added, Some(&added)));
-        assert!(is_resident(ME, &added, Some(&before)), "the addition was not announced");
-        assert!(!is_resident(ME, &added, Some(&removed)));
-        assert!(!is_resident(ME, &removed, Some(&added)));
+        assert!(is_current(ME, &before, None));
+        assert!(!is_current(ME, &before, Some(&before)));
+        assert!(!is_current(ME, &before, Some(&added)));
+        assert!(is_current(ME, &added, Some(&added)));
+        assert!(is_current(ME, &added, Some(&before)), "the addition was not announced");
+        assert!(!is_current(ME, &added, Some(&removed)));
+        assert!(!is_current(ME, &removed, Some(&added)));
     }
 
     #[test]
@@ -245,14 +245,14 @@ mod tests {
     }
 
     #[test]
-    fn a_tenure_never_returns() {
-        let residence = Residence::new(true);
-        let (first, read) = (residence.tenure(), residence.begin_read().unwrap());
-        assert!(first.is_some() && !residence.update(|_| true));
-        assert!(residence.update(|_| false) && residence.tenure().is_none());
-        assert!(residence.update(|_| true));
-        assert!(residence.tenure().is_some_and(|second| Some(second) != first));
+    fn a_local_epoch_never_returns() {
+        let locality = Locality::new(true);
+        let (first, read) = (locality.local_epoch(), locality.begin_read().unwrap());
+        assert!(first.is_some() && !locality.update(|_| true));
+        assert!(locality.update(|_| false) && locality.local_epoch().is_none());
+        assert!(locality.update(|_| true));
+        assert!(locality.local_epoch().is_some_and(|second| Some(second) != first));
         assert_eq!(read.finish(1), None);
-        assert_eq!(residence.begin_read().unwrap().finish(2), Some(2));
+        assert_eq!(locality.begin_read().unwrap().finish(2), Some(2));
     }
 }
