@@ -24,6 +24,10 @@ const RENAMED_MODULES: &[(&str, &[&str])] = &[
     ("node::start", &["node::server"]),
     ("node::door", &["node::server"]),
     ("node::cluster::refill", &["node::cluster::quarantine"]),
+    (
+        "node::service::catch_up",
+        &["node::service::catch_up", "node::service::replica_states"],
+    ),
     ("node::server::listener", &["node::listener"]),
     ("node::server", &["node::server", "node::listener"]),
 ];

@@ -37,13 +37,18 @@ pub(crate) fn find(matches: impl Fn(&str) -> bool) -> Option<String> {
     panics.iter().find(|message| matches(message)).cloned()
 }
 
-#[test]
-fn panics_of_tasks_are_recorded_and_those_of_tests_are_not() {
-    crate::server::within(async {
-        let panicking = net::rt::spawn("panics", async { panic!("{ON_PURPOSE}, in a task") });
-        let _: Result<(), _> = panicking.await;
-    });
-    assert!(find(|message| message.contains("on purpose, in a task")).is_some());
-    let own = panic::catch_unwind(|| panic!("{ON_PURPOSE}, in a test"));
-    assert!(own.is_err() && find(|message| message.contains("on purpose, in a test")).is_none());
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn panics_of_tasks_are_recorded_and_those_of_tests_are_not() {
+        crate::server::within(async {
+            let panicking = net::rt::spawn("panics", async { panic!("{ON_PURPOSE}, in a task") });
+            let _: Result<(), _> = panicking.await;
+        });
+        assert!(find(|message| message.contains("on purpose, in a task")).is_some());
+        let own = panic::catch_unwind(|| panic!("{ON_PURPOSE}, in a test"));
+        assert!(own.is_err() && find(|message| message.contains("on purpose, in a test")).is_none());
+    }
 }

@@ -16,6 +16,8 @@ const LAYERED: &[&str] = &[
     "node/controlplane/src/admin",
     "node/api/src/http",
     "node/raftstore/src/keys",
+    "node/raftstore/src/objects",
+    "node/dataplane/src/service",
     "node/api/src/listener",
     "node/controlplane/src/operations",
     "node/membership/src/peer",

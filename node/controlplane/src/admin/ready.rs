@@ -16,7 +16,7 @@ use crate::{
     cluster::roster::{AdminRequest, Roster},
     ids::{GroupId, NodeId},
     peer::NotExecuted,
-    service::{Service, peer_reach::Reach},
+    service::{Service, peer_reports::Reach},
     stream::{StreamName, group_of},
 };
 

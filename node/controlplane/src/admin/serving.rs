@@ -9,7 +9,7 @@ use crate::cluster::roster::quorum::has_quorum;
 use crate::ids::{GroupId, MemberId};
 use crate::service::{
     catch_up::Currency,
-    peer_reach::{PeerReach, Reach},
+    peer_reports::{PeerReach, Reach},
     quorum_loss::may_have_quorum,
     reachability::Contact,
 };

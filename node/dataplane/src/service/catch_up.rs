@@ -10,10 +10,7 @@
 //! index, so a current replica is monitored without any request. A group that is not local is current once its leader has provided a read
 //! index.
 
-use std::{
-    sync::atomic::{AtomicU8, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
@@ -21,6 +18,7 @@ use net::rt::{self, Instant};
 use super::{
     error::ReadError,
     leaders::{LeaderError, Leaders},
+    replica_states::{BEHIND, CURRENT, STARTING},
 };
 use crate::ids::GroupId;
 use crate::replication::{GroupError, Leader};
@@ -36,10 +34,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause between two measurements of the lag.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
-
-const STARTING: u8 = 0;
-const CURRENT: u8 = 1;
-const BEHIND: u8 = 2;
 
 /// The state of a replica, as in the table above.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,40 +53,6 @@ pub enum CatchUpError {
     /// The replica has stopped or failed.
     #[error(transparent)]
     Replica(#[from] GroupError),
-}
-
-/// The state of each replica on this node. Atomic, because every read consults it.
-pub(super) struct CatchUp(Vec<AtomicU8>);
-
-impl CatchUp {
-    pub(super) fn new(groups: u32) -> Self {
-        Self((0..groups).map(|_| AtomicU8::new(STARTING)).collect())
-    }
-
-    fn state(&self, group: GroupId) -> u8 {
-        self.0[group.index()].load(Ordering::Relaxed)
-    }
-
-    /// Records that a replica has applied a read index.
-    pub(super) fn caught_up(&self, group: GroupId) {
-        if self.state(group) != CURRENT && self.0[group.index()].swap(CURRENT, Ordering::Relaxed) == BEHIND {
-            tracing::info!(
-                event = "replica_caught_up",
-                group = group.0,
-                "replica has caught up with the leader"
-            );
-        }
-    }
-
-    fn fell_behind(&self, group: GroupId) {
-        if self.0[group.index()].swap(BEHIND, Ordering::Relaxed) != BEHIND {
-            tracing::warn!(
-                event = "replica_behind",
-                group = group.0,
-                "replica lags far behind the leader; rejecting reads"
-            );
-        }
-    }
 }
 
 /// Measures for how long a committed entry has not been applied.

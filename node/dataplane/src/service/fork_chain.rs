@@ -11,8 +11,8 @@ use net::rt::Instant;
 
 use super::{
     error::{ReadError, ReadFailure},
-    reader::Reader,
-    view::{TimedRun, View},
+    leaders::Leaders,
+    view::{TimedRun, View, Views},
 };
 use crate::stream::{ForkBase, Offset, StreamName, StreamRow, group_of};
 
@@ -50,57 +50,46 @@ impl Link {
     }
 }
 
-impl Reader {
-    /// The fork chain of a stream, back to the source that has the byte at `from`.
-    ///
-    /// # Errors
-    /// When this node has not caught up in time, or the stream was deleted.
-    pub(super) async fn fork_chain(
-        &self,
-        view: &View,
-        stream: &StreamName,
-        row: &StreamRow,
-        from: Offset,
-        deadline: Instant,
-    ) -> Result<ForkChain, ReadError> {
-        let mut chain = ForkChain::own(view.clone(), row);
-        self.extend_chain(&mut chain, stream, from, deadline).await?;
-        Ok(chain)
-    }
-
+impl ForkChain {
     /// Extends the chain of a stream back to the source that has the byte at `from`.
     ///
     /// # Errors
     /// When this node has not caught up in time, or the stream was deleted.
-    pub(super) async fn extend_chain(
-        &self,
-        chain: &mut ForkChain,
+    pub(super) async fn extend(
+        &mut self,
+        leaders: &Leaders,
+        views: &Views,
         stream: &StreamName,
         from: Offset,
         deadline: Instant,
     ) -> Result<(), ReadError> {
-        while let Some(oldest) = chain.0.last().filter(|oldest| from < oldest.start())
+        while let Some(oldest) = self.0.last().filter(|oldest| from < oldest.start())
             && let Some(base) = &oldest.base
         {
             let until = oldest.start();
             // Boxed: few streams are forks.
-            let Some((view, source)) = Box::pin(self.source(base, deadline)).await? else {
-                return Err(Box::pin(lost(self, &chain.0[0], stream, deadline)).await);
+            let Some((view, source)) = Box::pin(Self::source(leaders, views, base, deadline)).await? else {
+                return Err(Box::pin(lost(leaders, &self.0[0], stream, deadline)).await);
             };
-            chain.0.push(Link::new(view, &source, until));
+            self.0.push(Link::new(view, &source, until));
         }
         Ok(())
     }
 
     /// What a fork is based on, with all bytes it may need.
-    async fn source(&self, base: &ForkBase, deadline: Instant) -> Result<Option<(View, Arc<StreamRow>)>, ReadError> {
-        let group = group_of(&base.source, self.leaders.groups.count());
-        self.leaders
+    async fn source(
+        leaders: &Leaders,
+        views: &Views,
+        base: &ForkBase,
+        deadline: Instant,
+    ) -> Result<Option<(View, Arc<StreamRow>)>, ReadError> {
+        let group = group_of(&base.source, leaders.groups.count());
+        leaders
             .wait_applied(group, base.reference_index, Instant::now(), deadline)
             .await?;
-        let view = self.views.of(group);
+        let view = views.of(group);
         debug_assert!(
-            !self.leaders.groups.may_miss(group, base.reference_index),
+            !leaders.groups.may_miss(group, base.reference_index),
             "the source of a fork is read before its reference {} is applied",
             base.reference_index
         );
@@ -113,9 +102,9 @@ impl Reader {
 /// A source stays as long as its fork does: if it is missing, the fork was deleted since it was looked up, or the index is wrong.
 ///
 /// A fork is deleted before its reference is released, but a replica of its group may lag. So this comes after a barrier.
-async fn lost(reader: &Reader, fork: &Link, stream: &StreamName, deadline: Instant) -> ReadError {
-    let group = group_of(stream, reader.leaders.groups.count());
-    if let Err(error) = reader.leaders.barrier(group, deadline).await {
+async fn lost(leaders: &Leaders, fork: &Link, stream: &StreamName, deadline: Instant) -> ReadError {
+    let group = group_of(stream, leaders.groups.count());
+    if let Err(error) = leaders.barrier(group, deadline).await {
         return error;
     }
     match fork.view.until(deadline).row(stream).await {

@@ -4,13 +4,9 @@
 //! quorum the leader rejects appends, whatever its own disk: they could not commit, and would block the deletes that follow them in the
 //! log.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
-use net::rt::{self, Instant, Mutex};
+use net::rt::{self, Instant};
 
 use super::leaders::Leaders;
 use crate::ids::{GroupId, MemberId};
@@ -25,14 +21,6 @@ const TRANSFER_HEARTBEATS: u32 = 4;
 
 /// How often it checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The peers whose disks are nearly full, by their notices.
-#[derive(Default)]
-pub(super) struct FullPeers {
-    members: Mutex<BTreeSet<MemberId>>,
-    /// Whether there is one: mostly not, which costs appends no lock.
-    any: AtomicBool,
-}
 
 /// Whether full disks are what keeps a group from committing appends. If too few voters are connected, the cause is another.
 fn lacks_space(voters: &[BTreeSet<MemberId>], connected: &BTreeSet<MemberId>, full: &BTreeSet<MemberId>) -> bool {

@@ -5,19 +5,18 @@
 //! All times are the leader's.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use net::rt::{self, Instant, Mutex, MutexGuard};
-use tokio::sync::oneshot;
+use net::rt::{self, Instant};
 
 use super::{
     error::{ReadError, WriteError},
     reader::Reader,
+    renewals::{KeepAlive, RenewError, Renewed, Sending},
 };
 use crate::stream::{Command, Lifetime, Op, Outcome, Refusal, RenewTtl, StreamName, StreamRow};
 
@@ -26,100 +25,6 @@ const BACKGROUND_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The shortest pause between two renewals for live readers.
 const KEEP_EVERY_MIN: Duration = Duration::from_millis(50);
-
-/// Renewals under way, and streams that are kept alive by live readers.
-#[derive(Default)]
-pub(super) struct KeepAlives {
-    /// The reads that wait for each renewal.
-    renewals: Mutex<BTreeMap<Incarnation, Vec<oneshot::Sender<Renewed>>>>,
-    kept: Mutex<BTreeMap<StreamName, Weak<KeepAlive>>>,
-}
-
-/// One incarnation of a stream: that an earlier one is over says nothing about this.
-type Incarnation = (StreamName, u64);
-
-/// The time of the last use in the log; `None` if there is no such stream.
-type Renewed = Result<Option<u64>, RenewError>;
-
-/// Why the TTL of a stream was not renewed.
-#[derive(Debug, Clone, thiserror::Error)]
-enum RenewError {
-    #[error("TTL renewal timed out")]
-    Timeout,
-    #[error("unexpected outcome of TTL renewal: {0:?}")]
-    UnexpectedOutcome(Box<Outcome>),
-    #[error(transparent)]
-    Write(WriteError),
-}
-
-/// A stream is kept alive until all clones of this are dropped.
-pub struct KeepAlive {
-    reader: Weak<Reader>,
-    stream: StreamName,
-    every: Duration,
-    task: rt::JoinHandle<()>,
-}
-
-impl Drop for KeepAlive {
-    fn drop(&mut self) {
-        self.task.abort();
-        if let Some(reader) = self.reader.upgrade() {
-            let mut kept = reader.keep_alives.kept();
-            // There may be a new one by now.
-            if kept.get(&self.stream).is_some_and(|others| others.strong_count() == 0) {
-                kept.remove(&self.stream);
-            }
-        }
-    }
-}
-
-/// The read that sends a renewal answers the others; if it is dropped on the way, so are their channels, and one of them sends the next.
-struct Sending<'a> {
-    keep_alives: &'a KeepAlives,
-    incarnation: &'a Incarnation,
-}
-
-impl Drop for Sending<'_> {
-    fn drop(&mut self) {
-        self.keep_alives.take(self.incarnation);
-    }
-}
-
-impl KeepAlives {
-    #[track_caller]
-    fn kept(&self) -> MutexGuard<'_, BTreeMap<StreamName, Weak<KeepAlive>>> {
-        self.kept.acquire()
-    }
-
-    #[track_caller]
-    fn renewals(&self) -> MutexGuard<'_, BTreeMap<Incarnation, Vec<oneshot::Sender<Renewed>>>> {
-        self.renewals.acquire()
-    }
-
-    /// How many renewals are under way, and how many streams are kept alive.
-    pub(super) fn reservations(&self) -> [(&'static str, u64); 2] {
-        [
-            ("TTL renewals", self.renewals().len() as u64),
-            ("streams kept alive", self.kept().len() as u64),
-        ]
-    }
-
-    /// Waits for a renewal that is under way; `None` if there is none, and the caller sends it.
-    fn join(&self, incarnation: &Incarnation) -> Option<oneshot::Receiver<Renewed>> {
-        let mut renewals = self.renewals();
-        if let Some(waiting) = renewals.get_mut(incarnation) {
-            let (sender, receiver) = oneshot::channel();
-            waiting.push(sender);
-            return Some(receiver);
-        }
-        renewals.insert(incarnation.clone(), Vec::new());
-        None
-    }
-
-    fn take(&self, incarnation: &Incarnation) -> Vec<oneshot::Sender<Renewed>> {
-        self.renewals().remove(incarnation).unwrap_or_default()
-    }
-}
 
 impl Reader {
     /// Keeps a stream alive until all that hold the result have dropped it; `None` if its lifetime doesn't slide. One task serves all
@@ -148,7 +53,7 @@ impl Reader {
             }
         });
         let shared = Arc::new(KeepAlive {
-            reader: Arc::downgrade(self),
+            registry: Arc::downgrade(&self.keep_alives),
             stream: stream.clone(),
             every,
             task,
@@ -252,24 +157,5 @@ impl Reader {
                 because: error.to_string(),
             }),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_read_does_not_join_the_renewal_of_an_earlier_incarnation() {
-        let keep_alives = KeepAlives::default();
-        let name = StreamName::from_parts("b", "s");
-        let (before, now) = ((name.clone(), 7), (name, 9));
-        assert!(keep_alives.join(&before).is_none(), "the first read sends it");
-        assert!(
-            keep_alives.join(&now).is_none(),
-            "that the earlier incarnation is over is no answer"
-        );
-        assert!(keep_alives.join(&now).is_some());
-        assert_eq!((keep_alives.take(&before).len(), keep_alives.take(&now).len()), (0, 1));
     }
 }

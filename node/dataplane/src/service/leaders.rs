@@ -10,8 +10,11 @@ use net::rt::{self, Backoff, Instant};
 use tokio::sync::Semaphore;
 
 use super::{
-    catch_up::CatchUp, coalesce::Coalescer, error::ReadError, free_space::FullPeers, peer_reach::LastPoll,
-    reachability::Outages,
+    coalesce::Coalescer,
+    error::ReadError,
+    outages::Outages,
+    peer_reports::{FullPeers, LastPoll},
+    replica_states::CatchUp,
 };
 use crate::ids::{GroupId, MemberId, NodeId};
 use crate::{

@@ -5,6 +5,7 @@
 //! | `leaders`, `reachability` | read indexes and barriers; groups that this node can't reach |
 //! | `peer_reach`, `quorum_loss` | whether peers reach those groups; whether this node or the cluster has the outage |
 //! | `catch_up`, `free_space` | whether this node is behind its groups; which groups can store appends |
+//! | `outages`, `peer_reports`, `replica_states` | the state that those keep |
 //! | `view`, `coalesce` | reads of a group, on this node's replica or on a remote one; identical calls that share a response |
 //! | `write` | carries a command to the leader, with retries |
 //! | `log_format` | waits until all members can read a command |
@@ -12,7 +13,7 @@
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
 //! | `window` | `tail`, `before` and `since`: which records a read covers |
 //! | `follow` | one reader of many streams |
-//! | `keep_alive` | reads that prolong a stream's lifetime |
+//! | `keep_alive`, `renewals` | reads that prolong a stream's lifetime; those that are in flight |
 //! | `buckets`, `listing` | requests on whole buckets |
 //! | `forks`, `snapshots` | forks and snapshots of streams |
 //! | `retention` | changes the retention policy of a stream |
@@ -47,13 +48,17 @@ mod leftovers;
 pub mod listing;
 pub mod log_format;
 pub mod mirror;
-pub mod peer_reach;
+mod outages;
+mod peer_reach;
+pub mod peer_reports;
 pub mod quorum_loss;
 pub mod quotas;
 pub mod reachability;
 pub mod read;
 pub mod reader;
 pub mod register;
+mod renewals;
+mod replica_states;
 mod reservations;
 pub mod retention;
 pub(crate) mod scrub;

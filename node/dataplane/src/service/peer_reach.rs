@@ -3,38 +3,17 @@
 //! A node cannot tell by itself whether a group has lost its quorum, or only its own link to the leader has failed. While a group is
 //! unreachable, it therefore polls its peers in the background. A healthy node sends nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use net::rt::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::leaders::Leaders;
+use super::peer_reports::{PeerReach, Reach};
 use crate::ids::{GroupId, MemberId};
 use crate::peer::Message;
 
 /// The pause between two polls.
 const POLL_EVERY: Duration = Duration::from_millis(500);
-
-/// The response to [`Message::Reach`]. JSON, so that fields can be added.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Reach {
-    /// Those of the requested groups for which the peer has just obtained a read index.
-    pub confirmed: BTreeSet<GroupId>,
-    /// The groups that the peer has not reached for longer than elections take.
-    pub unreachable: BTreeSet<GroupId>,
-    /// Whether the peer is ready, apart from those groups.
-    pub takes_clients: bool,
-}
-
-/// The peers that responded to the last poll. `None`: its version does not know [`Message::Reach`].
-pub type PeerReach = BTreeMap<MemberId, Option<Reach>>;
-
-/// The result of the last poll; empty while every group is reachable.
-#[derive(Default)]
-pub(super) struct LastPoll(Mutex<PeerReach>);
 
 impl Leaders {
     /// What the peers have last reported.

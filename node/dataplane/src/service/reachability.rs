@@ -7,20 +7,14 @@
 //! Requests note their failures. [`watch`] probes such groups until they are back, and looks for signs of an outage that no request
 //! has met yet. A healthy group is not probed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, join3};
-use net::rt::{self, Instant, Mutex, MutexGuard};
+use net::rt::{self, Instant};
 
 use super::{
     leaders::{LeaderError, Leaders},
+    outages::Outage,
     quorum_loss::QuorumLoss,
 };
 use crate::ids::{GroupId, MemberId};
@@ -60,69 +54,6 @@ pub enum Contact {
         lasted: Duration,
         because: String,
     },
-}
-
-/// The groups that are unreachable.
-#[derive(Default)]
-pub(super) struct Outages {
-    by_group: Mutex<BTreeMap<GroupId, Outage>>,
-    /// How many there are: mostly none, which costs requests no lock.
-    count: AtomicUsize,
-}
-
-#[derive(Debug, Clone)]
-struct Outage {
-    since: Instant,
-    because: String,
-    is_logged: bool,
-}
-
-impl Outage {
-    fn new(since: Instant, because: &str) -> Self {
-        Self {
-            since,
-            because: because.to_owned(),
-            is_logged: false,
-        }
-    }
-}
-
-impl Outages {
-    #[track_caller]
-    fn by_group(&self) -> MutexGuard<'_, BTreeMap<GroupId, Outage>> {
-        self.by_group.acquire()
-    }
-
-    fn of(&self, group: GroupId) -> Option<Outage> {
-        if self.count.load(Ordering::Relaxed) == 0 {
-            return None;
-        }
-        self.by_group().get(&group).cloned()
-    }
-
-    fn begin(&self, group: GroupId, outage: Outage) {
-        let mut outages = self.by_group();
-        match outages.get_mut(&group) {
-            Some(known) => {
-                // An attempt that fails late may have begun before the one that was noted first.
-                known.since = known.since.min(outage.since);
-                // What went wrong last says most.
-                known.because = outage.because;
-            }
-            None => drop(outages.insert(group, outage)),
-        }
-        self.count.store(outages.len(), Ordering::Relaxed);
-    }
-
-    fn end(&self, group: GroupId) -> Option<Outage> {
-        if self.count.load(Ordering::Relaxed) == 0 {
-            return None;
-        }
-        let mut outages = self.by_group();
-        let ended = outages.remove(&group);
-        self.count.store(outages.len(), Ordering::Relaxed);
-        ended
-    }
 }
 
 impl Leaders {
@@ -348,23 +279,5 @@ async fn probe_groups(leaders: &Leaders) {
         let connected = leaders.connected();
         join_all(leaders.groups.ids().map(|group| leaders.probe(group, &connected))).await;
         leaders.groups.ticks().wait(PROBE_EVERY).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_outage_begins_with_the_earliest_attempt_that_failed() {
-        let (outages, group) = (Outages::default(), GroupId(0));
-        for (since_ns, because) in [(20, "probe"), (10, "write"), (30, "read")] {
-            outages.begin(group, Outage::new(Instant::from_nanos(since_ns), because));
-        }
-        let outage = outages.of(group).unwrap();
-        assert_eq!(
-            (outage.since, outage.because.as_str()),
-            (Instant::from_nanos(10), "read")
-        );
     }
 }

@@ -11,7 +11,7 @@ pub use super::view::TimedRun;
 use super::{
     error::ReadFailure,
     fork_chain::ForkChain,
-    keep_alive::KeepAlive,
+    renewals::KeepAlive,
     view::{Hold, View},
 };
 use crate::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, StreamName, StreamRow};

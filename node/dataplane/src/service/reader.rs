@@ -11,9 +11,10 @@ use net::rt::Instant;
 
 use super::{
     error::{Bound, ReadError, ReadFailure},
-    keep_alive::KeepAlives,
+    fork_chain::ForkChain,
     leaders::Leaders,
     read::{Identity, Reading},
+    renewals::KeepAlives,
     view::{View, Views},
     write::Writer,
 };
@@ -136,7 +137,7 @@ pub struct Reader {
     pub(super) leaders: Arc<Leaders>,
     pub(super) views: Arc<Views>,
     pub(super) writer: Arc<Writer>,
-    pub(super) keep_alives: KeepAlives,
+    pub(super) keep_alives: Arc<KeepAlives>,
 }
 
 impl Reader {
@@ -150,7 +151,7 @@ impl Reader {
             leaders,
             views,
             writer,
-            keep_alives: KeepAlives::default(),
+            keep_alives: Arc::default(),
         }
     }
 
@@ -294,6 +295,23 @@ impl Reader {
             .fork_chain(&view, &query.stream, &row, from, query.deadline)
             .await?;
         Ok(Reading::of(chain, row, plan, config.cache.read_piece, identity))
+    }
+
+    /// The fork chain of a stream, back to the source that has the byte at `from`.
+    ///
+    /// # Errors
+    /// When this node has not caught up in time, or the stream was deleted.
+    pub(super) async fn fork_chain(
+        &self,
+        view: &View,
+        stream: &StreamName,
+        row: &StreamRow,
+        from: Offset,
+        deadline: Instant,
+    ) -> Result<ForkChain, ReadError> {
+        let mut chain = ForkChain::own(view.clone(), row);
+        chain.extend(&self.leaders, &self.views, stream, from, deadline).await?;
+        Ok(chain)
     }
 
     /// Looks up a stream to read it, which may prolong its lifetime.

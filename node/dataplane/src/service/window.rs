@@ -56,7 +56,9 @@ impl Reader {
         let (mut start, end) = bounds(&row, query.read_from, before, token)?;
         let mut chain = ForkChain::own(view, &row);
         if let Some(since_ms) = since_ms {
-            self.extend_chain(&mut chain, stream, start, deadline).await?;
+            chain
+                .extend(&self.leaders, &self.views, stream, start, deadline)
+                .await?;
             start = since::first_record(&chain, start, end, since_ms).await?;
         }
         let max_read = config.http.max_read;
@@ -67,7 +69,7 @@ impl Reader {
         } else {
             // One byte more: a read of whole messages looks at the byte before the first.
             let from = Offset(start.0.saturating_sub(1));
-            self.extend_chain(&mut chain, stream, from, deadline).await?;
+            chain.extend(&self.leaders, &self.views, stream, from, deadline).await?;
         }
         if row.is_json() && row.earliest < end && end < row.tail {
             let last_byte = page.as_ref().and_then(|page| page.last_byte);

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared, WeakShared, join_all};
+use futures_util::future::{Shared, join_all};
 use net::rt;
 
 use super::cache::BlockId;
-use super::store::{ColdReadError, ReadAhead, State, Store, count};
+use super::error::ColdReadError;
+use super::store::{Fetching, InFlight, ReadAhead, State, Store, count};
 
 /// A block, as a reader finds it.
 enum Block {
@@ -23,18 +24,8 @@ enum Block {
     Joined(SharedFetch, usize),
 }
 
-/// A call that fetches consecutive blocks.
-type Fetching = BoxFuture<'static, Result<Arc<[Bytes]>, ColdReadError>>;
-
-/// The same call, shared by its readers. With it goes the position of the wanted block.
+/// A fetch, shared by its readers. With it goes the position of the wanted block.
 type SharedFetch = Shared<Fetching>;
-
-/// A block that is being fetched. Weak, since the call holds the store, and the store holds this.
-#[derive(Debug)]
-pub(super) struct InFlight {
-    row: WeakShared<Fetching>,
-    place: usize,
-}
 
 /// One block of a call, once it is there.
 async fn block_of(row: SharedFetch, place: usize) -> Result<Bytes, ColdReadError> {

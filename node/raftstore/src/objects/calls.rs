@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use storage::error::ColdError;
 
 use super::envelope::Kind;
-use super::error::StoreError;
+use super::error::{ColdReadError, StoreError};
 use super::object::{Packed, key_of, object_of, prefix_of};
-use super::store::{ColdReadError, Store, count, retries};
+use super::store::{Store, count, retries};
 use crate::ids::GroupId;
 use crate::stream::ObjectId;
 

@@ -1,6 +1,53 @@
-//! Errors of writes, listings and deletions in the object store, and of ownership checks.
+//! Errors of reads, writes, listings and deletions in the object store, and of ownership checks.
 
-use super::store::ColdReadError;
+use std::sync::Arc;
+
+use super::envelope::BadObject;
+
+/// Why bytes could not be read. The message names the object.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ColdReadError {
+    /// The store did not answer in time.
+    #[error("cannot read object {key} from the object store: {because}")]
+    Unreachable {
+        /// The object.
+        key: Arc<str>,
+        /// What the last attempt met.
+        because: String,
+    },
+    /// There is no such object: it was deleted by another program.
+    #[error("object {key} is missing from the object store; restore it from a copy of the S3 bucket")]
+    Missing {
+        /// The object.
+        key: Arc<str>,
+    },
+    /// It is too short, or its bytes do not match their checksum. Never served.
+    #[error("object {key} is corrupt at byte {offset}; restore it from a copy of the S3 bucket")]
+    Damaged {
+        /// The object.
+        key: Arc<str>,
+        /// The first byte of the run that does not match.
+        offset: u64,
+    },
+    /// The file is not an object of Holdfast.
+    #[error("object {key}: {bad}")]
+    Bad {
+        /// The object.
+        key: Arc<str>,
+        /// What is wrong.
+        bad: BadObject,
+    },
+    /// The node does not know its cluster yet, and so not the names of its objects.
+    #[error("this node has not joined a cluster yet")]
+    NoCluster,
+}
+
+impl ColdReadError {
+    /// Whether the object itself is lost or damaged: no node can read it, now or later.
+    pub fn is_for_good(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Damaged { .. } | Self::Bad { .. })
+    }
+}
 
 /// Why an operation on the object store failed. A failed write or deletion may still have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -8,12 +8,12 @@
 //! | `store`, `blocks` | verified reads; each block fetched once for all readers, and the next ones ahead |
 //! | `refetch` | when bytes that fail verification are fetched again |
 //! | `calls` | put, list and delete, with retries |
-//! | `error` | the errors of those calls |
+//! | `error` | the errors of all calls |
 //! | `blocking` | an adapter for stores whose calls block |
 //! | `cache`, `disk_cache` | blocks in memory and on the node's own disk |
 //! | `names` | names of objects, and those of them that a command of unknown outcome may refer to |
 //! | `garbage_report` | what will be deleted or rewritten, for operators |
-//! | `owner` | which cluster the objects belong to |
+//! | `owner`, `claim` | which cluster the objects belong to |
 //! | `marks` | objects by which nodes recognise that they use the same store |
 //!
 //! An object is put under a name that no other node can choose (cluster, group, term, sequence), then a
@@ -24,6 +24,7 @@ mod blocking;
 mod blocks;
 mod cache;
 mod calls;
+mod claim;
 mod disk_cache;
 mod envelope;
 mod error;
@@ -38,16 +39,17 @@ mod store;
 
 pub use blocking::Blocking;
 pub use calls::Put;
+pub use claim::Owner;
 pub use envelope::{BadObject, Kind};
-pub use error::StoreError;
+pub use error::{ColdReadError, StoreError};
 pub use garbage_report::{GarbageReport, ToDelete, ToRewrite, first_listed};
 pub use marks::MARK_PREFIX;
 pub use names::{Name, Names};
 pub use object::{Directory, Packed, RunEntry, key_of, named, object_of, prefix_of};
 pub use owner::{
-    HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, Owner, heartbeat_every, heartbeat_prefix, is_taken_over, packed,
+    HEARTBEAT, HEARTBEATS_MISSED, Heartbeat, heartbeat_every, heartbeat_prefix, is_taken_over, packed,
     wait_for_new_owner,
 };
 pub use packing::{ObjectBuilder, StreamChunk, next_run};
 pub(crate) use store::ReadAhead;
-pub use store::{ColdReadError, Options, READS_MAX, Store, Traffic, TrafficNow, count};
+pub use store::{Options, READS_MAX, Store, Traffic, TrafficNow, count};

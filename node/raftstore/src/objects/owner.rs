@@ -21,10 +21,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 
 use super::calls::Put;
+use super::claim::{Owner, OwnershipClaim};
 use super::envelope::Kind;
-use super::error::StoreError;
+use super::error::{ColdReadError, StoreError};
 use super::object::Packed;
-use super::store::{ColdReadError, Store};
+use super::store::Store;
 use crate::identity::UniqueId;
 
 /// The longest pause between heartbeats.
@@ -47,28 +48,6 @@ pub const HEARTBEAT: Kind = Kind {
     version: 1,
     name: "heartbeat",
 };
-
-/// The owner of a cluster's objects.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Owner {
-    /// The number of a member's data directory: of the first that put anything, or of the node that restored the
-    /// cluster.
-    pub data: u128,
-    /// The name of the cluster; empty for a node on its own.
-    pub cluster_name: String,
-    /// How many groups it has.
-    pub groups: u32,
-    /// When that was written, in Unix milliseconds.
-    pub at_ms: u64,
-}
-
-/// The claim of the first generation, made before the first upload.
-#[derive(Debug)]
-pub(crate) struct OwnershipClaim {
-    generation: u64,
-    owner: Owner,
-    claimed: OnceCell<()>,
-}
 
 /// A heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

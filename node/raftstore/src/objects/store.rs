@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, WeakShared};
 use net::rt::{self, Backoff, Either, Instant, Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,13 +20,13 @@ use storage::disk::Disk;
 use storage::error::ColdError;
 use tokio::sync::Semaphore;
 
-use super::blocks::InFlight;
 use super::cache::{BlockId, Cache};
+use super::claim::OwnershipClaim;
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
+use super::error::ColdReadError;
 use super::garbage_report::GarbageReport;
 use super::object::{Directory, OBJECT, key_of};
-use super::owner::OwnershipClaim;
 use super::refetch::Refetch;
 use crate::config;
 use crate::ids::GroupId;
@@ -70,51 +71,6 @@ impl Options {
             patience: cold.patience,
             hedge_after: cold.hedge_after,
         }
-    }
-}
-
-/// Why bytes could not be read. The message names the object.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ColdReadError {
-    /// The store did not answer in time.
-    #[error("cannot read object {key} from the object store: {because}")]
-    Unreachable {
-        /// The object.
-        key: Arc<str>,
-        /// What the last attempt met.
-        because: String,
-    },
-    /// There is no such object: it was deleted by another program.
-    #[error("object {key} is missing from the object store; restore it from a copy of the S3 bucket")]
-    Missing {
-        /// The object.
-        key: Arc<str>,
-    },
-    /// It is too short, or its bytes do not match their checksum. Never served.
-    #[error("object {key} is corrupt at byte {offset}; restore it from a copy of the S3 bucket")]
-    Damaged {
-        /// The object.
-        key: Arc<str>,
-        /// The first byte of the run that does not match.
-        offset: u64,
-    },
-    /// The file is not an object of Holdfast.
-    #[error("object {key}: {bad}")]
-    Bad {
-        /// The object.
-        key: Arc<str>,
-        /// What is wrong.
-        bad: BadObject,
-    },
-    /// The node does not know its cluster yet, and so not the names of its objects.
-    #[error("this node has not joined a cluster yet")]
-    NoCluster,
-}
-
-impl ColdReadError {
-    /// Whether the object itself is lost or damaged: no node can read it, now or later.
-    pub fn is_for_good(&self) -> bool {
-        matches!(self, Self::Missing { .. } | Self::Damaged { .. } | Self::Bad { .. })
     }
 }
 
@@ -198,6 +154,16 @@ pub(crate) struct State {
     pub(super) in_flight: BTreeMap<BlockId, InFlight>,
     /// The garbage reports of the groups that this node leads.
     report: BTreeMap<GroupId, GarbageReport>,
+}
+
+/// A call that fetches consecutive blocks.
+pub(super) type Fetching = BoxFuture<'static, Result<Arc<[Bytes]>, ColdReadError>>;
+
+/// A block that is being fetched. Weak, since the call holds the store, and the store holds this.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) row: WeakShared<Fetching>,
+    pub(super) place: usize,
 }
 
 /// The pauses between attempts at a call that failed.

@@ -29,11 +29,11 @@ pub use start::{FollowQuery, Start, StartOffset};
 use super::{
     error::{ReadError, ReadFailure},
     fork_chain::ForkChain,
-    keep_alive::KeepAlive,
     listing::{self, Listing},
     mirror::{Known, Mirrors, PrefixMirror, Watch},
     read::{Identity, Reading},
     reader::Reader,
+    renewals::KeepAlive,
     view::View,
     waiters::{Created, PrefixWaiter, TooMany},
 };

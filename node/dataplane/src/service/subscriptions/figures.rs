@@ -2,8 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::Subscriptions;
-use crate::{ids::GroupId, replication::Leader, stream::subscription::Delivery};
+use crate::{
+    ids::GroupId,
+    replication::{Groups, Leader},
+    stream::subscription::Delivery,
+};
 
 /// Gauges over the groups that this node leads, and counters since it started.
 #[derive(Debug, Clone, Copy, Default)]
@@ -62,23 +65,18 @@ impl Counters {
     pub(super) fn set_outbox_since(&self, group: GroupId, oldest_ms: Option<u64>) {
         self.outbox_since_ms[group.index()].store(oldest_ms.unwrap_or(NO_ENTRY), Relaxed);
     }
-}
 
-impl Subscriptions {
-    /// The present figures. Reads no rows.
-    pub fn figures(&self) -> Figures {
-        let counters = &self.counters;
+    pub(super) fn figures(&self, groups: &Groups) -> Figures {
         let mut figures = Figures {
-            webhooks_delivered: counters.webhooks_delivered.load(Relaxed),
-            webhooks_failed: counters.webhooks_failed.load(Relaxed),
-            wake_events_delivered: counters.wake_events_delivered.load(Relaxed),
-            wake_events_failed: counters.wake_events_failed.load(Relaxed),
-            leases_expired: counters.leases_expired.load(Relaxed),
+            webhooks_delivered: self.webhooks_delivered.load(Relaxed),
+            webhooks_failed: self.webhooks_failed.load(Relaxed),
+            wake_events_delivered: self.wake_events_delivered.load(Relaxed),
+            wake_events_failed: self.wake_events_failed.load(Relaxed),
+            leases_expired: self.leases_expired.load(Relaxed),
             ..Figures::default()
         };
-        let groups = &self.leaders.groups;
         for group in groups.ids().filter(|group| groups.leader(*group) == Leader::ThisNode) {
-            let since_ms = counters.outbox_since_ms[group.index()].load(Relaxed);
+            let since_ms = self.outbox_since_ms[group.index()].load(Relaxed);
             let age_ms = groups.now_ms(group).saturating_sub(since_ms);
             groups.view(group).subscription_catalog(|catalog| {
                 figures.subscriptions += catalog.subscriptions();

@@ -43,7 +43,7 @@ use super::{
     write::Writer,
 };
 use crate::{cluster::ClusterMembership, stream::LOG_FORMAT_SUBSCRIPTIONS, webhook::Sender};
-use figures::Counters;
+use figures::{Counters, Figures};
 use keys::Keys;
 use router::Router;
 
@@ -85,6 +85,11 @@ impl Subscriptions {
     /// If some member cannot.
     pub async fn require_upgrade(&self) -> Result<(), UpgradeUnfinished> {
         log_format::wait_for(&self.membership, LOG_FORMAT_SUBSCRIPTIONS).await
+    }
+
+    /// The present figures. Reads no rows.
+    pub fn figures(&self) -> Figures {
+        self.counters.figures(&self.leaders.groups)
     }
 
     /// The deadline of a step of a background task that begins now.

@@ -130,7 +130,9 @@ impl Reader {
                 rt::yield_now().await;
             }
             let last = Offset(scan.at.0 - 1);
-            self.extend_chain(chain, &query.stream, last, query.deadline).await?;
+            chain
+                .extend(&self.leaders, &self.views, &query.stream, last, query.deadline)
+                .await?;
             let link = chain.of(last);
             let floor = scan.selection.floor.max(link.start());
             let from = Offset(scan.at.0.saturating_sub(step_bytes));
