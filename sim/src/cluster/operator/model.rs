@@ -271,6 +271,19 @@ mod tests {
         AdminRequest::Remove { node, lost }
     }
 
+    /// As in `swarm-spread-rocks`, seed 3: four nodes have three voters, and no placement if five are wanted.
+    #[test]
+    fn without_a_placement_a_replica_may_move_to_a_node_that_does_not_vote() {
+        let (mut roster, connectivity) = degraded();
+        roster.nodes.insert(NodeId(4), roster.nodes[&NodeId(1)].clone());
+        let has_replica = |to| {
+            let (group, from, to) = (GroupId(0), NodeId(1), NodeId(to));
+            let reason = AdminRequestError::HasReplica { node: to, group }.into();
+            Model(&roster, &connectivity).justifies(&AdminRequest::Move { group, from, to }, &reason)
+        };
+        assert_eq!([2, 4].map(has_replica), [true, false]);
+    }
+
     #[test]
     fn only_the_unreachable_node_may_be_removed_and_only_as_lost() {
         let (roster, connectivity) = degraded();

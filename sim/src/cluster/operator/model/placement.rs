@@ -120,7 +120,14 @@ impl Model<'_> {
     /// Whether this is a true reason that concerns the placement.
     pub(super) fn contradicts_placement(self, order: &AdminRequest, reason: &AdminRequestError) -> bool {
         let roster = self.0;
-        let lacks = |group, node| roster.group(group).is_some_and(|group| !group.voters.contains(&node));
+        let lacks = |group: GroupId, node| match (roster.group(group), self.1.voters.get(group.index())) {
+            (Some(group), _) => !group.voters.contains(&node),
+            // A move creates the placement from the present voters. The second of two nodes counts as one.
+            (None, Some(Some(voters))) if matches!(order, AdminRequest::Move { .. }) => {
+                roster.nodes.len() > 2 && !voters.contains(&node)
+            }
+            (None, _) => false,
+        };
         let zone_of = |node: NodeId| roster.nodes.get(&node).and_then(|node| node.profile.zone.as_ref());
         match (reason, order) {
             (AdminRequestError::InvalidVoters(_), AdminRequest::Set { voters }) => !VOTER_COUNTS.contains(voters),
