@@ -105,13 +105,16 @@ impl Disk {
         let is_stopped = Arc::clone(&stopped);
         let write = move || {
             let bytes = vec![0x55; WRITE_BYTES];
-            while !is_stopped.load(Ordering::Relaxed) {
+            // At least once, or there would be no file to remove.
+            loop {
                 // A new file each time, so that the file system also has to sync its own journal.
                 let mut file = File::create(&path)?;
                 file.write_all(&bytes)?;
                 file.sync_all()?;
+                if is_stopped.load(Ordering::Relaxed) {
+                    return fs::remove_file(path);
+                }
             }
-            fs::remove_file(path)
         };
         Writer {
             stopped,
