@@ -3,7 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`steps`] | the table of steps, and their commands |
-//! | [`runner`] | selection and scheduling of steps |
+//! | [`step`], [`selection`], [`runner`] | what a step is; which steps run; their scheduling |
 //! | [`shell`] | execution of commands |
 //! | [`layers`] | the crates of which `node` consists |
 //! | [`servers`] | real servers for scripts |
@@ -26,7 +26,9 @@ pub mod mutants;
 pub mod planted;
 pub mod runner;
 pub mod scratch;
+pub mod selection;
 pub mod servers;
 pub mod shell;
+pub mod step;
 pub mod steps;
 pub mod switches;

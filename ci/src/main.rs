@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use ci::runner::{self, Selection};
+use ci::selection::{Rotation, Selection};
 use ci::shell::Shell;
 use ci::steps::{self, QUICK, STEPS};
-use ci::{coverage, engines, explore, mutants, planted, servers};
+use ci::{coverage, engines, explore, mutants, planted, runner, servers};
 use clap::Parser;
 
 /// Development tasks of Holdfast.
@@ -15,9 +15,15 @@ use clap::Parser;
 enum Task {
     /// Run the gate, or some of its steps with their prerequisites.
     Ci {
-        /// The steps to run. The default is the whole gate.
+        /// The steps to run. The default is the core, the steps whose own files have changed, and one other group.
         #[arg(value_name = "STEP")]
         steps: Vec<String>,
+        /// Run all steps of the gate.
+        #[arg(long, conflicts_with = "steps")]
+        full: bool,
+        /// Count the files as changed that differ from this revision. The default is the last day of commits.
+        #[arg(long, value_name = "REV", conflicts_with_all = ["steps", "full"])]
+        since: Option<String>,
         /// Run the gate from this step on.
         #[arg(long, value_name = "STEP", conflicts_with = "steps")]
         from: Option<String>,
@@ -56,19 +62,26 @@ fn run(task: Task) -> Result<()> {
     match task {
         Task::Ci { list: true, .. } => {
             for step in STEPS {
-                println!("{:<16} {}", step.name, step.about);
+                println!("{:<16} {:<11} {}", step.name, format!("{:?}", step.group), step.about);
             }
             Ok(())
         }
+        Task::Ci { steps, keep_going, .. } if !steps.is_empty() => run_steps(Selection::Named(steps), keep_going),
         Task::Ci {
-            steps,
+            full,
+            since,
             from,
             keep_going,
             ..
-        } => match steps.is_empty() {
-            true => run_steps(Selection::Gate { from }, keep_going),
-            false => run_steps(Selection::Named(steps), keep_going),
-        },
+        } => {
+            let rotation = (!full).then(|| Rotation::of(&shell, since.as_deref())).transpose()?;
+            if let Some(Rotation { group, .. }) = &rotation {
+                println!(
+                    "Running the core, the group {group:?}, and the steps whose files have changed. `--full` runs all steps."
+                );
+            }
+            run_steps(Selection::Gate { from, rotation }, keep_going)
+        }
         Task::Quick => run_steps(Selection::Named(QUICK.map(String::from).into()), false),
         Task::Planted(arguments) => planted::run(&shell, &arguments),
         Task::Mutants(arguments) => mutants::run(&shell, &arguments),

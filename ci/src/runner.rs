@@ -1,9 +1,9 @@
-//! Selects steps from a table, runs them, and reports the time of each.
+//! Runs the selected steps of a table, and reports the time of each.
 //!
 //! Steps start in the order of the table, each when its predecessors have ended. The runner waits for a foreground step before it
 //! starts the next one. The output of a background step is printed after it has ended.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Seek};
 use std::thread::{self, JoinHandle};
@@ -11,117 +11,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 
-use crate::shell::{Shell, UsageError};
-
-/// A named check, or a build that checks need.
-#[derive(Clone, Copy)]
-pub struct Step {
-    /// Its name on the command line.
-    pub name: &'static str,
-    /// What it checks or builds.
-    pub about: &'static str,
-    /// Earlier steps that must have passed. They are selected with it.
-    pub needs: &'static [&'static str],
-    /// Earlier steps that must have ended, if they are selected.
-    pub after: &'static [&'static str],
-    /// Whether later steps start while it runs.
-    pub is_background: bool,
-    /// Whether the gate runs it. If not, it is a part of another step.
-    pub is_in_gate: bool,
-    /// Its commands.
-    pub run: fn(&Shell) -> Result<()>,
-}
-
-impl Step {
-    /// A foreground step of the gate, without prerequisites.
-    pub const fn new(name: &'static str, about: &'static str, run: fn(&Shell) -> Result<()>) -> Self {
-        Self {
-            name,
-            about,
-            needs: &[],
-            after: &[],
-            is_background: false,
-            is_in_gate: true,
-            run,
-        }
-    }
-
-    /// Sets [`Step::needs`].
-    #[must_use]
-    pub const fn needs(self, needs: &'static [&'static str]) -> Self {
-        Self { needs, ..self }
-    }
-
-    /// Sets [`Step::after`].
-    #[must_use]
-    pub const fn after(self, after: &'static [&'static str]) -> Self {
-        Self { after, ..self }
-    }
-
-    /// Sets [`Step::is_background`].
-    #[must_use]
-    pub const fn in_background(mut self) -> Self {
-        self.is_background = true;
-        self
-    }
-
-    /// Clears [`Step::is_in_gate`].
-    #[must_use]
-    pub const fn only_by_name(mut self) -> Self {
-        self.is_in_gate = false;
-        self
-    }
-}
-
-/// Which steps to run.
-pub enum Selection {
-    /// The steps of the gate.
-    Gate {
-        /// The first one.
-        from: Option<String>,
-    },
-    /// The steps with these names.
-    Named(Vec<String>),
-}
-
-/// The selected steps and their prerequisites, in the order of the table.
-///
-/// # Errors
-/// If a name is not in the table.
-pub fn select(table: &[Step], selection: &Selection) -> Result<Vec<Step>, UsageError> {
-    let position = |name: &String| {
-        let position = table.iter().position(|step| step.name == name);
-        position.ok_or_else(|| UsageError(format!("there is no step `{name}`: see `cargo xtask ci --list`")))
-    };
-    let mut wanted = BTreeSet::new();
-    match selection {
-        Selection::Gate { from } => {
-            let rest = &table[from.as_ref().map_or(Ok(0), position)?..];
-            wanted.extend(rest.iter().filter(|step| step.is_in_gate).map(|step| step.name));
-        }
-        Selection::Named(names) => {
-            for name in names {
-                wanted.insert(table[position(name)?].name);
-            }
-        }
-    }
-    for step in table.iter().rev() {
-        if wanted.contains(step.name) {
-            wanted.extend(step.needs);
-        }
-    }
-    Ok(table
-        .iter()
-        .filter(|step| wanted.contains(step.name))
-        .copied()
-        .collect())
-}
+use crate::selection::{Selection, select};
+use crate::shell::Shell;
+use crate::step::{Group, Skipped, Step};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Passed,
     Failed,
     Cancelled,
+    Skipped(&'static str),
 }
 
 /// A background step.
@@ -146,6 +45,11 @@ struct Runner<'a> {
 /// If a step fails. Unless `keep_going` is set, the others are then terminated.
 pub fn run(table: &[Step], selection: &Selection, shell: &Shell, keep_going: bool) -> Result<()> {
     let steps = select(table, selection)?;
+    let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
+    let shell = &shell.with_steps(names.clone());
+    let is_omitted = |step: &&Step| step.group != Group::ByName && !names.contains(&step.name);
+    let is_gate = matches!(selection, Selection::Gate { .. });
+    let omitted: Vec<&Step> = table.iter().filter(|_| is_gate).filter(is_omitted).collect();
     let mut runner = Runner {
         shell,
         keep_going,
@@ -162,7 +66,7 @@ pub fn run(table: &[Step], selection: &Selection, shell: &Shell, keep_going: boo
         }
     }
     runner.finish(|_| true)?;
-    runner.report(&steps)
+    runner.report(&steps, &omitted)
 }
 
 fn timed(step: Step, shell: &Shell) -> (Result<()>, Duration) {
@@ -211,10 +115,11 @@ impl Runner<'_> {
     }
 
     fn record(&mut self, step: Step, result: Result<()>, took: Duration) {
-        let outcome = match result {
+        let outcome = match result.map_err(anyhow::Error::downcast) {
             Ok(()) => Outcome::Passed,
+            Err(Ok(Skipped(reason))) => Outcome::Skipped(reason),
             Err(_) if self.is_cancelled => Outcome::Cancelled,
-            Err(error) => {
+            Err(Err(error)) => {
                 self.shell.print(format_args!("step `{}` failed: {error:#}", step.name));
                 Outcome::Failed
             }
@@ -226,7 +131,7 @@ impl Runner<'_> {
         }
     }
 
-    fn report(&self, steps: &[Step]) -> Result<()> {
+    fn report(&self, steps: &[Step], omitted: &[&Step]) -> Result<()> {
         self.heading("time per step");
         let mut failed = Vec::new();
         for Step { name, .. } in steps {
@@ -237,6 +142,7 @@ impl Runner<'_> {
             let outcome = match outcome {
                 Outcome::Passed => "passed",
                 Outcome::Cancelled => "cancelled",
+                Outcome::Skipped(reason) => &format!("SKIPPED: {reason}"),
                 Outcome::Failed => {
                     failed.push(*name);
                     "FAILED"
@@ -244,6 +150,12 @@ impl Runner<'_> {
             };
             self.shell
                 .print(format_args!("{name:<16} {:>5}s  {outcome}", took.as_secs()));
+        }
+        for Step { name, group, .. } in omitted {
+            self.shell.print(format_args!(
+                "{name:<16} {:>6}  skipped: not selected (group {group:?})",
+                ""
+            ));
         }
         ensure!(
             failed.is_empty(),
@@ -259,33 +171,10 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::selection::Rotation;
 
     const fn step(name: &'static str) -> Step {
         Step::new(name, "", |_| Ok(()))
-    }
-
-    fn selected(selection: Selection) -> Result<Vec<&'static str>, UsageError> {
-        let table = [
-            step("a"),
-            step("b").needs(&["a"]),
-            step("part").only_by_name(),
-            step("c"),
-            step("d").needs(&["b"]).after(&["c"]),
-        ];
-        Ok(select(&table, &selection)?.iter().map(|step| step.name).collect())
-    }
-
-    #[test]
-    fn a_selection_includes_its_prerequisites_in_the_order_of_the_table() {
-        let named = |names: &[&str]| Selection::Named(names.iter().map(|name| name.to_string()).collect());
-        let from = |name: &str| Selection::Gate {
-            from: Some(name.into()),
-        };
-        assert_eq!(selected(Selection::Gate { from: None }).unwrap(), ["a", "b", "c", "d"]);
-        assert_eq!(selected(named(&["d", "part"])).unwrap(), ["a", "b", "part", "d"]);
-        assert_eq!(selected(from("d")).unwrap(), ["a", "b", "d"]);
-        assert!(selected(named(&["a", "e"])).unwrap_err().0.contains("`e`"));
-        assert!(selected(from("e")).is_err());
     }
 
     /// Runs a table in an empty directory. Returns its result, and its report without the times.
@@ -294,7 +183,9 @@ mod tests {
         let log = directory.path().join("log");
         let shell = Shell::default().within(directory.path());
         let shell = shell.logging_to(File::create(&log).unwrap());
-        let result = run(table, &Selection::Gate { from: None }, &shell, keep_going);
+        let (group, changed) = (Group::Engines, Vec::new());
+        let rotation = Some(Rotation { group, changed });
+        let result = run(table, &Selection::Gate { from: None, rotation }, &shell, keep_going);
         let log = fs::read_to_string(log).unwrap();
         let rows = log.split_once("time per step\n").unwrap().1.lines();
         let row = |row: &str| format!("{} {}", row[..16].trim(), row[23..].trim());
@@ -324,6 +215,19 @@ mod tests {
         let (result, report) = run_table(&table, false);
         assert!(result.unwrap_err().to_string().ends_with("cargo xtask ci fails"));
         assert_eq!(report, ["endless cancelled", "fails FAILED", "later not run"]);
+    }
+
+    #[test]
+    fn steps_that_cannot_run_or_are_not_selected_are_reported_as_skipped() {
+        let table = [
+            Step::new("offline", "", |_| Err(Skipped("no database").into())),
+            step("other").of(Group::Clients, &[]),
+            step("last"),
+        ];
+        let (result, report) = run_table(&table, false);
+        result.unwrap();
+        let other = "other skipped: not selected (group Clients)";
+        assert_eq!(report, ["offline SKIPPED: no database", "last passed", other]);
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub struct Shell {
     /// `None` unsets a variable.
     variables: BTreeMap<&'static str, Option<OsString>>,
     niceness: u8,
+    /// The names of all steps of this run.
+    pub(crate) steps: Vec<&'static str>,
     log: Option<Arc<File>>,
     processes: Arc<Mutex<Processes>>,
 }
@@ -79,6 +81,10 @@ impl Shell {
     pub fn logging_to(&self, log: File) -> Self {
         let log = Some(Arc::new(log));
         Self { log, ..self.clone() }
+    }
+
+    pub(crate) fn with_steps(&self, steps: Vec<&'static str>) -> Self {
+        Self { steps, ..self.clone() }
     }
 
     /// The same at a lower priority, see `nice(1)`.

@@ -1,13 +1,14 @@
-//! The steps of the gate: every check that a change must pass, fast ones first.
+//! The steps of the gate, fast ones first.
 //!
 //! The order suits two cores: compilers and simulations run at a low priority beside the checks that mostly wait for servers.
 
 mod builds;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
-use crate::runner::Step;
 use crate::shell::{Shell, root, word};
+use crate::step::Group::{Backends, Clients, Deployment, Engines};
+use crate::step::{Skipped, Step};
 use crate::{engines, planted};
 pub use builds::{WHOLE, gate_shell};
 use builds::{built, with_rocksdb, with_server};
@@ -27,36 +28,56 @@ pub const STEPS: &[Step] = &[
     Step::new("tidy", "dependency rules, documents, licences and features", tidy),
     Step::new("advisories", "known vulnerabilities of dependencies", advisories),
     Step::new("patches", "every seeded bug still applies", planted::check),
-    Step::new("tools", "RocksDB and the downloads of later steps", builds::tools).in_background(),
+    Step::new("tools", "RocksDB and the downloads of the selected steps", tools).in_background(),
     Step::new("build", "the README's test command compiles without warnings or lints", builds::tests),
     Step::new("unit", "unit tests, unoptimised", |shell| quick_test(shell, &["--lib", "--bins"])).only_by_name(),
     Step::new("http", "HTTP tests, unoptimised", |shell| quick_test(shell, &["--test", "http"])).only_by_name(),
     Step::new("directed", "directed simulations, unoptimised", directed).only_by_name(),
     Step::new("determinism", "a seed gives the same run in two processes", determinism).needs(&["build"]),
-    Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background(),
+    Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background()
+        .installs(&["ci/prepare clang", "OPT=0 ci/rocksdb"]),
     Step::new("test", "the README's test command: unit, contract, property and simulation tests", readme_tests).needs(&["build"]),
-    Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]),
-    Step::new("opinion", "an independent checker agrees on linearizability", opinion).needs(&["build"]),
-    Step::new("build-engines", "the simulator compiles for turmoil and madsim", build_engines).after(SERVER).in_background(),
-    Step::new("processes", "the CLI, RocksDB and S3 contracts, and real servers that are killed", processes).needs(SERVER).after(&["tools"]),
-    Step::new("sdk-and-rocks", "simulations with the AWS SDK and with RocksDB", sdk_and_rocks).needs(SERVER).in_background(),
-    Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"]),
+    Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]).in_background(),
+    Step::new("opinion", "an independent checker agrees on linearizability", opinion).needs(&["build"])
+        .of(Clients, &["ci/opinion/", "jepsen/examples/second_opinion"]),
+    Step::new("build-engines", "the simulator compiles for turmoil and madsim", build_engines).after(SERVER).in_background()
+        .of(Engines, &[]),
+    Step::new("processes", "the CLI, RocksDB and S3 contracts, and real servers that are killed", processes).needs(SERVER).after(&["tools"])
+        .installs(&["ci/s3/moto install"]),
+    Step::new("sdk-and-rocks", "simulations with the AWS SDK and with RocksDB", sdk_and_rocks).needs(SERVER).in_background()
+        .of(Backends, &["sim/src/s3/", "sim/src/index/reference.rs", "sim/tests/s3/", "sim/tests/rocks_", "scenarios/tests/sdk.rs", "scenarios/tests/rocks_", "storage/s3/src/", "storage/rocks/src/"]),
+    Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
+        .of(Clients, &["ci/picture/"]).installs(&["ci/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
-    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER),
-    Step::new("lint-scripts", "ESLint, ruff and mypy", lint_scripts).after(&["tools"]),
-    Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background(),
-    Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/openapi/run")).needs(SERVER).in_background(),
-    Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/proxies/run")).needs(SERVER).in_background(),
-    Step::new("differential", "Holdfast and the reference server agree, except for listed differences", differential).needs(SERVER).in_background(),
-    Step::new("reference", "the checkers accept the reference server", reference).needs(&["build"]),
-    Step::new("console", "the console, in a browser", |shell| script(shell, "ci/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background(),
-    Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background(),
-    Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background(),
-    Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background(),
+    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER)
+        .of(Deployment, &["ci/guides/"]),
+    Step::new("lint-scripts", "ESLint, ruff and mypy", lint_scripts).after(&["tools"])
+        .installs(&["ci/lint/run install"]),
+    Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background()
+        .installs(&["ci/conformance/run install"]),
+    Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/openapi/run")).needs(SERVER).in_background()
+        .installs(&["ci/openapi/run install"]),
+    Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/proxies/run")).needs(SERVER).in_background()
+        .of(Deployment, &["ci/proxies/", "docs/proxies.md"]).installs(&["ci/prepare proxies"]),
+    Step::new("differential", "Holdfast and the reference server agree, except for listed differences", differential).needs(SERVER).in_background()
+        .installs(&["ci/differential/run install"]),
+    Step::new("reference", "the checkers accept the reference server", reference).needs(&["build"])
+        .of(Clients, &["ci/reference/", "jepsen/examples/judge_a_server"]),
+    Step::new("console", "the console, in a browser", |shell| script(shell, "ci/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .of(Clients, &["ci/console/", "node/api/src/http/console"]).installs(&["ci/console/run install"]),
+    Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .of(Deployment, &["ci/package", "packaging/", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
+    Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .of(Deployment, &["ci/monitoring/", "monitoring/", "docs/monitoring.md"]).installs(&["ci/monitoring/run install"]),
+    Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background()
+        .of(Clients, &["ci/examples/", "examples/", "docs/clients.md", "docs/quickstart.md", "docs/per-user-streams.md"]).installs(&["ci/examples/run install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples"]).in_background(),
-    Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(shell, &[])).needs(&["build-engines"]),
-    Step::new("planted", "the simulator finds two seeded bugs, different for each commit", planted::few).after(&["build-engines"]),
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples"]).in_background()
+        .of(Backends, &["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
+    Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(shell, &[])).needs(&["build-engines"])
+        .of(Engines, &["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
+    Step::new("planted", "the simulator finds two seeded bugs, different for each commit", planted::few).after(&["build-engines"])
+        .of(Engines, &["ci/src/planted.rs", "ci/src/bugs.rs", "ci/src/scratch.rs"]),
 ];
 
 /// The test with which the step `determinism` precedes all others.
@@ -92,15 +113,24 @@ fn tidy(shell: &Shell) -> Result<()> {
 }
 
 fn advisories(shell: &Shell) -> Result<()> {
-    if shell.capture(&["sh", "-c", "command -v cargo-deny"])?.0.success() {
-        return shell.run(&["cargo", "deny", "check", "advisories", "sources"]);
+    for (prerequisite, reason) in [
+        ("command -v cargo-deny", "cargo-deny is not installed"),
+        ("cargo deny fetch db", "the database of advisories cannot be fetched"),
+    ] {
+        ensure!(shell.capture(&["sh", "-c", prerequisite])?.0.success(), Skipped(reason));
     }
-    shell.print("NOT CHECKED: this needs cargo-deny, and access to its database of advisories");
-    Ok(())
+    shell.run(&["cargo", "deny", "check", "advisories", "sources"])
+}
+
+/// Alone, it installs what all steps need.
+fn tools(shell: &Shell) -> Result<()> {
+    let is_selected = |step: &&Step| shell.steps.len() == 1 || shell.steps.contains(&step.name);
+    let commands = STEPS.iter().filter(is_selected).flat_map(|step| step.installs);
+    builds::install(shell, &commands.copied().collect::<Vec<_>>())
 }
 
 fn fresh_seeds(shell: &Shell) -> Result<()> {
-    shell.run(&[word(&built("sim"))?, "sweep", "--fresh", "1"])
+    shell.nice(19).run(&[word(&built("sim"))?, "sweep", "--fresh", "1"])
 }
 
 fn opinion(shell: &Shell) -> Result<()> {
@@ -167,13 +197,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_unique_and_every_predecessor_is_an_earlier_step() {
+    fn names_are_unique_inputs_exist_and_every_predecessor_is_an_earlier_step() {
         for (position, step) in STEPS.iter().enumerate() {
             let is_earlier = |name: &str| STEPS[..position].iter().any(|earlier| earlier.name == name);
             assert!(!is_earlier(step.name), "{}", step.name);
             for name in step.needs.iter().chain(step.after) {
                 assert!(is_earlier(name), "{} follows {name}", step.name);
             }
+        }
+        for input in STEPS.iter().flat_map(|step| step.inputs) {
+            let files = Shell::default().read(&["git", "ls-files", &format!("{input}*")]);
+            assert_ne!(files.unwrap(), "", "no path begins with {input}");
         }
         assert!(QUICK.iter().all(|name| STEPS.iter().any(|step| step.name == *name)));
     }

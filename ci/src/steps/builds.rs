@@ -100,7 +100,13 @@ pub(super) fn server(shell: &Shell) -> Result<()> {
     reuse_dependencies(&shell, &whole_target())?;
     shell.run(&["ci/prepare"])?;
     let others = ["--quiet", "--bench", "server", "--test", "differential"];
-    let arguments = [&WHOLE[..], PROCESS_TESTS, SIMULATION_TESTS, &others].concat();
+    // Here and not in their step, during which other steps need the lock of the target directory.
+    let simulations = if shell.steps.contains(&"sdk-and-rocks") {
+        SIMULATION_TESTS
+    } else {
+        &[]
+    };
+    let arguments = [&WHOLE[..], PROCESS_TESTS, simulations, &others].concat();
     compile(&with_rocksdb(&shell)?, &arguments).map(drop)
 }
 
@@ -114,32 +120,14 @@ pub(super) fn test_binary(shell: &Shell, kind: &str, name: &str) -> Result<Strin
         .to_owned())
 }
 
-/// Installs what later steps need. A download may fail once.
-pub(super) fn tools(shell: &Shell) -> Result<()> {
+/// Runs commands that install what later steps need. A download may fail once.
+pub(super) fn install(shell: &Shell, commands: &[&str]) -> Result<()> {
     let shell = shell.nice(19).with("CARGO_TARGET_DIR", whole_target());
     fs::create_dir_all(target())?;
     let quiet = shell.logging_to(File::create(target().join("tools.log"))?);
-    install_tools(&quiet).or_else(|_| install_tools(&shell))
-}
-
-fn install_tools(shell: &Shell) -> Result<()> {
-    shell.run(&["ci/prepare", "clang"])?;
-    let shell = with_rocksdb(shell)?;
-    shell.run(&["ci/s3/moto", "install"])?;
-    for check in [
-        "openapi",
-        "conformance",
-        "differential",
-        "console",
-        "examples",
-        "monitoring",
-        "lint",
-    ] {
-        shell.run(&[&format!("ci/{check}/run"), "install"])?;
-    }
-    for packages in ["browser", "proxies", "cluster", "packages"] {
-        shell.run(&["ci/prepare", packages])?;
-    }
-    shell.run(&["ci/package", "install"])?;
-    shell.read(&["ci/packages/debian"]).map(drop)
+    let run_all = |shell: &Shell| {
+        let run = |command: &&str| shell.run(&["sh", "-c", command]);
+        commands.iter().try_for_each(run)
+    };
+    run_all(&quiet).or_else(|_| run_all(&shell))
 }
