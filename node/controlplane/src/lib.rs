@@ -7,7 +7,7 @@
 //! | [`operations`] | adding, replacing and removing nodes |
 //! | [`admin`] | health, metrics and log events |
 //! | [`backup`] | backup and restore of a cluster |
-//! | [`tiering`] | moves old bytes to the object store |
+//! | [`tiering`] | moves cold data to the object store |
 
 #![allow(missing_docs, reason = "many items are public only for the layers above")]
 

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::error::WriteError;
 use crate::stream::{Outcome, StreamName};
 
-/// Renewals under way, and streams that are kept alive by live readers.
+/// Renewals in flight, and streams that are kept alive by live readers.
 #[derive(Default)]
 pub(super) struct KeepAlives {
     /// The reads that wait for each renewal.
@@ -77,7 +77,7 @@ impl KeepAlives {
         self.renewals.acquire()
     }
 
-    /// How many renewals are under way, and how many streams are kept alive.
+    /// How many renewals are in flight, and how many streams are kept alive.
     pub(super) fn reservations(&self) -> [(&'static str, u64); 2] {
         [
             ("TTL renewals", self.renewals().len() as u64),
@@ -85,7 +85,7 @@ impl KeepAlives {
         ]
     }
 
-    /// Waits for a renewal that is under way; `None` if there is none, and the caller sends it.
+    /// Waits for a renewal that is in flight; `None` if there is none, and the caller sends it.
     pub(super) fn join(&self, incarnation: &Incarnation) -> Option<oneshot::Receiver<Renewed>> {
         let mut renewals = self.renewals();
         if let Some(waiting) = renewals.get_mut(incarnation) {

@@ -3,7 +3,7 @@
 //! 1. The node stops accepting entries and Raft snapshots.
 //! 2. The leader commits an entry on the condition that the node is no member, and returns its applied position. So no quorum includes
 //!    what the node has acknowledged before step 1.
-//! 3. The node installs a Raft snapshot without rows at that position. The replica is *released* from then on.
+//! 3. The node installs a Raft snapshot without rows at that position, which completes the release.
 //!
 //! The vote and the last log id remain. Without them, released replicas could elect a former member that has missed its removal.
 
