@@ -21,7 +21,7 @@ use crate::{
     ports::free_port,
     server::{Server, environment},
     three_nodes::member,
-    time::{PATIENCE, until},
+    time::{POLL_TIMEOUT, until},
 };
 
 /// The number of groups.
@@ -234,7 +234,7 @@ impl TestCluster {
                 break;
             }
             let holders: Vec<_> = GroupId::all(GROUPS).map(|group| self.holders(group)).collect();
-            assert!(began.elapsed() < PATIENCE, "unsettled, on {holders:?}: {report}");
+            assert!(began.elapsed() < POLL_TIMEOUT, "unsettled, on {holders:?}: {report}");
             rt::sleep(Duration::from_millis(100)).await;
         }
         for number in self.running.keys() {

@@ -8,7 +8,7 @@ use std::{
 use net::{clock::Clock, rt};
 
 /// Longer than any change of a cluster takes, and shorter than the limit of a test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Stands still between the steps of a test.
 pub struct ManualClock(AtomicU64);
@@ -37,7 +37,7 @@ impl Clock for ManualClock {
 pub async fn until(what: &str, mut is_met: impl AsyncFnMut() -> bool) {
     let (began, mut pause) = (rt::Instant::now(), Duration::from_millis(2));
     while !is_met().await {
-        assert!(began.elapsed() < PATIENCE, "timed out waiting for: {what}");
+        assert!(began.elapsed() < POLL_TIMEOUT, "timed out waiting for: {what}");
         rt::sleep(pause).await;
         pause = Duration::from_millis(50).min(pause * 2);
     }
