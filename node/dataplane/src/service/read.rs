@@ -14,6 +14,7 @@ use super::{
     renewals::KeepAlive,
     view::{Hold, View},
 };
+use crate::replication;
 use crate::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, StreamName, StreamRow};
 
 /// Ends every stored message of a JSON stream.
@@ -314,12 +315,16 @@ impl Reading {
         }
     }
 
-    /// Where the append ends that the byte at `at` is of, as far as the stream has it; nothing at the tail.
+    /// The end of the append that contains the byte at `at`, as far as the stream has it; `None` at the tail.
     ///
     /// # Errors
-    /// When the replica cannot be read.
+    /// When the replica cannot be read, or the byte was trimmed or deleted since the plan.
     pub(crate) async fn append_end(&self, at: Offset) -> Result<Option<Offset>, ReadFailure> {
-        self.chain.append_end(at).await
+        if at >= self.plan.tail {
+            return Ok(None);
+        }
+        let end = self.chain.append_end(at).await?;
+        Ok(Some(end.ok_or(replication::ReadError::Gone)?))
     }
 
     /// About one piece of the bytes from `at` on, at most up to `to`: at least one byte.

@@ -100,7 +100,9 @@ pub struct Head {
 }
 
 /// Repeats an attempt whose data was trimmed or deleted meanwhile. The next lookup reports which.
-async fn retrying<T, F: Future<Output = Result<T, ReadError>>>(attempt: impl Fn() -> F) -> Result<T, ReadError> {
+pub(super) async fn retrying<T, F: Future<Output = Result<T, ReadError>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, ReadError> {
     let mut attempts = 1;
     loop {
         match attempt().await {

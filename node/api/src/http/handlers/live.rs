@@ -95,7 +95,12 @@ async fn long_poll(cx: &Context, stream: StreamName, read: ReadRequest, input_en
     let mut reading = read::begin(cx, &stream, &read, want_bytes).await?;
     if !says_something(&reading) {
         until_something(cx, &stream, &mut reading, input_end).await?;
-        read::limit(&mut reading, want_bytes).await?;
+        // The read waited at the tail, so it starts between two messages.
+        if let Err(failure) = read::limited(&mut reading, want_bytes).await {
+            // The newest row shows whether the data was trimmed or deleted meanwhile.
+            let cause = reading.go_on(&wait(&cx.node, &stream)?, want_bytes).err();
+            return Err(refusal::read_failed(cause.unwrap_or(failure.into())));
+        }
     }
     let identity = cx.cursor_identity(&stream, reading.token(), reading.has_history());
     let cursor = Cursor::new(cx.cursors.after(read.cursor), identity, reading.plan().end);

@@ -159,17 +159,24 @@ pub(super) async fn check_boundary(
         return Ok(());
     }
     let query = Query::new(stream.clone(), ReadPosition::At(offset), true, cx.deadline());
-    let failed = |failure: ReadFailure| refusal::read_failed(ReadError::from(failure));
     // This node has applied at least `row`, so its own state suffices.
-    let mut reading: Reading = match cx.node.reader.read(query).await {
-        Ok(reading) => reading,
-        Err(ReadError::Refused { .. } | ReadError::NotFound) => return Ok(()),
-        Err(error) => return Err(refusal::read_failed(error)),
-    };
-    if reading.align(json::END).await.map_err(failed)? {
-        Ok(())
-    } else {
-        Err(refusal::not_a_boundary().with_token(Some(reading.token())))
+    match cx.node.reader.begin(&query, &BetweenMessages).await {
+        Ok(_) | Err(ReadError::Refused { .. } | ReadError::NotFound) => Ok(()),
+        Err(error) => Err(refusal::read_failed(error)),
+    }
+}
+
+/// Only checks that a read starts between two messages.
+struct BetweenMessages;
+
+impl Framing for BetweenMessages {
+    async fn limit(&self, reading: &mut Reading) -> Result<bool, ReadFailure> {
+        reading.limit(0);
+        reading.align(json::END).await
+    }
+
+    fn sends_data(&self, _: &ReadPlan) -> bool {
+        false
     }
 }
 
@@ -233,25 +240,13 @@ fn stays_true(read: &ReadRequest, plan: &ReadPlan, lifetime: Lifetime) -> bool {
 
 /// Limits a response to about `want_bytes`, between two messages of a JSON stream or two characters of a text; `false` if it would
 /// begin inside a message.
-async fn limited(reading: &mut Reading, want_bytes: u64) -> Result<bool, ReadFailure> {
+pub(super) async fn limited(reading: &mut Reading, want_bytes: u64) -> Result<bool, ReadFailure> {
     let least = event::first_character(reading, want_bytes).await?;
     reading.limit(want_bytes.max(least));
     if reading.is_json() {
         reading.align(json::END).await
     } else {
         event::end_between_characters(reading).await.map(|()| true)
-    }
-}
-
-/// Limits a response to about `want_bytes`.
-///
-/// # Errors
-/// 400 if it would begin inside a message; the error of the read.
-pub(super) async fn limit(reading: &mut Reading, want_bytes: u64) -> Result<(), ApiError> {
-    match limited(reading, want_bytes).await {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(refusal::not_a_boundary().with_token(Some(reading.token()))),
-        Err(failure) => Err(refusal::read_failed(ReadError::from(failure))),
     }
 }
 

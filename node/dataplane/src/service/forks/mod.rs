@@ -24,8 +24,9 @@ use super::{
 };
 use crate::ids::GroupId;
 use crate::stream::{
-    AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRequest, Op,
-    Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate, StreamName, Token, group_of,
+    AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRefusal,
+    ForkRequest, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate, StreamName,
+    Token, group_of,
 };
 use error::CleanupError;
 
@@ -99,6 +100,11 @@ impl Forks {
                 return Ok(other);
             }
         };
+        // The source has checked only `origin.offset`, which a sub-offset puts past the offset of the request.
+        if origin.fork_offset < earliest {
+            self.withdraw(fork, index).await;
+            return Ok(Outcome::Refused(ForkRefusal::Trimmed { earliest }.into()));
+        }
 
         let base = ForkBase {
             source: request.source.clone(),

@@ -9,7 +9,7 @@ use crate::{
     service::{
         error::{ReadError, ReadFailure},
         read::Reading,
-        reader::Query,
+        reader::{Query, retrying},
     },
     stream::{ForkRefusal, ForkRequest, IncarnationToken, Offset, ReadPosition, StreamRow, same_content_type},
 };
@@ -48,6 +48,22 @@ impl Forks {
     /// # Errors
     /// When it is not there; see [`NoOrigin`].
     pub async fn origin(
+        &self,
+        request: &ForkRequest,
+        expected: Option<IncarnationToken>,
+        end: u8,
+        deadline: Instant,
+    ) -> Result<Origin, NoOrigin> {
+        let attempt = || async {
+            match self.find_origin(request, expected, end, deadline).await {
+                Err(NoOrigin::Read(error)) => Err(error),
+                found => Ok(found),
+            }
+        };
+        retrying(attempt).await.map_err(NoOrigin::Read)?
+    }
+
+    async fn find_origin(
         &self,
         request: &ForkRequest,
         expected: Option<IncarnationToken>,

@@ -393,6 +393,10 @@ impl GroupView {
         let mut last = None;
         for chunk in rows.chunks(rows.chunks_from(incarnation, offset), CHUNKS) {
             let (end, chunk) = chunk?;
+            if end.0.saturating_sub(chunk.len.into()) > last.unwrap_or(offset).0 {
+                // The chunks before this one are trimmed.
+                return Ok(None);
+            }
             // In the cold store, one chunk may hold several appends.
             if let Some(append_end) = chunk.append_ends(end).find(|end| *end > offset) {
                 return Ok(Some(append_end));
