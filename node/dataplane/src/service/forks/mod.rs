@@ -151,41 +151,35 @@ impl Forks {
         missing: Missing,
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
-        let (outcome, was_unknown) = loop {
-            let op = if sequence.is_empty() {
-                Op::Fork(ForkOp::Commit(Box::new(commit.clone())))
-            } else {
-                Op::SequencedCreate(Box::new(SequencedCreate {
-                    kind: CreateKind::Fork(commit.clone()),
-                    sequence: sequence.clone(),
-                }))
-            };
-            let mut create = Command::new(fork.clone(), op, body.clone());
-            create.options.json_mode = json_mode;
-            let (outcome, was_unknown) = self.reader.writer.repeat(create, deadline).await;
-            let Ok(Outcome::Refused(Refusal::Bucket(BucketRefusal::Sealed { at }))) = outcome else {
-                break (outcome, was_unknown);
-            };
-            // A bucket was deleted meanwhile, mostly another one.
-            match self.buckets.admit(fork.bucket(), missing, at, deadline).await {
-                Ok(Admission::Open(registry_index, retention)) => {
-                    commit.registry_index = registry_index;
-                    commit.request.retention_default = retention;
+        let mut was_unknown = false;
+        let committing = async {
+            loop {
+                let op = if sequence.is_empty() {
+                    Op::Fork(ForkOp::Commit(Box::new(commit.clone())))
+                } else {
+                    Op::SequencedCreate(Box::new(SequencedCreate {
+                        kind: CreateKind::Fork(commit.clone()),
+                        sequence: sequence.clone(),
+                    }))
+                };
+                let mut create = Command::new(fork.clone(), op, body.clone());
+                create.options.json_mode = json_mode;
+                let (result, is_unknown) = self.reader.writer.repeat(create, deadline).await;
+                was_unknown |= is_unknown;
+                let Ok(Outcome::Refused(Refusal::Bucket(BucketRefusal::Sealed { at }))) = result else {
+                    return result;
+                };
+                // A bucket was deleted meanwhile, mostly another one.
+                match self.buckets.admit(fork.bucket(), missing, at, deadline).await? {
+                    Admission::Open(registry_index, retention) => {
+                        commit.registry_index = registry_index;
+                        commit.request.retention_default = retention;
+                    }
+                    Admission::Refused(refusal) => return Ok(Outcome::Refused(Refusal::Bucket(refusal))),
                 }
-                Ok(Admission::Refused(refusal)) => {
-                    break (Ok(Outcome::Refused(Refusal::Bucket(refusal))), was_unknown);
-                }
-                Err(error) => break (Err(error), was_unknown),
             }
         };
-        match outcome? {
-            // The first attempt may have created the fork, and it may have been deleted since.
-            Outcome::Refused(_) if was_unknown => {
-                let because = "an earlier attempt may have created the fork, but it does not exist now".into();
-                Err(WriteError::Unknown { because })
-            }
-            outcome => Ok(outcome),
-        }
+        commit_result(committing.await, was_unknown)
     }
 
     /// Releases a reference, and those that become due by it, up the chain of sources.
@@ -266,6 +260,34 @@ impl Forks {
         match self.reader.writer.repeat(command, deadline).await.0 {
             Err(WriteError::Unknown { because }) => Err(WriteError::NoLeader { because }),
             result => result,
+        }
+    }
+}
+
+/// The result of a fork, from that of its last attempt. An earlier one of unknown outcome may have created a fork that was deleted since.
+fn commit_result(last: Result<Outcome, WriteError>, was_unknown: bool) -> Result<Outcome, WriteError> {
+    match last {
+        Err(WriteError::Unknown { .. }) => last,
+        Ok(Outcome::Refused(_)) | Err(_) if was_unknown => {
+            let because = "an earlier attempt may have created the fork, but it does not exist now".into();
+            Err(WriteError::Unknown { because })
+        }
+        _ => last,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_definite_only_if_no_earlier_attempt_may_have_created_the_fork() {
+        for last in [
+            Ok(Outcome::Refused(ForkRefusal::IntentGone.into())),
+            Err(WriteError::Overloaded),
+        ] {
+            assert_eq!(commit_result(last.clone(), false), last);
+            assert!(matches!(commit_result(last, true), Err(WriteError::Unknown { .. })));
         }
     }
 }
