@@ -11,6 +11,9 @@
 //!
 //! Such a follower also applies in batches: for [`BATCH_TIME`] or [`BATCH_BYTES`] after a commit was piggybacked, requests with entries
 //! repeat that commit instead of the latest one. openraft does not know this, so this module announces the withheld commit when it is due.
+//!
+//! A commit that is still withheld when openraft ends its stream is dropped, because this node may no longer lead. If it does, the next
+//! request carries the commit, and so does every heartbeat.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -126,8 +129,10 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Stream for Piggybacked<S> {
 
 #[cfg(test)]
 mod tests {
+    use std::future::Ready;
     use std::task::Waker;
 
+    use futures_util::FutureExt;
     use futures_util::stream::{self, BoxStream};
     use openraft::entry::RaftEntry;
     use tokio::sync::mpsc;
@@ -135,6 +140,7 @@ mod tests {
     use super::*;
     use crate::ids::MemberId;
     use crate::replication::adapter::types::{Entry, Envelope, Payload, Vote, log_id};
+    use crate::replication::transport::pipeline::{Pipeline, Window};
 
     /// The previous index of a request, its number of entries, and its commit.
     type Sent = Option<(u64, usize, u64)>;
@@ -145,12 +151,16 @@ mod tests {
     }
 
     impl Follower {
-        /// A follower without readers, whose batch began with entry 2 and commit 1. No timer expires during a test.
-        fn in_batch() -> Self {
+        fn new(news: Arc<LogNews>, may_delay: Arc<AtomicBool>) -> Self {
             let (openraft, mut receiver) = mpsc::unbounded_channel();
             let requests = stream::poll_fn(move |cx| receiver.poll_recv(cx)).boxed();
-            let requests = Piggybacked::new(requests, Arc::default(), Arc::new(AtomicBool::new(true)));
-            let mut follower = Self { openraft, requests };
+            let requests = Piggybacked::new(requests, news, may_delay);
+            Self { openraft, requests }
+        }
+
+        /// A follower without readers, whose batch began with entry 2 and commit 1. No timer expires during a test.
+        fn in_batch() -> Self {
+            let mut follower = Self::new(Arc::default(), Arc::new(AtomicBool::new(true)));
             assert_eq!(follower.append(2, 0), Some((1, 1, 1)));
             follower.requests.batch_ends = Instant::now() + Duration::from_hours(1);
             follower.requests.delay.reset(follower.requests.batch_ends);
@@ -217,6 +227,29 @@ mod tests {
             let mut follower = Follower::in_batch();
             follower.requests.batch_ends = Instant::now();
             assert_eq!(follower.append(3, 1), Some((2, 1, 2)));
+        })
+        .unwrap();
+    }
+
+    #[test]
+    fn a_commit_that_is_withheld_when_the_requests_end_is_left_to_the_next_stream() {
+        rt::block_on(async {
+            let mut follower = Follower::in_batch();
+            assert_eq!(follower.append(3, 10), Some((2, 1, 1)));
+            let Follower { openraft, requests } = follower;
+            let (news, may_delay) = (requests.news.clone(), requests.may_delay.clone());
+            drop(openraft);
+            let window = Window {
+                requests: 3,
+                bytes: 100,
+            };
+            let send = |request: AppendRequest, _| -> Ready<_> { panic!("{request:?} is sent after the end") };
+            let mut pipeline = Pipeline::new(requests, window, send, || false);
+            news.announce_commits();
+            assert!(matches!(pipeline.next().now_or_never(), Some(None)));
+
+            // A new stream withholds nothing from its first request, even if no reader waits.
+            assert_eq!(Follower::new(Arc::default(), may_delay).append(4, 10), Some((3, 1, 3)));
         })
         .unwrap();
     }

@@ -459,6 +459,21 @@ mod tests {
     }
 
     #[test]
+    fn a_skipped_answer_is_made_up_for_after_the_requests_have_ended() {
+        // Like openraft's stream, this one panics if it is polled after its end.
+        let requests = [request(1, 10), committed(1)].into_iter();
+        let input = stream::unfold(requests, |mut requests| async { Some((requests.next()?, requests)) });
+        let (follower, mut pipeline) = pipeline(input.boxed());
+        assert!(pipeline.next().now_or_never().is_none());
+        answer(&follower, 1, Ok(AppendResponse::Success));
+        assert!(pipeline.next().now_or_never().is_none());
+        answer(&follower, COMMITTED + 1, Ok(AppendResponse::Success));
+        let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
+        assert_eq!(result, Ok(Some(log_id(1, 1))));
+        assert!(pipeline.next().now_or_never().unwrap().is_none());
+    }
+
+    #[test]
     fn a_lost_answer_ends_the_stream() {
         let (follower, mut pipeline) = pipeline(stream::iter((1..=3).map(|at| request(at, 10))));
         assert!(pipeline.next().now_or_never().is_none());
