@@ -252,3 +252,20 @@ impl Hello {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_has_exactly_32_hexadecimal_digits() {
+        assert_eq!(format!("{:032x}", 255).parse(), Ok(UniqueId(255)));
+        for text in ["ff".to_owned(), "0".repeat(33), format!("+{:031x}", 255)] {
+            assert_eq!(
+                text.parse::<UniqueId>(),
+                Err("expected 32 hexadecimal digits"),
+                "{text}"
+            );
+        }
+    }
+}

@@ -219,4 +219,22 @@ mod tests {
         })
         .unwrap();
     }
+
+    #[test]
+    fn a_directory_that_does_not_match_the_configuration_is_not_quarantined() {
+        rt::block_on(async {
+            let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+            let settings = MembershipSettings::alone(NodeId(2), "n2:1");
+            let membership = ClusterMembership::open(disk.clone(), settings).await.unwrap();
+            membership.replace(|_| member(3)).await.unwrap();
+            let peers = membership.start_peers(PeerOptions::default(), &net::rng::RngSource::from_seed(1));
+            let error = membership.order_quarantine(&peers).await.unwrap_err();
+            assert!(
+                matches!(error, QuarantineError::Identity(IdentityError::Mismatch(_))),
+                "{error}"
+            );
+            assert!(!is_ordered(&*disk).await.unwrap());
+        })
+        .unwrap();
+    }
 }

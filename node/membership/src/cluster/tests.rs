@@ -25,9 +25,9 @@ use tokio::io::AsyncReadExt;
 
 use super::roster::{AdminRequest, OperationState, Roster};
 use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Joined, MembershipSettings};
-use crate::identity::UniqueId;
+use crate::identity::{RestoredCluster, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
-use crate::peer::{Handler, NotExecuted, PeerOptions, PeerState, Peers, Reply};
+use crate::peer::{Handler, HandshakePolicy, NotExecuted, PeerOptions, PeerState, Peers, Reply};
 use crate::stream::LOG_FORMAT;
 
 const GROUPS: u32 = 3;
@@ -650,6 +650,12 @@ fn a_node_that_the_cluster_does_not_know_asks_to_join_and_becomes_a_member() {
         }
         let why = third_node.membership.wait_for_exclusion().await.to_string();
         assert!(why.contains("no longer belongs to cluster"), "{why}");
+        let error = third_node
+            .membership
+            .order_quarantine(&third_node.peers)
+            .await
+            .unwrap_err();
+        assert_eq!(error.to_string(), why, "a removed node is not rebuilt");
     });
 }
 
@@ -768,4 +774,74 @@ fn a_directory_without_a_valid_identity_is_not_taken_for_an_empty_one() {
         let error = read.unwrap().expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_corrupt_record_of_starts_is_not_taken_for_an_empty_one() {
+    run(async {
+        let [host, ..] = hosts().await;
+        super::text_file::write_new(&host.disk, super::starts::NAME, "corrupt".into())
+            .await
+            .unwrap();
+        let error = host.start_with_failing_disk(usize::MAX).await.err().unwrap();
+        assert!(error.to_string().contains("cannot read the file `starts`"), "{error}");
+    });
+}
+
+#[test]
+fn a_peer_is_rejected_before_the_start_before_the_bootstrap_and_after_its_own_restart() {
+    run(async {
+        let hosts = hosts().await;
+        let open = async |host: Host| {
+            ClusterMembership::open(Arc::new(host.disk), host.settings)
+                .await
+                .unwrap()
+        };
+        let (one, two) = (
+            open(hosts[0].with_empty_disk()).await,
+            open(hosts[1].with_empty_disk()).await,
+        );
+        let refusal = async |by: &ClusterMembership, of: &ClusterMembership| {
+            by.admit(&of.hello(), &of.extension(None)).await.unwrap_err().reason
+        };
+        assert_eq!(refusal(&one, &two).await, "this node is still starting");
+        one.persist().await.unwrap();
+        assert_eq!(refusal(&one, &two).await, "the cluster is not bootstrapped yet");
+
+        let mut nodes = bootstrapped(&hosts).await;
+        let earlier = nodes.pop().unwrap().membership.clone();
+        let restarted = hosts[2].start().await.membership.clone();
+        nodes[0]
+            .membership
+            .admit(&restarted.hello(), &restarted.extension(None))
+            .await
+            .unwrap();
+        assert!(
+            refusal(&nodes[0].membership, &earlier)
+                .await
+                .contains("from an earlier run")
+        );
+    });
+}
+
+#[test]
+fn a_restore_is_rejected_in_the_directory_of_a_member_and_beside_a_running_cluster() {
+    run(async {
+        let hosts = hosts().await;
+        let mut nodes = bootstrapped(&hosts).await;
+        let cluster = nodes[0].cluster().unwrap();
+        let restored = RestoredCluster { cluster, generation: 1 };
+        let in_use = nodes.remove(0).membership.restore(restored).await;
+        assert!(matches!(in_use, Err(BootstrapError::InUse { cluster: of }) if of == cluster));
+
+        let empty = hosts[0].with_empty_disk();
+        let prepared = ClusterMembership::open(Arc::new(empty.disk.clone()), empty.settings.clone());
+        prepared.await.unwrap().restore(restored).await.unwrap();
+        let error = empty.start().await.joined().await.unwrap_err();
+        assert!(
+            matches!(error, BootstrapError::Identity(IdentityError::Rejected(_))),
+            "{error}"
+        );
+        assert!(empty.groups.0.lock().unwrap().is_empty());
+    });
 }

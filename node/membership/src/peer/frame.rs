@@ -349,4 +349,19 @@ mod tests {
             b"\x00\x00\x00\x11\x01\x07\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0cabc"
         );
     }
+
+    #[test]
+    fn a_socket_that_takes_nothing_fails_the_write() {
+        let (mut batch, mut socket) = (
+            Batch::default(),
+            Narrow {
+                taken: Vec::new(),
+                width: 0,
+                vectored: false,
+            },
+        );
+        batch.push(FrameHeader::bare(FrameType::Ping), Vec::new());
+        let written = batch.poll_write(&mut socket, &mut Context::from_waker(std::task::Waker::noop()));
+        assert!(matches!(written, Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::WriteZero));
+    }
 }

@@ -209,11 +209,8 @@ impl Link {
                 call.ended = true;
                 answer
             }
-            Ok(Err(_)) => Err(PeerError {
-                sent: true,
-                kind: PeerErrorKind::Closed,
-            }),
-            Err(rt::Elapsed) => {
+            // Only `forget` drops a sender without an answer.
+            Ok(Err(_)) | Err(rt::Elapsed) => {
                 call.ended = true;
                 Err(PeerError {
                     sent: self.forget(call.id),

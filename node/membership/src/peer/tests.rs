@@ -3,7 +3,7 @@
 mod slow_links;
 
 use std::{
-    io::ErrorKind,
+    io::{self, ErrorKind},
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -17,6 +17,8 @@ use futures_util::{
     future::{self, BoxFuture, join_all},
 };
 use net::{
+    conn::Replayed,
+    encryption::{Encryption, Remote},
     rng::RngSource,
     rt::{self, Instant, TcpListener, TcpStream},
 };
@@ -24,9 +26,10 @@ use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 use super::{
-    BULK, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, Message, NotExecuted, PeerErrorKind, PeerOptions,
-    PeerState, Peers, Reply,
+    BULK, ConnectError, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, Message, NotExecuted, PeerErrorKind,
+    PeerOptions, PeerState, Peers, Reply,
     handshake::{self, Purpose, Welcome},
+    link::Link,
 };
 use crate::identity::{Exclusion, Hello, LogFormats, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
@@ -473,6 +476,17 @@ async fn faulty_peer<F>(then: impl FnOnce(handshake::FrameReader<TcpStream>) -> 
 where
     F: Future<Output = ()> + Send,
 {
+    welcoming_peer(None, then).await
+}
+
+/// The same with a refusal in its introduction.
+async fn welcoming_peer<F>(
+    refusal: Option<String>,
+    then: impl FnOnce(handshake::FrameReader<TcpStream>) -> F + Send + 'static,
+) -> String
+where
+    F: Future<Output = ()> + Send,
+{
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(rt::spawn("faulty peer", async move {
@@ -482,7 +496,7 @@ where
         handshake::read_hello(&mut frames).await.unwrap();
         let welcome = Welcome {
             hello: Open::new(2, "faulty:1", "prod").hello(),
-            refusal: None,
+            refusal,
         };
         handshake::send_welcome(&mut frames, &welcome, &[]).await.unwrap();
         then(frames).await;
@@ -931,5 +945,92 @@ fn a_node_that_sends_no_formats_reads_the_first() {
             assert_eq!((&received.hello, &received.refusal), (&welcome.hello, &welcome.refusal));
             assert_eq!(received_settings, if arrives { shared_settings } else { Vec::new() });
         }
+    });
+}
+
+#[test]
+fn an_empty_hello_and_an_unknown_purpose_are_malformed() {
+    let mut unknown = opening();
+    unknown[5] = 9;
+    for (bytes, expected) in [
+        (&[0; 4][..], postcard::Error::DeserializeUnexpectedEnd),
+        (&unknown, postcard::Error::DeserializeBadEnum),
+    ] {
+        run(async {
+            assert!(serve_bytes(bytes).await.is_empty());
+            let error = handshake::read_hello(&mut handshake::frames(bytes)).await.unwrap_err();
+            assert_eq!(error.to_string(), ConnectError::from(expected).to_string());
+        });
+    }
+}
+
+#[test]
+fn a_refused_request_for_a_hello_fails_with_the_reason() {
+    run(async {
+        let address = welcoming_peer(Some("because".into()), async |_| {}).await;
+        let fetched = node(1).await.peers.fetch_hello(&address).await;
+        assert!(
+            matches!(&fetched, Err(ConnectError::Rejected(reason)) if reason == "because"),
+            "{fetched:?}"
+        );
+    });
+}
+
+#[test]
+fn a_tls_handshake_that_stalls_times_out_without_a_fallback_to_plaintext() {
+    #[derive(Debug)]
+    struct Stalling;
+
+    impl Encryption for Stalling {
+        fn allows_plain_clients(&self) -> bool {
+            true
+        }
+
+        fn allows_plain_nodes(&self) -> bool {
+            true
+        }
+
+        fn expires_ms(&self) -> Option<u64> {
+            None
+        }
+
+        fn accept(&self, _: Replayed<TcpStream>) -> BoxFuture<'_, io::Result<(TcpStream, Remote)>> {
+            future::pending().boxed()
+        }
+
+        fn connect<'a>(&'a self, _: &'a str, _: TcpStream) -> BoxFuture<'a, io::Result<TcpStream>> {
+            future::pending().boxed()
+        }
+    }
+
+    run(async {
+        let options = PeerOptions {
+            encryption: Some(Arc::new(Stalling)),
+            ..quick()
+        };
+        let (one, two) = (start_node("prod", 1, "127.0.0.1:0", options).await, node(2).await);
+        let fetched = one.peers.fetch_hello(&two.address).await;
+        assert!(matches!(fetched, Err(ConnectError::TlsTimeout)), "{fetched:?}");
+    });
+}
+
+#[test]
+fn an_accepted_connection_is_closed_if_its_peer_falls_silent() {
+    run(async {
+        let (one, (near, mut far)) = (node(1).await, duplex(1 << 16));
+        far.write_all(&opening()).await.unwrap();
+        one.peers.serve(near, one.handler.clone()).await;
+        let (welcome, _) = handshake::read_welcome(&mut handshake::frames(far)).await.unwrap();
+        assert_eq!(welcome.refusal, None);
+    });
+}
+
+#[test]
+fn a_call_on_a_link_that_was_closed_after_its_lookup_is_not_sent() {
+    run(async {
+        let link = Link::new(MemberId(2), "b:1".into(), quick(), Open::new(1, "a:1", "prod"));
+        link.close();
+        let error = link.call(ECHO, GroupId(0), text("x"), LONG, false).await.unwrap_err();
+        assert_eq!((error.sent, error.kind), (false, PeerErrorKind::Closed));
     });
 }

@@ -143,6 +143,11 @@ mod tests {
             turns.push(node);
         }
         assert_eq!(turns, [2, 3, 1].map(NodeId));
+        let state = OperationState::Done;
+        assert_eq!(
+            roster.return_from_restart(number, "1", 6),
+            Err(AdminRequestError::Ended { number, state })
+        );
         assert_eq!(roster.operations[&number].state, OperationState::Done);
     }
 

@@ -326,3 +326,13 @@ fn a_fence_raises_the_seal_of_a_group_that_holds_streams() {
         assert_eq!((transition.sealed, transition.row), (expected, BucketChange::Keep));
     }
 }
+
+#[test]
+fn a_command_without_a_stream_does_not_change_the_stream_that_it_names() {
+    let mut stream = TestStream::stream("text/plain");
+    let before = stream.row.clone();
+    for op in [Op::Bucket(BucketOp::BeginDelete), Op::StartHistory { restores: 1 }] {
+        assert_eq!(stream.apply(&command(op)), Outcome::Refused(Refusal::NotFound));
+        assert_eq!(stream.row, before);
+    }
+}

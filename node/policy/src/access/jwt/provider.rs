@@ -163,3 +163,19 @@ impl Signer<Vec<u8>> for Signing {
         signed.map_err(|_| Error::new())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_of_another_algorithm_neither_signs_nor_verifies() {
+        let signer = (PROVIDER.signer_factory)(&Algorithm::RS256, &EncodingKey::from_secret(b"secret").unwrap());
+        let verifier = (PROVIDER.verifier_factory)(&Algorithm::EdDSA, &DecodingKey::from_secret(b"secret").unwrap());
+        let kinds = [signer.err(), verifier.err()].map(|error| error.map(|error| error.into_kind()));
+        assert_eq!(
+            kinds,
+            [Some(ErrorKind::InvalidKeyFormat), Some(ErrorKind::InvalidAlgorithm)]
+        );
+    }
+}

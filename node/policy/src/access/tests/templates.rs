@@ -146,6 +146,7 @@ fn an_ambiguous_rule_is_rejected_with_the_correct_spelling() {
         (on("=users/{sub}/"), "matches no valid stream name"),
         (on("users/../{sub}/"), "matches no valid stream name"),
         (on("a").replace("read", "operate"), "whole cluster"),
+        (on("a").replace("read", "subscribe"), "no scope for subscribe"),
         (on("a").replace("when = 'authenticated'", ""), "write when ="),
         (rule("{}", "'all'"), "lists no claim"),
         (rule("{ role = [] }", "'all'"), "non-empty list"),

@@ -10,6 +10,7 @@ use net::rt::{Mutex, TcpListener};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
+use crate::webhook::LoopbackWebhooks;
 
 const BODY: &str = r#"{"wake":1}"#;
 
@@ -35,8 +36,8 @@ impl Webhooks for Fake {
     }
 }
 
-fn sender(fake: Arc<Fake>) -> Sender {
-    Sender::new(AddressPolicy::new(vec!["127.0.0.0/8".parse().unwrap()]), fake)
+fn sender(webhooks: Arc<dyn Webhooks>) -> Sender {
+    Sender::new(AddressPolicy::new(vec!["127.0.0.0/8".parse().unwrap()]), webhooks)
 }
 
 async fn listen(origin: &str) -> (TcpListener, WebhookUrl) {
@@ -117,7 +118,7 @@ fn the_response_determines_the_result() {
         (String::new(), Err("no valid response")),
     ];
     rt::block_on(async {
-        let sender = sender(Arc::default());
+        let sender = sender(Arc::new(Fake::default()));
         let (listener, url) = listen("http://localhost").await;
         for (case, (response, expected)) in cases.into_iter().enumerate() {
             let (result, _) = join(sender.post(&url, "t=1", BODY.into()), respond(&listener, &response)).await;
@@ -151,7 +152,7 @@ fn an_address_that_is_not_admitted_gets_no_connection() {
 #[test]
 fn a_cancelled_attempt_closes_its_connection() {
     rt::block_on(async {
-        let sender = sender(Arc::default());
+        let sender = sender(Arc::new(Fake::default()));
         let (listener, url) = listen("http://127.0.0.1").await;
         let raced = rt::race(sender.post(&url, "t=1", BODY.into()), receive(&listener)).await;
         let rt::Either::Right((mut io, _)) = raced else {
@@ -159,6 +160,24 @@ fn a_cancelled_attempt_closes_its_connection() {
         };
         let read = rt::timeout(Duration::from_secs(60), io.read(&mut [0])).await;
         assert_eq!(read.unwrap().unwrap(), 0);
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_node_without_a_resolver_and_tls_reports_which_it_lacks() {
+    rt::block_on(async {
+        for (origin, expected) in [
+            ("https://receiver.example", "no resolver"),
+            ("https://127.0.0.1", "no TLS client"),
+        ] {
+            let (_listener, url) = listen(origin).await;
+            let error = sender(Arc::new(LoopbackWebhooks))
+                .post(&url, "t=1", BODY.into())
+                .await
+                .unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+        }
     })
     .unwrap();
 }

@@ -174,3 +174,15 @@ fn a_batch_belongs_only_to_the_group_of_all_its_items() {
     assert_eq!(groups(watch(vec![pattern, stream_in(1)])), [GroupId(1)]);
     assert_eq!(groups(watch(vec![stream_in(0), stream_in(1)])), []);
 }
+
+#[test]
+fn an_action_on_a_corrupt_row_fails_and_writes_nothing() {
+    let mut group = Group::default();
+    let act = |action| SubscriptionOp::Act(id(), Box::new(action));
+    group.apply(act(Action::Create(pull(Some("*"), &[]))));
+    group.stored.rows.values_mut().for_each(|row| row.truncate(1));
+    let mut writes = RowWrites::default();
+    let transaction = Transaction::new(&group.stored, &mut group.catalog, &mut writes, 2, 0);
+    assert!(transaction.apply(&act(Action::Delete)).is_err());
+    assert!(writes.is_empty());
+}
