@@ -268,4 +268,16 @@ mod tests {
         })
         .unwrap();
     }
+
+    #[test]
+    fn a_file_that_cannot_be_opened_disables_the_cache() {
+        rt::block_on(async {
+            let disk = Arc::new(crate::replication::BrokenDisk(io::ErrorKind::PermissionDenied));
+            assert_eq!(anew(&*disk).await.err().map(|error| error.kind()), Some(disk.0));
+            let cache = DiskCache::new(disk, 25, 10).expect("two slots");
+            cache.put(&id(1), block(1, 10)).await;
+            assert_eq!(cache.get(&id(1)).await, None);
+        })
+        .unwrap();
+    }
 }

@@ -213,7 +213,7 @@ pub async fn wait_for_new_owner(store: Arc<Store>, every: Duration, is_ours: imp
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use std::future::ready;
+    use std::future::{pending, ready};
     use std::io;
     use std::ops::Range;
     use std::sync::atomic::{AtomicUsize, Ordering};
@@ -223,7 +223,7 @@ mod tests {
     use storage::error::ColdError;
     use storage::memory::MemoryColdStore;
 
-    use super::super::store::Options;
+    use super::super::{error::ColdReadError, store::Options};
     use super::*;
 
     fn hex(bytes: &[u8]) -> String {
@@ -326,6 +326,23 @@ mod tests {
                 "an answer that was lost"
             );
             assert_eq!(store.owner(7).await, Ok(Some((1, owner(2)))));
+            assert_eq!(store.generation(7, |data| data == UniqueId(2)).await, Ok(1));
+            assert_eq!(
+                store.generation(7, |_| false).await,
+                Err(StoreError::TakenOver { generation: 1 })
+            );
+
+            let key = format!("{}{:016x}", owner_prefix(7), 2);
+            store
+                .backend
+                .put_if_absent(&key, vec![Bytes::from("corrupt")])
+                .await
+                .unwrap();
+            let corrupt = store.owner(7).await;
+            assert!(
+                matches!(corrupt, Err(StoreError::Read(ColdReadError::Bad { .. }))),
+                "{corrupt:?}"
+            );
         })
         .unwrap();
     }
@@ -411,6 +428,49 @@ mod tests {
                 why.contains("restored elsewhere from its backup (generation 1)"),
                 "{why}"
             );
+        })
+        .unwrap();
+    }
+
+    /// A store in which every object exists. It answers no read, and only the deletion of `denied`.
+    struct Stalling;
+
+    impl ColdStore for Stalling {
+        fn put_if_absent(&self, _: &str, _: Vec<Bytes>) -> Fut<'_, Result<(), ColdError>> {
+            Box::pin(ready(Err(ColdError::Exists)))
+        }
+
+        fn get_range(&self, _: &str, _: Range<u64>) -> Fut<'_, Result<Bytes, ColdError>> {
+            Box::pin(pending())
+        }
+
+        fn list(&self, _: &str, _: Option<&str>, _: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
+            Box::pin(pending())
+        }
+
+        fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
+            match key {
+                "denied" => Box::pin(ready(Err(io::Error::other("denied").into()))),
+                _ => Box::pin(pending()),
+            }
+        }
+    }
+
+    #[test]
+    fn an_unconfirmed_put_or_deletion_is_not_reported_as_done() {
+        rt::block_on(async {
+            let patience = Duration::from_millis(100);
+            let store = Store::new(Arc::new(Stalling), Options { patience, ..options() });
+            assert_eq!(
+                store.remove("denied").await,
+                Err(StoreError::failed("object store: denied"))
+            );
+            assert_eq!(store.remove("a").await, Err(StoreError::TimedOut));
+            assert_eq!(store.traffic.now().failures, 2);
+            let put = store
+                .put("a", &packed(OWNER, &owner(1)), Instant::now() + patience)
+                .await;
+            assert_eq!(put, Err(StoreError::TimedOut));
         })
         .unwrap();
     }

@@ -100,7 +100,7 @@ pub use survey::{CopyError, LogEnd, StoppedNode, StoppedReplica};
 pub use suspects::IntegrityStatus;
 pub use tail_cache::TailCache;
 #[cfg(test)]
-pub(crate) use tests::subscriptions::SubscribedNode;
+pub(crate) use tests::{BrokenDisk, subscriptions::SubscribedNode};
 pub use transport::Transport;
 
 // Former name.

@@ -207,3 +207,19 @@ async fn retire_directory(disk: Arc<dyn Disk>) -> io::Result<()> {
     });
     renaming.await.map_err(io::Error::other)?
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::tests::{BrokenDisk, run};
+
+    #[test]
+    fn renaming_the_directory_ends_with_the_first_other_error_or_the_last_name() {
+        for kind in [io::ErrorKind::PermissionDenied, io::ErrorKind::DirectoryNotEmpty] {
+            assert_eq!(
+                run(retire_directory(Arc::new(BrokenDisk(kind)))).unwrap_err().kind(),
+                kind
+            );
+        }
+    }
+}

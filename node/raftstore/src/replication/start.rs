@@ -490,3 +490,19 @@ fn check_layout(index: &dyn Index) -> Result<(), StartError> {
 fn bytes(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use storage::journal::{Corruption, CorruptionKind, Extent, Position, Scanned};
+
+    use super::*;
+    use crate::replication::tests::assert_fails;
+
+    #[test]
+    fn a_journal_with_more_corrupt_records_than_can_be_tracked_is_rejected() {
+        let (mut recovery, kind) = (Recovery::default(), CorruptionKind::Gap);
+        let extent = Extent::new(Position { segment: 1, offset: 64 }, 8);
+        (0..=SUSPECTS_MAX).for_each(|_| recovery.visit_scanned(&Scanned::Corrupt(Corruption { extent, kind })));
+        assert_fails(report_corruptions(&recovery), "records are corrupt");
+    }
+}

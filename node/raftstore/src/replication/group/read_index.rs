@@ -117,3 +117,33 @@ impl Group {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join;
+
+    use super::*;
+    use crate::ids::GroupId;
+    use crate::replication::tests::{one_node::single_node, run, soon};
+
+    #[test]
+    fn a_read_fails_if_too_many_wait_or_its_round_is_dropped() {
+        run(async {
+            let (_node, groups) = single_node().await;
+            let group = groups.group(GroupId(0));
+            // A round that never ends.
+            group.batcher().is_running = true;
+            group
+                .batcher()
+                .waiting
+                .resize_with(WAITING_MAX - 1, || oneshot::channel().0);
+            let (last, ()) = join(group.read_index(soon()), async {
+                assert_eq!(group.read_index(soon()).await, Err(ReadIndexError::Overloaded));
+                group.batcher().waiting.clear();
+            })
+            .await;
+            assert_eq!(last, Err(GroupError::Stopped.into()));
+            groups.shutdown().await;
+        });
+    }
+}

@@ -213,7 +213,6 @@ impl Restoration {
         while self.group.machine.journal.is_out_of_space() {
             rt::sleep(SPACE_POLL).await;
         }
-        let is_last = content == PieceContent::End;
         let (id, number) = self.transfer;
         self.transfer.1 += 1;
         let piece = Piece {
@@ -223,14 +222,11 @@ impl Restoration {
             content,
         };
         match self.group.receive_piece(piece, tail).await? {
-            PieceReply::Next if !is_last => Ok(()),
+            PieceReply::Next => Ok(()),
             PieceReply::Done(_) => {
                 self.has_state = true;
                 Ok(())
             }
-            PieceReply::Next => Err(ReplayError::InvalidState {
-                reason: "its last piece is missing".into(),
-            }),
             PieceReply::Higher(_) => Err(ReplayError::HasLeader),
             PieceReply::Restart(reason) => Err(ReplayError::InvalidState { reason }),
         }

@@ -197,3 +197,22 @@ impl RaftLogReader<Types> for LogReader {
         .flatten()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use openraft::entry::RaftEntry;
+
+    use super::*;
+    use crate::replication::{log::codec::encode_entry, tests::assert_fails};
+
+    #[test]
+    fn a_record_with_another_entry_is_rejected() {
+        let payloads = [encode_entry(&Entry::new_blank(log_id(1, 7))).concat().into()];
+        for id in [log_id(2, 7), log_id(1, 8)] {
+            assert_fails(
+                decode(&payloads, &[(id, RecordLocation::NOWHERE)]),
+                &format!("expected entry {id}"),
+            );
+        }
+    }
+}

@@ -151,3 +151,25 @@ impl Group {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::tests::{one_node::single_node, run};
+
+    #[test]
+    fn a_group_that_is_shut_down_changes_no_members() {
+        run(async {
+            let (_node, groups) = single_node().await;
+            groups.shutdown().await;
+            let (group, all) = (&groups.all()[0], [1, 2].map(MemberId).into());
+            let changed = group
+                .set_members(vec![[MemberId(1)].into()], &all, &WantedMembers::default())
+                .await;
+            assert!(
+                matches!(changed, Err(ChangeError::Group(GroupError::Stopped))),
+                "{changed:?}"
+            );
+        });
+    }
+}

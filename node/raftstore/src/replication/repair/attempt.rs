@@ -277,3 +277,57 @@ fn chunks_in(machine: &StateMachine, mut range: KeyRange, extent: Extent) -> io:
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, time::Duration};
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::replication::{
+        Copies,
+        snapshot::incoming::IncomingSnapshot,
+        state_machine::{apply::tests::with_log_async, position::meta_of},
+        tests::{LossyIndex, assert_fails, create},
+    };
+
+    #[test]
+    fn an_attempt_has_no_result_if_a_read_fails_or_a_raft_snapshot_replaces_the_rows() {
+        let index = LossyIndex::new();
+        with_log_async(index.clone(), &[create("a", b"data")], async |machine, entries| {
+            machine.apply(entries).unwrap();
+            let repairer = Repairer {
+                machines: vec![machine.clone()],
+                journal: machine.journal.clone(),
+                transport: Arc::new(Copies::default()),
+                deadline: Duration::ZERO,
+                suspects: Arc::default(),
+                scrubbing: tokio::sync::Mutex::default(),
+            };
+            let nowhere = RecordLocation::NOWHERE;
+            let cause = JournalError::Nowhere {
+                position: nowhere.position,
+            };
+            assert_fails(repairer.examine(nowhere).await, &cause.to_string());
+
+            let (extent, mut findings) = (
+                machine.log.state().slot(0).unwrap().location.extent(),
+                Findings::default(),
+            );
+            let mut repairing = pin!(repairer.repair_chunks(machine, extent, &mut findings));
+            {
+                let _blocks_the_scan = index.inner.lock().unwrap();
+                assert!((&mut repairing).now_or_never().is_none());
+            }
+            let position = machine.state().position.clone();
+            machine
+                .install(
+                    IncomingSnapshot::begin(machine, 1, position.clone()),
+                    &meta_of(&position),
+                )
+                .unwrap();
+            assert_fails(repairing.await, "a Raft snapshot was installed during the scan");
+        });
+    }
+}

@@ -291,3 +291,14 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<ImageRow> {
         other => return Err(io::Error::other(format!("unexpected key {other:?} in a Raft snapshot"))),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::tests::assert_fails;
+
+    #[test]
+    fn a_row_of_another_kind_is_not_sent() {
+        assert_fails(image_row(Key::Version, &[]), "unexpected key Version");
+    }
+}

@@ -157,21 +157,12 @@ impl<'a> Rows<'a> {
                 }
             }
             let (key, value) = rows.next()?;
-            let chunk = decode_chunk(&key, &value);
+            let chunk = LocatedChunk::decode(&key, &value).map(|located| (located.end, located.chunk));
             if rows.len() == 0 && !is_last_page {
                 from = next_key(&key);
             }
             Some(chunk)
         })
-    }
-}
-
-fn decode_chunk(key: &[u8], value: &[u8]) -> io::Result<(Offset, Chunk)> {
-    match Key::decode(key)? {
-        Key::Chunk { end, .. } => Ok((end, Chunk::decode(value)?)),
-        other => Err(io::Error::other(format!(
-            "unexpected key {other:?} in the chunk range of the index"
-        ))),
     }
 }
 
@@ -228,7 +219,7 @@ pub(crate) struct LocatedChunk {
 }
 
 impl LocatedChunk {
-    /// Decodes a row of the range of all chunks.
+    /// Decodes a row of a range of chunks.
     pub(crate) fn decode(key: &[u8], value: &[u8]) -> io::Result<Self> {
         match Key::decode(key)? {
             Key::Chunk { incarnation, end, .. } => Ok(Self {

@@ -1,11 +1,14 @@
 //! Messages that no correct peer sends. Each is rejected with its cause, and changes nothing.
 
-use openraft::entry::RaftEntry;
+use std::future::pending;
+
+use openraft::{RaftNetworkV2, entry::RaftEntry, network::RPCOption, storage::Snapshot};
 
 use super::one_node::single_node;
 use super::*;
 use crate::replication::state_machine::position::AppliedPosition;
-use crate::replication::transport::runs::Run;
+use crate::replication::transport::{client::PeerClient, runs::Run};
+use crate::replication::{applier::GroupSnapshot, snapshot::incoming::IncomingSnapshot};
 
 const GROUP: GroupId = GroupId(0);
 
@@ -117,6 +120,67 @@ fn a_raft_snapshot_of_a_later_term_than_its_sender_is_rejected() {
         let payload = wire::encode(&piece, Vec::new()).concat();
         let reason = rejection(&groups, Message::SnapshotPiece, GROUP, payload).await;
         assert!(reason.contains("later term"), "{reason}");
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn a_raft_snapshot_is_not_sent_twice_at_once_passed_on_or_continued_after_a_restart() {
+    run(async {
+        let (node, groups) = single_node().await;
+        let (group, target) = (groups.group(GROUP), MemberId(2));
+        node.network
+            .respond_with(Message::SnapshotOffer, &wire::OfferReply::Nothing);
+        node.network
+            .respond_with(Message::SnapshotPiece, &wire::PieceReply::Restart("lost piece".into()));
+        let send = async |snapshot| {
+            let mut client = PeerClient {
+                network: group.network.clone(),
+                target,
+                is_urgent: false,
+            };
+            let snapshot = Snapshot {
+                meta: Default::default(),
+                snapshot,
+            };
+            client
+                .full_snapshot(vote(), snapshot, pending(), RPCOption::new(Duration::ZERO))
+                .await
+        };
+        let received = IncomingSnapshot::begin(&group.machine, 1, AppliedPosition::default());
+        assert_fails(
+            send(GroupSnapshot::Received(Box::new(received))).await,
+            "received from another node",
+        );
+        assert_fails(send(GroupSnapshot::Here(group.machine.clone())).await, "lost piece");
+        assert!(
+            group.network.snapshot_targets.acquire().insert(target),
+            "the transfer has ended"
+        );
+        assert_fails(
+            send(GroupSnapshot::Here(group.machine.clone())).await,
+            "is being sent already",
+        );
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn a_group_is_not_initialized_without_this_node_and_confirms_no_release_of_a_later_term() {
+    run(async {
+        let groups = Node::new(1, &Arc::default()).start().await;
+        assert_fails(
+            groups.initialise(GROUP, [(MemberId(2), String::new())].into()).await,
+            "invalid initial membership",
+        );
+        bootstrap(&groups, &[1]).await;
+        until("it leads", || groups.leader(GROUP) == Leader::ThisNode).await;
+        let release = wire::encode(&(MemberId(2), 1_000_u64), Vec::new()).concat();
+        assert!(
+            rejection(&groups, Message::Release, GROUP, release)
+                .await
+                .contains("not the leader")
+        );
         groups.shutdown().await;
     });
 }

@@ -3,20 +3,25 @@
 mod batches;
 mod commit_times;
 mod compaction;
+mod contradictions;
+mod corruption;
 mod data_loss;
 mod expiry;
 mod invalid_messages;
-mod one_node;
+pub(super) mod one_node;
 mod openraft_suite;
 mod placement;
+mod recall;
+mod restoration;
 mod snapshot_resume;
+mod stopped;
 pub(super) mod subscriptions;
 mod three_nodes;
 mod tiering;
 mod votes;
 
 use std::collections::BTreeMap;
-use std::future::Future;
+use std::future::{Future, ready};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,11 +31,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::clock::Clock;
 use net::rt::{self, Instant};
-use storage::disk::Disk;
-use storage::index::{Batch, Index, View};
+use storage::disk::{Disk, File, Fut};
+use storage::index::{Batch, Index, Page, View};
 use storage::memory::{self, MemoryDisk, MemoryIndex};
 
 use super::adapter::types;
+use super::state_machine::rows::LocatedChunk;
 use super::transport::wire;
 use super::*;
 use crate::cluster::GroupBootstrap;
@@ -45,7 +51,9 @@ use crate::stream::{
 
 /// An index that can lose unflushed batches.
 pub(super) struct LossyIndex {
-    inner: Mutex<(MemoryIndex, MemoryIndex, Vec<Batch>)>,
+    pub(super) inner: Mutex<(MemoryIndex, MemoryIndex, Vec<Batch>)>,
+    /// Replaces the result of the next scan.
+    next_scan: Mutex<Option<io::Result<Page>>>,
     pub(super) flushes: Mutex<u64>,
     /// While it is set, flushes find no space.
     pub(super) is_full: Mutex<bool>,
@@ -56,6 +64,7 @@ impl LossyIndex {
         let inner = Mutex::new((MemoryIndex::new(), MemoryIndex::new(), Vec::new()));
         Arc::new(Self {
             inner,
+            next_scan: Mutex::default(),
             flushes: Mutex::new(0),
             is_full: Mutex::new(false),
         })
@@ -91,7 +100,8 @@ impl Index for LossyIndex {
         self.inner.lock().unwrap().0.get(key)
     }
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<(Bytes, Bytes)>> {
-        self.inner.lock().unwrap().0.scan(from, to, limit)
+        let replaced = self.next_scan.lock().unwrap().take();
+        replaced.unwrap_or_else(|| self.inner.lock().unwrap().0.scan(from, to, limit))
     }
     fn view(&self) -> io::Result<Box<dyn View>> {
         let rows = self.inner.lock().unwrap().0.scan(&[], &[0xff; 64], usize::MAX)?;
@@ -113,6 +123,34 @@ impl Index for LossyIndex {
     }
     fn approximate_bytes(&self) -> u64 {
         0
+    }
+}
+
+/// A disk that fails to open and to rename files with this error, and supports nothing else.
+pub(crate) struct BrokenDisk(pub(crate) io::ErrorKind);
+
+fn fail<T: Send + 'static>(kind: io::ErrorKind) -> Fut<'static, io::Result<T>> {
+    Box::pin(ready(Err(kind.into())))
+}
+
+impl Disk for BrokenDisk {
+    fn open(&self, _: &str) -> Fut<'_, io::Result<Arc<dyn File>>> {
+        fail(self.0)
+    }
+    fn rename(&self, _: &str, _: &str) -> Fut<'_, io::Result<()>> {
+        fail(self.0)
+    }
+    fn create(&self, _: &str) -> Fut<'_, io::Result<Arc<dyn File>>> {
+        fail(io::ErrorKind::Unsupported)
+    }
+    fn list(&self, _: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        fail(io::ErrorKind::Unsupported)
+    }
+    fn remove(&self, _: &str) -> Fut<'_, io::Result<()>> {
+        fail(io::ErrorKind::Unsupported)
+    }
+    fn sync_dir(&self, _: &str) -> Fut<'_, io::Result<()>> {
+        fail(io::ErrorKind::Unsupported)
     }
 }
 
@@ -165,9 +203,16 @@ pub(super) struct TestNetwork {
     pace: AtomicU64,
     /// The node that stores entries slowly; 0: none.
     slow: AtomicU64,
+    /// The response to every request of a kind, instead of that of a node.
+    responses: Mutex<BTreeMap<u8, Bytes>>,
 }
 
 impl TestNetwork {
+    fn respond_with(&self, message: Message, response: &impl serde::Serialize) {
+        let response = wire::encode_answer(response).concat().into();
+        self.responses.lock().unwrap().insert(message.kind(), response);
+    }
+
     fn has_room(&self, len: usize) -> bool {
         let mut room = self.snapshot_room.lock().unwrap();
         match *room {
@@ -205,6 +250,9 @@ impl Transport for TestTransport {
         };
         let kind = Message::try_from(kind).expect("a known kind");
         Box::pin(async move {
+            if let Some(response) = self.network.responses.lock().unwrap().get(&kind.kind()) {
+                return Ok(response.clone());
+            }
             let cut = {
                 self.network
                     .cut
@@ -270,6 +318,8 @@ pub(super) struct Node {
     pub(super) observer: Arc<RecordingObserver>,
     /// The cold store, if old bytes move there.
     pub(super) cold: Option<Arc<Store>>,
+    /// The one that it had before.
+    former_cold: Option<Arc<Store>>,
     network: Arc<TestNetwork>,
     settings: Settings,
 }
@@ -318,6 +368,7 @@ impl Node {
             index: LossyIndex::new(),
             observer: Arc::default(),
             cold: None,
+            former_cold: None,
             network: network.clone(),
             settings,
         }
@@ -332,7 +383,7 @@ impl Node {
         });
         let dependencies = Dependencies {
             cold: self.cold.clone(),
-            former_cold: None,
+            former_cold: self.former_cold.clone(),
             disk,
             index,
             clock: self.network.world.clone(),
@@ -366,6 +417,13 @@ impl Node {
 pub(super) fn run<T>(test: impl Future<Output = T>) -> T {
     rt::block_on(async { rt::timeout(Duration::from_secs(60), test).await.expect("the test ends") })
         .expect("there are threads")
+}
+
+/// Asserts that there is an error with this text.
+#[track_caller]
+pub(super) fn assert_fails<T>(result: Result<T, impl ToString>, expected: &str) {
+    let error = result.err().expect(expected).to_string();
+    assert!(error.contains(expected), "{expected}: {error}");
 }
 
 pub(super) fn name(text: &str) -> StreamName {
@@ -445,6 +503,20 @@ pub(super) async fn content(groups: &Groups, group: GroupId, stream: &str) -> Op
         }
     }
     Some(bytes)
+}
+
+/// The chunk with this number of a stream in group 0.
+fn located_chunk(groups: &Groups, stream: &str, number: usize) -> LocatedChunk {
+    let view = groups.view(GroupId(0));
+    let incarnation = view.row(&name(stream)).unwrap().expect("a stream").incarnation;
+    let rows = view.machine.rows(&view.machine.state());
+    let mut chunks = rows.chunks(rows.chunks_from(incarnation, Offset(0)), 64);
+    let (end, chunk) = chunks.nth(number).expect("a chunk").unwrap();
+    LocatedChunk {
+        incarnation,
+        end,
+        chunk,
+    }
 }
 
 pub(super) async fn until(what: &str, mut is: impl FnMut() -> bool) {

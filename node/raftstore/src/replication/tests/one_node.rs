@@ -10,7 +10,7 @@ use crate::replication::{
     snapshot::incoming::IncomingSnapshot,
 };
 
-pub(super) async fn single_node() -> (Node, Groups) {
+pub(in crate::replication) async fn single_node() -> (Node, Groups) {
     single_node_with(|_| {}).await
 }
 

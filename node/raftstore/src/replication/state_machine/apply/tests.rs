@@ -36,6 +36,15 @@ pub(crate) fn with_log<T>(
     commands: &[Command],
     test: impl FnOnce(&Arc<StateMachine>, &[Entry]) -> T,
 ) -> T {
+    with_log_async(index, commands, async |machine, entries| test(machine, entries))
+}
+
+/// The same for a test that waits.
+pub(crate) fn with_log_async<T>(
+    index: Arc<dyn Index>,
+    commands: &[Command],
+    test: impl AsyncFnOnce(&Arc<StateMachine>, &[Entry]) -> T,
+) -> T {
     let tested = async {
         let opened = Journal::open(Arc::new(MemoryDisk::new()), "journal", Default::default(), &mut |_| {})
             .await
@@ -60,7 +69,7 @@ pub(crate) fn with_log<T>(
         let entries: Vec<Entry> = (0..).zip(commands).map(entry).collect();
         log.append(entries.clone(), IOFlushed::noop()).await.unwrap();
         log.wait_synced(entries.len().saturating_sub(1) as u64).await.unwrap();
-        let result = test(&Arc::new(machine), &entries);
+        let result = test(&Arc::new(machine), &entries).await;
         journal.close();
         running.await.unwrap();
         result

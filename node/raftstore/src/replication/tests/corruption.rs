@@ -1,0 +1,208 @@
+//! A journal or an index that is corrupt, or does not match the other. Nothing wrong is applied or served.
+
+use openraft::entry::RaftEntry;
+use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
+
+use super::one_node::{maintain_until, single_node, single_node_with};
+use super::tiering::{store, term};
+use super::*;
+use crate::keys::{Chunk, Key, KeyRange, Location, ObjectLocation};
+use crate::replication::{
+    applier::Applier,
+    snapshot::incoming::IncomingSnapshot,
+    state_machine::{apply::tests::with_log_async, position::meta_of},
+};
+use crate::stream::{ObjectId, Tiered, TieredRun};
+
+const GROUP: GroupId = GroupId(0);
+
+#[test]
+fn a_node_does_not_start_with_corrupt_data_that_has_no_copy() {
+    run(async {
+        let (node, groups) = single_node().await;
+        for command in [create("a", b"corrupted"), append("a", b"intact")] {
+            assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+        }
+        let Location::Journal(position) = located_chunk(&groups, "a", 0).chunk.location else {
+            panic!("it is not tiered")
+        };
+        node.stop(groups, false).await;
+        let segment = node.disk.list("journal").await.unwrap().remove(0);
+        let file = node.disk.open(&format!("journal/{segment}")).await.unwrap();
+        file.write_at(position.offset, vec!["garbage".into()]).await.unwrap();
+        let started = node.try_start().await;
+        assert!(started.as_ref().is_err_and(StartError::is_damage));
+        assert_fails(started, "no other node can provide a copy");
+    });
+}
+
+#[test]
+fn a_stopped_node_with_a_later_index_layout_is_not_read() {
+    let (index, mut batch) = (LossyIndex::new(), Batch::default());
+    batch.put(Key::Version.encode(), Bytes::from_static(&[99]));
+    index.write(batch).unwrap();
+    let opened = run(StoppedNode::open(Arc::new(MemoryDisk::new()), index, [7; 16], 1));
+    assert!(matches!(opened, Err(StartError::Layout { found: 99 })));
+}
+
+#[test]
+fn a_scan_that_fails_or_returns_a_foreign_row_is_an_error() {
+    let index = LossyIndex::new();
+    with_log_async(index.clone(), &[create("a", b"data")], async |machine, entries| {
+        machine.apply(entries).unwrap();
+        let view = GroupView {
+            machine: machine.clone(),
+        };
+        let foreign = || Ok(vec![(Key::Version.encode(), Bytes::new())]);
+        let replace = |page| *index.next_scan.lock().unwrap() = Some(page);
+        for (page, expected) in [
+            (Err(io::Error::other("unreadable")), "unreadable"),
+            (foreign(), "in the chunk range"),
+        ] {
+            replace(page);
+            assert_fails(view.append_end(0, Offset(0)), expected);
+        }
+        replace(foreign());
+        assert_fails(machine.due_streams(None, 1 << 40, 1), "in the deadline range");
+    });
+}
+
+#[test]
+fn an_entry_is_neither_stored_nor_applied_out_of_order() {
+    with_log_async(
+        LossyIndex::new(),
+        &[create("a", b"one"), append("a", b"two")],
+        async |machine, entries| {
+            let (mut log, blank) = (machine.log.clone(), |index| {
+                types::Entry::new_blank(types::log_id(1, index))
+            });
+            assert_fails(machine.apply(&entries[1..]), "expected index 0");
+            assert_fails(log.append([blank(3)], IOFlushed::noop()).await, "cannot append entry");
+            log.save_committed(Some(entries[1].log_id)).await.unwrap();
+            assert_fails(
+                log.truncate_after(Some(entries[0].log_id)).await,
+                "entries below 2 are committed",
+            );
+            assert_eq!(log.state().last(), Some(entries[1].log_id));
+
+            machine.apply(entries).unwrap();
+            let (meta, body) = append("a", b"three").encode();
+            let unlogged = types::Entry::new(
+                types::log_id(1, 2),
+                types::Payload::Normal(types::Envelope { meta, body }),
+            );
+            assert_fails(
+                machine.apply(&[unlogged]),
+                "the body of entry 2 is missing from the log",
+            );
+        },
+    );
+}
+
+#[test]
+fn only_the_announced_raft_snapshot_is_installed_and_a_released_replica_applies_nothing() {
+    with_log_async(
+        LossyIndex::new(),
+        &[create("a", b"one"), append("a", b"two")],
+        async |machine, entries| {
+            machine.apply(&entries[..1]).unwrap();
+            let position = machine.state().position.clone();
+            let empty = || IncomingSnapshot::released(machine, position.clone());
+            assert_fails(machine.install(empty(), &Default::default()), "does not match");
+            assert!(!machine.is_released());
+
+            machine.install(empty(), &meta_of(&position)).unwrap();
+            let mut applier = Applier {
+                machine: machine.clone(),
+                fatal: Arc::default(),
+            };
+            let applied = applier
+                .apply(futures_util::stream::iter([Ok((entries[1].clone(), None))]))
+                .await;
+            assert_fails(applied, "a released replica");
+            assert!(applier.fatal.reason().is_some());
+        },
+    );
+}
+
+#[test]
+fn a_tiered_run_that_does_not_match_the_chunks_stops_the_node() {
+    for (start, len, expected) in [(1, 3, "inside a local chunk"), (0, 5, "but the last local chunk ends")] {
+        run(async {
+            let (_node, groups) = single_node_with(|node| node.cold = Some(store())).await;
+            assert!(is_stored(&groups.propose(GROUP, create("a", b"data"), soon()).await));
+            let incarnation = groups.view(GROUP).row(&name("a")).unwrap().unwrap().incarnation;
+            let runs = vec![TieredRun {
+                incarnation,
+                start: Offset(start),
+                len,
+                at: 0,
+                crc32c: 0,
+            }];
+            let object = ObjectId {
+                term: term(&groups),
+                sequence: 0,
+            };
+            let tiered = Op::Tiered(Tiered { object, bytes: 5, runs });
+            let command = Command::new(Tiered::placeholder_stream(), tiered, Bytes::new());
+            let _proposal = groups.submit(GROUP, command, soon()).await.unwrap();
+            assert!(groups.fatal().await.contains(expected));
+            assert_eq!(content(&groups, GROUP, "a").await.unwrap(), b"data");
+            groups.shutdown().await;
+        });
+    }
+}
+
+#[test]
+fn a_chunk_in_a_freed_segment_is_gone_and_one_in_a_missing_object_store_is_unreadable() {
+    run(async {
+        let (node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        for _ in 0..60 {
+            assert!(is_stored(
+                &groups.propose(GROUP, append("a", &[7; 8 << 10]), soon()).await
+            ));
+        }
+        let view = groups.view(GROUP);
+        let LocatedChunk { end, chunk, .. } = located_chunk(&groups, "a", 20);
+        let Location::Journal(position) = chunk.location else {
+            panic!("{chunk:?}")
+        };
+        groups.propose(GROUP, delete("a"), soon()).await.unwrap();
+        let is_freed = || {
+            groups
+                .journal()
+                .segments()
+                .iter()
+                .all(|segment| segment.id != position.segment)
+        };
+        maintain_until(&groups, "the segment is freed", is_freed).await;
+
+        let location = Location::Cold(ObjectLocation {
+            object: ObjectId { term: 1, sequence: 0 },
+            offset: 0,
+        });
+        let cold = Chunk {
+            location,
+            ..chunk.clone()
+        };
+        for (incarnation, chunk, expected) in [(1000, chunk, "has been deleted"), (1001, cold, "set `cold.backend`")] {
+            let (mut batch, from) = (Batch::default(), Offset(end.0 - 1));
+            batch.put(KeyRange::chunks_from(GROUP, 0, incarnation, from).from, chunk.encode());
+            node.index.write(batch).unwrap();
+            assert_fails(view.read(incarnation, from, end).await, expected);
+        }
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn a_directory_without_a_replica_rejects_requests_for_its_data() {
+    let copies = Copies {
+        directories: vec![BTreeMap::new()],
+        ..Copies::default()
+    };
+    let response = run(copies.request(MemberId(0), Message::Repair, GROUP, Vec::new(), Duration::ZERO));
+    assert!(response.as_ref().is_err_and(PeerError::is_rejection));
+    assert_fails(response, "has no copy of group 0");
+}

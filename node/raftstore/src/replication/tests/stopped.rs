@@ -1,0 +1,71 @@
+//! Calls on a group whose journal is closed, or whose openraft has stopped.
+
+use openraft::async_runtime::watch::WatchReceiver;
+
+use super::one_node::single_node;
+use super::*;
+use crate::replication::{
+    snapshot::incoming::IncomingSnapshot, state_machine::position::AppliedPosition, transport::runs::Run,
+};
+
+const GROUP: GroupId = GroupId(0);
+
+#[test]
+fn a_group_that_is_shut_down_stores_and_confirms_nothing() {
+    run(async {
+        let (_node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b"data"), soon()).await));
+        let group = groups.group(GROUP);
+        let (machine, vote) = (&group.machine, group.leading_vote().unwrap());
+        groups.shutdown().await;
+
+        assert_eq!(
+            groups.propose(GROUP, append("a", b"x"), soon()).await,
+            Err(ProposeError::Stopped)
+        );
+        assert_fails(
+            group.initialize([(MemberId(1), String::new())].into()).await,
+            "shutting down",
+        );
+        let content = wire::PieceContent::Begin(AppliedPosition::default());
+        let piece = wire::Piece {
+            vote,
+            id: 1,
+            number: 0,
+            content,
+        };
+        assert_fails(group.receive_piece(piece, Bytes::new()).await, "shutting down");
+        let release = wire::encode(&(MemberId(2), 0_u64), Vec::new()).concat().into();
+        assert_fails(group.confirm_release(&release).await, "shutting down");
+
+        let located = located_chunk(&groups, "a", 0);
+        let mut incoming = IncomingSnapshot::begin(machine, 1, AppliedPosition::default());
+        assert_fails(
+            incoming.add_bytes(&[Run::of(&located)], "data".into()).await,
+            "the journal is closed",
+        );
+        assert_fails(
+            machine.relocate(0, vec![(located, "data".into())]).await,
+            "the journal is closed",
+        );
+    });
+}
+
+#[test]
+fn a_proposal_to_a_group_whose_log_has_failed_has_an_unknown_outcome() {
+    run(async {
+        let (_node, groups) = single_node().await;
+        let group = groups.group(GROUP);
+        // As during a shutdown. Otherwise the first caller to notice the failure would stop all others.
+        group.fatal.disarm();
+        groups.journal().close();
+        let propose = async || groups.propose(GROUP, create("a", b""), soon()).await;
+        assert!(matches!(propose().await, Err(ProposeError::Unknown(_))));
+        until("openraft has failed", || {
+            group.raft.metrics().borrow_watched().running_state.is_err()
+        })
+        .await;
+        assert!(matches!(propose().await, Err(ProposeError::Unknown(cause)) if cause.contains("journal is closed")));
+        groups.shutdown().await;
+    });
+}
