@@ -65,10 +65,10 @@ pub(super) async fn read(body: Bytes, limits: Limits, held: &mut Reservation) ->
     let read = if body.len() <= BLOCKING_FROM_BYTES {
         messages(&body, limits)
     } else {
-        match rt::blocking(move || messages(&body, limits)).await {
-            Ok(read) => read,
-            Err(error) => Err(InvalidBody::Invalid(error.to_string())),
-        }
+        let parsing = rt::blocking(move || messages(&body, limits));
+        let failed =
+            |error| ErrorCode::Internal.with_message(format!("failed to parse the body: {error}; nothing was stored"));
+        parsing.await.map_err(failed)?
     };
     match read {
         Ok(messages) => {

@@ -376,6 +376,8 @@ mod tests {
             let (range, _) = head.find(group, holds).expect("what its name says");
             let section = whole.slice(range.start as usize..range.end as usize);
             found.push(frames(&section).expect("what was written"));
+            let truncated = section.slice(..section.len() - 1);
+            assert_eq!(frames(&truncated), Err(BadObject::Damaged("truncated".into())));
         }
         assert_eq!(
             found,

@@ -39,7 +39,9 @@ pub use error::RestoreError;
 pub use found::{Found, GroupFound, timestamp};
 pub(crate) use reader::BackupReader;
 pub use replay::RestoringBootstrap;
-pub(crate) use replay::{FilledGroups, last_object_term, reconcile_and_report, replay_as_leader, replay_backup};
+pub(crate) use replay::{
+    FilledGroups, add_members, last_object_term, reconcile_and_report, replay_as_leader, replay_backup,
+};
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
 /// The longest pause between two checks for a heartbeat.

@@ -12,6 +12,7 @@ use crate::{
     service::{
         ReadError, Service, WriteError,
         buckets::Missing,
+        expect_outcome,
         register::{Register, Update},
     },
     stream::{Command, Outcome, StreamName, StreamRow, group_of},
@@ -131,13 +132,11 @@ impl RosterStore {
     }
 
     async fn create(&self, deadline: Instant) -> Result<(), RosterError> {
-        match self.submit(self.register.create(), deadline).await {
-            Ok(Outcome::Created { .. } | Outcome::Exists { .. }) => Ok(()),
-            Ok(outcome) => Err(unwritable(format!(
-                "unexpected outcome of creating its stream: {outcome:?}"
-            ))),
-            Err(error) => Err(unwritable(error)),
-        }
+        let created = self
+            .submit(self.register.create(), deadline)
+            .await
+            .map_err(unwritable)?;
+        expect_outcome!(created, Outcome::Created { .. } | Outcome::Exists { .. } => ()).map_err(unwritable)
     }
 
     async fn submit(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {

@@ -15,7 +15,7 @@ use super::{bucket::backup_of, error::RecoveryError, report::is_ahead};
 use crate::ids::{GroupId, MemberId};
 use crate::{
     backup::restore::{
-        BackupReader, FilledGroups, RestoreError, last_object_term, reconcile_and_report, replay_as_leader,
+        BackupReader, FilledGroups, add_members, last_object_term, reconcile_and_report, replay_as_leader,
     },
     cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster},
     objects::{Store, is_taken_over},
@@ -47,10 +47,7 @@ impl GroupBootstrap for RecoveringBootstrap {
             if filled.is_none() {
                 *filled = Some(self.commit_all().await?);
             }
-            match filled.as_mut().and_then(|filled| filled.remove(&group)) {
-                Some(restoration) => Ok(restoration.members(members).await?),
-                None => Err(RestoreError::AlreadyInitialized { group }.into()),
-            }
+            add_members(&mut filled, group, members).await
         })
     }
 }

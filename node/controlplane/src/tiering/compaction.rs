@@ -27,7 +27,7 @@ fn is_mostly_garbage(row: &ObjectRow) -> bool {
 
 impl GroupRound<'_> {
     /// Rewrites objects that are mostly garbage, those with the fewest live bytes first.
-    pub(super) async fn compact(&self) -> Result<(), TieringError> {
+    pub async fn compact(&self) -> Result<(), TieringError> {
         let Some(cluster) = self.store.cluster() else {
             return Ok(());
         };

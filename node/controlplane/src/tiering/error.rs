@@ -7,8 +7,7 @@ use net::rt::JoinError;
 use crate::ids::NodeId;
 use crate::objects::{ColdReadError, StoreError};
 use crate::replication::{GroupError, ProposeError, ReadIndexError};
-use crate::service::ReadError;
-use crate::stream::Outcome;
+use crate::service::{ReadError, WriteError};
 
 /// Why a round of work on a group was abandoned.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +38,6 @@ pub enum TieringError {
     /// The command may still be committed.
     #[error("cannot commit an uploaded object: {0}")]
     CommitUnknown(ProposeError),
-    #[error("unexpected outcome of a tiering command: {0:?}")]
-    UnexpectedOutcome(Box<Outcome>),
+    #[error(transparent)]
+    UnexpectedOutcome(#[from] WriteError),
 }

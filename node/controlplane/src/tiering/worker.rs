@@ -18,7 +18,7 @@ use super::local_space::has_space_to_tier;
 use crate::ids::GroupId;
 use crate::objects::{ObjectBuilder, Put, Store, key_of, next_run};
 use crate::replication::{GroupView, Leader, ProposeError, TieringLimits};
-use crate::service::Service;
+use crate::service::{Service, expect_outcome};
 use crate::stream::{Command, Op, Outcome, Tiered};
 
 /// Streams that are looked up at once.
@@ -206,11 +206,11 @@ impl GroupRound<'_> {
         let command = Command::new(Tiered::placeholder_stream(), Op::Tiered(moved), Bytes::new());
         let deadline = Instant::now() + DEADLINE;
         match self.service.groups.propose(self.group, command, deadline).await {
-            Ok(Outcome::Tiered { is_valid }) => {
+            Ok(outcome) => {
+                let is_valid = expect_outcome!(outcome, Outcome::Tiered { is_valid } => is_valid)?;
                 self.service.names.resolve(self.group, &doubtful);
                 Ok(is_valid)
             }
-            Ok(other) => Err(TieringError::UnexpectedOutcome(Box::new(other))),
             Err(error @ ProposeError::Unknown(_)) => Err(TieringError::CommitUnknown(error)),
             Err(error) => {
                 tracing::debug!(group = self.group.0, %error, "failed to commit an uploaded object");

@@ -18,6 +18,7 @@ use super::{
     view::Views,
     write::Writer,
 };
+use crate::expect_outcome;
 use crate::ids::GroupId;
 use crate::{
     config::WriteRouting,
@@ -306,23 +307,16 @@ impl Buckets {
         };
         let mut held = 0;
         for sealed in join_all(self.leaders.groups.ids().map(seal)).await {
-            match sealed.map_err(|error| unknown(error.to_string()))? {
-                BucketOutcome::Sealed => {}
-                BucketOutcome::NotEmpty { streams } => held += streams,
-                other => return Err(unknown(format!("unexpected outcome of sealing the bucket: {other:?}"))),
-            }
+            let sealed = sealed.map_err(|error| unknown(error.to_string()))?;
+            held +=
+                expect_outcome!(sealed, BucketOutcome::Sealed => 0, BucketOutcome::NotEmpty { streams } => streams)?;
         }
         let last = if held > 0 {
             BucketOp::AbortDelete { begun }
         } else {
             BucketOp::FinishDelete { begun }
         };
-        match self.registry(bucket, last, deadline).await {
-            Ok(BucketOutcome::Deleted) => Ok(BucketOutcome::Deleted),
-            Ok(BucketOutcome::Aborted) => Ok(BucketOutcome::NotEmpty { streams: held }),
-            Ok(_) => Err(unknown("another request completed or aborted the deletion".into())),
-            Err(error) => Err(unknown(error.to_string())),
-        }
+        deletion_result(self.registry(bucket, last, deadline).await, held)
     }
 
     /// A command on the registry, repeated while a deletion is under way.
@@ -359,12 +353,18 @@ impl Buckets {
 }
 
 fn outcome(written: Result<Outcome, WriteError>) -> Result<BucketOutcome, WriteError> {
-    match written? {
-        Outcome::Bucket(outcome) => Ok(outcome),
-        other => Err(WriteError::Unknown {
-            because: format!("unexpected outcome of a bucket command: {other:?}"),
-        }),
-    }
+    expect_outcome!(written?, Outcome::Bucket(outcome) => outcome)
+}
+
+/// The result of a deletion, from that of its last command and the number of streams that the groups held.
+fn deletion_result(last: Result<BucketOutcome, WriteError>, held: u64) -> Result<BucketOutcome, WriteError> {
+    let because = match last {
+        Ok(BucketOutcome::Deleted) => return Ok(BucketOutcome::Deleted),
+        Ok(BucketOutcome::Aborted) => return Ok(BucketOutcome::NotEmpty { streams: held }),
+        Ok(_) => "another request completed or aborted the deletion".into(),
+        Err(error) => error.to_string(),
+    };
+    Err(WriteError::Unknown { because })
 }
 
 /// Finishes deletions whose request has given up, as long as this node leads group 0.
@@ -407,6 +407,18 @@ pub(crate) async fn finish_deletions(buckets: Arc<Buckets>) {
                     tracing::debug!(bucket, begun, %error, "failed to complete abandoned bucket deletion; will retry")
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_that_this_request_did_not_end_has_an_unknown_outcome() {
+        for last in [Ok(BucketOutcome::NotFound), Err(WriteError::Overloaded)] {
+            assert!(matches!(deletion_result(last, 0), Err(WriteError::Unknown { .. })));
         }
     }
 }

@@ -45,6 +45,20 @@ pub enum WriteError {
     },
 }
 
+/// Matches the outcome of a command against those that the command can have. Any other is a [`WriteError::Unknown`], whose message omits
+/// it, because it may contain a wake token.
+#[macro_export]
+macro_rules! expect_outcome {
+    ($outcome:expr, $($pattern:pat $(if $guard:expr)? => $value:expr),+ $(,)?) => {
+        match $outcome {
+            $($pattern $(if $guard)? => Ok($value),)+
+            _ => Err($crate::service::WriteError::Unknown {
+                because: concat!("unexpected outcome; expected ", stringify!($($pattern)|+)).into(),
+            }),
+        }
+    };
+}
+
 /// Why there is nothing to read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
@@ -210,5 +224,18 @@ impl From<replication::ReadError> for ReadFailure {
             gone: matches!(error, replication::ReadError::Gone),
             ..Self::of(error)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unexpected_outcome_is_unknown_and_is_not_shown() {
+        let results =
+            [Some(7), None, Some(1234)].map(|outcome| expect_outcome!(outcome, Some(n) if n < 10 => n, None => 0));
+        let because = "unexpected outcome; expected Some(n) | None".into();
+        assert_eq!(results, [Ok(7), Ok(0), Err(WriteError::Unknown { because })]);
     }
 }

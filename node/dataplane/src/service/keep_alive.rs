@@ -18,6 +18,7 @@ use super::{
     reader::Reader,
     renewals::{KeepAlive, RenewError, Renewed, Sending},
 };
+use crate::expect_outcome;
 use crate::stream::{Command, Lifetime, Op, Outcome, Refusal, RenewTtl, StreamName, StreamRow};
 
 /// How long a renewal is tried that no read waits for.
@@ -128,12 +129,14 @@ impl Reader {
                 incarnation: incarnation.1,
             };
             let renew = Command::new(stream.clone(), Op::RenewTtl(renew), Bytes::new());
-            let renewed = match self.propose(renew, deadline).await {
-                Ok(Outcome::Alive { last_used_ms, .. }) => Ok(Some(last_used_ms)),
-                Ok(Outcome::Refused(Refusal::NotFound | Refusal::Gone)) => Ok(None),
-                Ok(other) => Err(RenewError::UnexpectedOutcome(Box::new(other))),
-                Err(error) => Err(RenewError::Write(error)),
-            };
+            let renewed = self.propose(renew, deadline).await.and_then(|outcome| {
+                expect_outcome!(
+                    outcome,
+                    Outcome::Alive { last_used_ms, .. } => Some(last_used_ms),
+                    Outcome::Refused(Refusal::NotFound | Refusal::Gone) => None,
+                )
+            });
+            let renewed = renewed.map_err(RenewError::Write);
             for waiting in sending.keep_alives.take(&incarnation) {
                 // A read whose client hung up doesn't receive it.
                 drop(waiting.send(renewed.clone()));

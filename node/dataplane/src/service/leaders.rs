@@ -39,6 +39,16 @@ pub struct ReadIndex {
     now_ms: u64,
 }
 
+impl ReadIndex {
+    /// Decodes the response of a node to [`Message::ReadIndex`].
+    fn decode(mut response: Bytes, node: NodeId) -> Result<Self, LeaderError> {
+        match (response.try_get_u64(), response.try_get_u64()) {
+            (Ok(index), Ok(now_ms)) => Ok(Self { index, now_ms }),
+            _ => Err(LeaderError::Malformed { node }),
+        }
+    }
+}
+
 /// Why the leader of a group did not provide a read index.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderError {
@@ -182,10 +192,7 @@ impl Leaders {
             .request(node, Message::ReadIndex, group, Vec::new(), timeout)
             .await
         {
-            Ok(mut answer) => match (answer.try_get_u64(), answer.try_get_u64()) {
-                (Ok(index), Ok(now_ms)) => Ok(ReadIndex { index, now_ms }),
-                _ => Err(LeaderError::Malformed { node: node.node() }),
-            },
+            Ok(answer) => ReadIndex::decode(answer, node.node()),
             Err(error) => Err(LeaderError::Peer {
                 node: node.node(),
                 error,
@@ -205,5 +212,20 @@ impl Leaders {
         let index = self.groups.read_index(group, deadline).await?;
         let now_ms = self.groups.now_ms(group);
         Ok(ReadIndex { index, now_ms })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_read_index_is_malformed() {
+        let (response, node) = (Bytes::from([7_u64, 9].map(u64::to_be_bytes).concat()), NodeId(2));
+        assert_eq!(
+            ReadIndex::decode(response.slice(..15), node),
+            Err(LeaderError::Malformed { node })
+        );
+        assert_eq!(ReadIndex::decode(response, node), Ok(ReadIndex { index: 7, now_ms: 9 }));
     }
 }

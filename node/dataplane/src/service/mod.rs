@@ -76,6 +76,7 @@ use std::sync::Arc;
 
 use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rt::Instant, serve::Shutdown};
 
+pub use crate::expect_outcome;
 pub use error::{Bound, ReadError, ReadFailure, WriteError};
 pub use reader::{Query, Window};
 

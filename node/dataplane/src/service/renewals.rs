@@ -6,7 +6,7 @@ use net::rt::{self, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::error::WriteError;
-use crate::stream::{Outcome, StreamName};
+use crate::stream::StreamName;
 
 /// Renewals in flight, and streams that are kept alive by live readers.
 #[derive(Default)]
@@ -27,8 +27,6 @@ pub(super) type Renewed = Result<Option<u64>, RenewError>;
 pub(super) enum RenewError {
     #[error("TTL renewal timed out")]
     Timeout,
-    #[error("unexpected outcome of TTL renewal: {0:?}")]
-    UnexpectedOutcome(Box<Outcome>),
     #[error(transparent)]
     Write(WriteError),
 }

@@ -10,8 +10,9 @@ use super::{
     fork_chain::ForkChain,
     leftovers::Leftovers,
     read::{Identity, Reading},
-    reader::{Query, Reader},
+    reader::{Query, Reader, retrying},
     view::Held,
+    window::retained,
 };
 use crate::{
     replication::{GroupView, Leader},
@@ -32,19 +33,13 @@ impl Reader {
         query: &Query,
     ) -> Result<(Arc<StreamRow>, Option<Reading>, Reading), ReadError> {
         let (stream, deadline) = (&query.stream, query.deadline);
-        let (view, ..) = self.lookup(query).await?;
+        let attempt = || async {
+            let (view, row, _) = self.lookup(query).await?;
+            Ok(retained(&view, query, &row).await?)
+        };
         // All holds are of one moment, after the barrier.
-        let held = view.hold(stream, deadline).await?;
-        let Held { view, row, holds } = held.ok_or(ReadError::NotFound)?;
-        if row.is_tombstone {
-            return Err(ReadError::Gone);
-        }
-        // The stream may have been recreated since the lookup.
+        let Held { view, row, holds } = retrying(attempt).await?;
         let identity = Identity::of(&view, stream, &row);
-        let current = identity.token;
-        if query.incarnation.is_some_and(|expected| expected != current) {
-            return Err(ReadError::IncarnationMismatch { current });
-        }
         let mut holds = holds.into_iter();
         let piece = self.leaders.config.cache.read_piece;
         let start = row.snapshot.as_ref().map_or(row.earliest, |newest| newest.offset);
@@ -65,7 +60,7 @@ impl Reader {
         };
         let blob = StreamRow::from_snapshot(newest);
         let whole = plan_read(&blob, ReadPosition::Start, u64::MAX);
-        let whole = whole.map_err(|refusal| ReadError::of_offset(refusal, current))?;
+        let whole = whole.map_err(|refusal| ReadError::of_offset(refusal, identity.token))?;
         let chain = ForkChain::alone(view, newest.blob);
         let snapshot = Reading::of(chain, Arc::new(blob), whole, piece, identity).holding(holds.next());
         Ok((row, Some(snapshot), rest))

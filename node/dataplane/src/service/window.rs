@@ -99,8 +99,8 @@ impl Reader {
     }
 }
 
-/// The current row of the same incarnation, held so that no trim deletes its chunks during a search.
-async fn retained(view: &View, query: &Query, row: &StreamRow) -> Result<Held, ReadFailure> {
+/// The current row of the same incarnation, held so that no trim deletes its chunks.
+pub(super) async fn retained(view: &View, query: &Query, row: &StreamRow) -> Result<Held, ReadFailure> {
     let held = view.hold(&query.stream, query.deadline).await?;
     let held = held.filter(|held| held.row.incarnation == row.incarnation && !held.row.is_tombstone);
     held.ok_or_else(|| replication::ReadError::Gone.into())

@@ -109,10 +109,9 @@ impl Post<'_> {
             Err(error) if error.code == "content_type_mismatch" || assumed && error.status.is_client_error() => error,
             result => return result,
         };
-        match self.cx.row(stream, false).await {
-            Ok(row) if row.json_mode != assumed => attempt(row.json_mode).await,
-            Ok(_) => Err(error),
-            Err(lookup) => Err(lookup),
+        match self.cx.row(stream, false).await?.json_mode {
+            json_mode if json_mode != assumed => attempt(json_mode).await,
+            _ => Err(error),
         }
     }
 

@@ -53,7 +53,12 @@ pub(super) async fn bucket(
         }
         BucketRequest::Delete => cx.node.buckets.delete(bucket, cx.deadline()).await,
     };
-    match outcome.map_err(|error| refusal::write_failed(error, head))? {
+    outcome_response(outcome.map_err(|error| refusal::write_failed(error, head))?)
+}
+
+/// The response to a deletion, or to another command that changed nothing.
+fn outcome_response(outcome: BucketOutcome) -> HttpResult {
+    match outcome {
         BucketOutcome::Deleted => Ok(response::empty(StatusCode::NO_CONTENT)),
         BucketOutcome::Exists { .. } => Err(ErrorCode::BucketExists.with_message("bucket already exists")),
         BucketOutcome::NotEmpty { streams } => Err(ErrorCode::BucketNotEmpty
@@ -113,4 +118,16 @@ fn bucket_response(status: StatusCode, bucket: &str, streams: u64, retention: Re
     let mut response = response::json(status, &serde_json::json!({ "bucket_id": bucket, "streams": streams }));
     lifetime::put_retention(response.headers_mut(), retention);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rare_outcomes_have_their_error_codes() {
+        let outcomes = [BucketOutcome::Busy, BucketOutcome::TooMany, BucketOutcome::Sealed];
+        let codes = outcomes.map(|outcome| outcome_response(outcome).err().map(|error| error.code));
+        assert_eq!(codes, ["bucket_busy", "too_many_buckets", "internal"].map(Some));
+    }
 }

@@ -34,6 +34,18 @@ const ROUNDS_MAX: usize = 32;
 /// Groups that are filled, and have no members yet.
 pub(crate) type FilledGroups = BTreeMap<GroupId, Restoration>;
 
+/// Completes a filled group with its members.
+pub(crate) async fn add_members(
+    filled: &mut Option<FilledGroups>,
+    group: GroupId,
+    members: BTreeMap<MemberId, String>,
+) -> Result<(), GroupError> {
+    match filled.as_mut().and_then(|filled| filled.remove(&group)) {
+        Some(restoration) => Ok(restoration.members(members).await?),
+        None => Err(RestoreError::AlreadyInitialized { group }.into()),
+    }
+}
+
 /// Bootstraps a cluster: with empty groups, or with those of a backup.
 pub struct RestoringBootstrap {
     pub groups: Groups,
@@ -64,10 +76,7 @@ impl GroupBootstrap for RestoringBootstrap {
             if filled.is_none() {
                 *filled = Some(replay_all(&self.groups, store, restored.cluster.0, &self.entropy).await?);
             }
-            match filled.as_mut().and_then(|filled| filled.remove(&group)) {
-                Some(restoration) => Ok(restoration.members(members).await?),
-                None => Err(RestoreError::AlreadyInitialized { group }.into()),
-            }
+            add_members(&mut filled, group, members).await
         })
     }
 }

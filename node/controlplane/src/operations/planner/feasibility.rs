@@ -99,3 +99,38 @@ fn check_quorum(roster: &Roster, facts: &Facts, group: GroupId, without: Option<
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::roster::testing::roster;
+    use crate::ids::MemberId;
+
+    #[test]
+    fn an_order_whose_forecast_stalls_is_rejected() {
+        let mut unchanged = roster(3);
+        unchanged.place(&[[1, 2, 3].map(MemberId).into()]);
+        let table = [
+            (
+                AdminRequest::Drain { node: NodeId(1) },
+                Infeasible::NoSuccessor(vec![NodeId(1)]),
+            ),
+            (
+                AdminRequest::Set { voters: 1 },
+                Infeasible::NoQuorumOfVoters([1, 2, 3].map(NodeId).into()),
+            ),
+        ];
+        for (order, expected) in table {
+            assert_eq!(
+                check_outcome(&order, &unchanged, &Facts::default(), GroupId(0)),
+                Err(expected)
+            );
+        }
+        let facts = Facts {
+            away: [(NodeId(2), Default::default())].into(),
+            ..Facts::default()
+        };
+        let drained = check_outcome(&AdminRequest::Drain { node: NodeId(1) }, &unchanged, &facts, GroupId(0));
+        assert_eq!(drained, Err(Infeasible::NoQuorumOfVoters([2, 3].map(NodeId).into())));
+    }
+}

@@ -9,7 +9,7 @@ use storage::disk::Space;
 
 use super::{Facts, GroupFacts, assess, facts::TARGET_TIMEOUT, is_at_rest, outlook::follow, plan, shortfalls};
 use crate::cluster::roster::{
-    AdminRequest, JoiningNode, MoveReason, OperationState, Roster,
+    AdminRequest, JoiningNode, MoveReason, OperationState, Role, Roster,
     testing::{joining_node, roster},
 };
 use crate::config::NodeRole;
@@ -410,6 +410,22 @@ fn an_order_that_would_cost_a_quorum_or_fill_a_disk_is_rejected() {
     let cramped: Change = |it| it.set_free(4, 20 * GROUP_BYTES);
     let away: Change = |it| it.lose(4, Duration::ZERO);
     let degraded: Change = |it| [2, 3].into_iter().for_each(|node| it.lose(node, Duration::ZERO));
+    let drained: Change = |it| {
+        it.carry_out(&drain(4));
+        it.lose(4, Duration::ZERO);
+    };
+    let all_drained: Change = |it| {
+        it.roster
+            .nodes
+            .values_mut()
+            .skip(1)
+            .for_each(|node| node.role = Role::Drained)
+    };
+    let moving: Change = |it| {
+        let (operation, _) = it.order(&move_of(0, 1, 4)).unwrap();
+        it.end(operation, OperationState::Done);
+    };
+    let two_voters: Change = |it| _ = it.roster.placement.as_mut().unwrap().groups[0].voters.pop_last();
     // The only group is on nodes 1, 2 and 3. Nodes 1 and 4 share a zone.
     let table = [
         (cramped, move_of(0, 1, 4), "too little free disk space"),
@@ -420,6 +436,14 @@ fn an_order_that_would_cost_a_quorum_or_fill_a_disk_is_rejected() {
         (away, drain(1), "node 4 would have to become a voter"),
         (degraded, drain(1), "group 0 has no quorum"),
         (degraded, remove(2, true), "group 0 has no quorum"),
+        (
+            drained,
+            AdminRequest::Activate { node: NodeId(4) },
+            "node 4 would have to become a voter",
+        ),
+        (all_drained, remove(1, false), "no active node would remain"),
+        (moving, move_of(0, 2, 1), "is already moving"),
+        (two_voters, move_of(0, 1, 4), "fewer than three replicas"),
         (nothing, move_of(0, 2, 4), "zone `z1` already has a voter"),
         (nothing, move_of(0, 4, 1), "node 4 has no voting replica"),
         (nothing, move_of(0, 1, 2), "node 2 already has a replica"),

@@ -153,7 +153,8 @@ mod tests {
             let parsed = BASE64.encode(parts.concat()).parse::<Checkpoint>();
             assert_eq!(parsed, Err(BadCheckpoint), "{parts:?}");
         }
-        for text in ["AQ==", "AR", "AQ ", "€", "00000000000000004096"] {
+        let too_long = "A".repeat(TEXT_BYTES_MAX + 1);
+        for text in ["AQ==", "AR", "AQ ", "€", "00000000000000004096", &too_long] {
             assert_eq!(text.parse::<Checkpoint>(), Err(BadCheckpoint), "{text}");
         }
     }

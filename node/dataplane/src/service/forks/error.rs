@@ -5,7 +5,7 @@ use std::io;
 use crate::ids::GroupId;
 use crate::{
     service::error::{ReadError, WriteError},
-    stream::{Outcome, StreamName},
+    stream::StreamName,
 };
 
 /// Why a reference or an intent could not be confirmed, released or aborted. The step may be repeated.
@@ -17,8 +17,6 @@ pub(crate) enum CleanupError {
     Read(#[from] ReadError),
     #[error("cannot read the index: {0}")]
     Index(#[from] io::Error),
-    #[error("unexpected outcome of a fork command: {0:?}")]
-    UnexpectedOutcome(Box<Outcome>),
     #[error("the reference to fork {fork} names the wrong group ({group})")]
     WrongGroup { fork: StreamName, group: GroupId },
 }

@@ -22,6 +22,7 @@ use super::{
     error::WriteError,
     reader::Reader,
 };
+use crate::expect_outcome;
 use crate::ids::GroupId;
 use crate::stream::{
     AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRefusal,
@@ -201,10 +202,9 @@ impl Forks {
                 },
                 incarnation: intent.incarnation,
             };
-            next = match self.done(&intent.source, release, deadline).await? {
-                ForkOutcome::Released { pending_release } => pending_release.map(|pending_release| *pending_release),
-                other => return Err(CleanupError::UnexpectedOutcome(Box::new(Outcome::Fork(other)))),
-            };
+            let released = self.done(&intent.source, release, deadline).await?;
+            next = expect_outcome!(released, ForkOutcome::Released { pending_release } => pending_release)?
+                .map(|next| *next);
             self.done(&intent.fork, ForkOp::Finish { token: index }, deadline)
                 .await?;
         }
@@ -248,10 +248,7 @@ impl Forks {
 
     /// Takes a step that is never refused.
     async fn done(&self, stream: &StreamName, op: ForkOp, deadline: Instant) -> Result<ForkOutcome, CleanupError> {
-        match self.step(stream, op, deadline).await? {
-            Outcome::Fork(done) => Ok(done),
-            other => Err(CleanupError::UnexpectedOutcome(Box::new(other))),
-        }
+        Ok(expect_outcome!(self.step(stream, op, deadline).await?, Outcome::Fork(done) => done)?)
     }
 
     /// Takes a step before the last. Whatever its outcome, there is no fork yet.

@@ -18,7 +18,7 @@ use crate::service::{
 };
 use crate::{
     replication::{GroupView, Leader, UnconfirmedReference},
-    stream::{ForkOp, ForkOutcome, PendingRelease, StreamName, Token},
+    stream::{ForkOp, ForkOutcome, PendingRelease, StreamName, Token, group_of},
 };
 
 pub(in crate::service) const QUERIES: &[Handler] = &[Handler::of::<StateOf>()];
@@ -165,12 +165,7 @@ impl Forks {
 
     /// The present state of a token.
     async fn state_of(&self, token: Token, fork: &StreamName, deadline: Instant) -> Result<TokenState, CleanupError> {
-        if token.group != self.group_of(fork) {
-            return Err(CleanupError::WrongGroup {
-                fork: fork.clone(),
-                group: token.group,
-            });
-        }
+        check_group(token, fork, self.reader.leaders.groups.count())?;
         self.reader.leaders.barrier(token.group, deadline).await?;
         let query = StateOf {
             token: token.index,
@@ -179,6 +174,15 @@ impl Forks {
         let view = self.reader.views.of(token.group).until(deadline);
         Ok(view.query(query).await.map_err(ReadError::from)?)
     }
+}
+
+/// In any other group than that of its fork, a token would count as gone, and the reference of a live fork would be released.
+fn check_group(Token { group, .. }: Token, fork: &StreamName, groups: u32) -> Result<(), CleanupError> {
+    if group != group_of(fork, groups) {
+        let fork = fork.clone();
+        return Err(CleanupError::WrongGroup { fork, group });
+    }
+    Ok(())
 }
 
 /// The state of a token, in the group of its fork.
@@ -202,5 +206,17 @@ impl Query for StateOf {
             Some(row) if row.is_based_on(self.token) => TokenState::Exists,
             _ => TokenState::Gone,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_looked_up_only_in_the_group_of_its_fork() {
+        let fork = StreamName::from_parts("b", "fork");
+        let valid = GroupId::all(5).filter(|&group| check_group(Token { group, index: 1 }, &fork, 4).is_ok());
+        assert_eq!(valid.collect::<Vec<_>>(), [group_of(&fork, 4)]);
     }
 }

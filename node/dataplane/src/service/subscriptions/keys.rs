@@ -10,6 +10,7 @@ use net::{
 };
 use tokio::sync::Mutex;
 
+use crate::expect_outcome;
 use crate::{
     config::WriteRouting,
     service::{
@@ -177,7 +178,9 @@ impl Keys {
                 Ok(true)
             }
             Update::Conflict => Ok(false),
-            Update::NoStream | Update::Unexpected => Err(unexpected(&outcome)),
+            Update::NoStream | Update::Unexpected => Err(WriteError::NoLeader {
+                because: format!("unexpected outcome: {outcome:?}"),
+            }),
         }
     }
 
@@ -188,14 +191,6 @@ impl Keys {
             self.writer.clone(),
         );
         let creating = buckets.create(self.register.create(), Missing::Made, WriteRouting::Forward, deadline);
-        match creating.await? {
-            Outcome::Created { .. } | Outcome::Exists { .. } => Ok(()),
-            outcome => Err(unexpected(&outcome)),
-        }
+        expect_outcome!(creating.await?, Outcome::Created { .. } | Outcome::Exists { .. } => ())
     }
-}
-
-fn unexpected(outcome: &Outcome) -> WriteError {
-    let because = format!("unexpected outcome: {outcome:?}");
-    WriteError::NoLeader { because }
 }

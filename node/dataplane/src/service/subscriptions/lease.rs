@@ -6,11 +6,12 @@
 use net::rt::Instant;
 
 use super::{Subscriptions, error::SubscriptionError, queries::Claimable};
+use crate::expect_outcome;
 use crate::stream::{
     Offset, StreamName,
     subscription::{
-        Ack, Action, BATCH_MAX, BadRequest, Link, Subscription, SubscriptionId, SubscriptionOutcome,
-        SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
+        Ack, Action, BadRequest, Link, Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal,
+        WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
     },
 };
 
@@ -84,11 +85,11 @@ impl Subscriptions {
             wake_id: WakeId(self.entropy.bytes()),
             observed,
         };
-        match self.router.act(id, claim, deadline).await? {
-            SubscriptionOutcome::Wake(wake) => Ok(Some(*wake)),
-            SubscriptionOutcome::NoPendingWork => Ok(None),
-            _ => Err(SubscriptionError::unexpected()),
-        }
+        Ok(expect_outcome!(
+            self.router.act(id, claim, deadline).await?,
+            SubscriptionOutcome::Wake(wake) => Some(*wake),
+            SubscriptionOutcome::NoPendingWork => None,
+        )?)
     }
 
     /// Verifies a wake token.
@@ -119,9 +120,6 @@ impl Subscriptions {
         done: bool,
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
-        if offsets.len() > BATCH_MAX {
-            return Err(BadRequest::TooManyStreams.into());
-        }
         let claims = bearer.claims(wake_id, generation)?;
         let tails = self.router.tails(&offsets, |(stream, _)| stream, deadline).await;
         let mut acks = Vec::with_capacity(offsets.len());
@@ -133,10 +131,8 @@ impl Subscriptions {
             });
         }
         let ack = Action::Ack { claims, acks, done };
-        match self.router.act(&bearer.row.id, ack, deadline).await? {
-            SubscriptionOutcome::Acked { next_wake } => Ok(next_wake),
-            _ => Err(SubscriptionError::unexpected()),
-        }
+        let acked = self.router.act(&bearer.row.id, ack, deadline).await?;
+        Ok(expect_outcome!(acked, SubscriptionOutcome::Acked { next_wake } => next_wake)?)
     }
 
     /// Ends a wake without moving a cursor.

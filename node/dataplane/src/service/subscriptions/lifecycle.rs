@@ -8,6 +8,7 @@ use std::time::Duration;
 use net::rt::{self, Instant};
 
 use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
+use crate::expect_outcome;
 use crate::stream::{
     StreamName,
     subscription::{
@@ -53,9 +54,13 @@ impl Subscriptions {
         }
         let (incarnation, is_new) = loop {
             match self.router.act_once(id, Action::Create(create.clone()), deadline).await {
-                Ok(SubscriptionOutcome::Created { incarnation }) => break (incarnation, true),
-                Ok(SubscriptionOutcome::Exists { incarnation }) => break (incarnation, false),
-                Ok(_) => return Err(SubscriptionError::unexpected()),
+                Ok(outcome) => {
+                    break expect_outcome!(
+                        outcome,
+                        SubscriptionOutcome::Created { incarnation } => (incarnation, true),
+                        SubscriptionOutcome::Exists { incarnation } => (incarnation, false),
+                    )?;
+                }
                 Err(SubscriptionError::Refused(SubscriptionRefusal::Deleting))
                     if Instant::now() + CLEANUP_TIMEOUT + DELETING_PAUSE < deadline =>
                 {
@@ -120,9 +125,7 @@ impl Subscriptions {
         targets.sort();
         targets.dedup();
         let outcome = self.router.act_once(id, Action::Link { streams }, deadline).await?;
-        let SubscriptionOutcome::Linked { incarnation } = outcome else {
-            return Err(SubscriptionError::unexpected());
-        };
+        let incarnation = expect_outcome!(outcome, SubscriptionOutcome::Linked { incarnation } => incarnation)?;
         let installed = self.install(id, incarnation, &targets, deadline).await;
         self.conclude(id, installed, deadline).await
     }

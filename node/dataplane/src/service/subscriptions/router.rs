@@ -13,6 +13,7 @@ use super::{
     error::SubscriptionError,
     queries::{Detail, OfSubscription, Row, Tails},
 };
+use crate::expect_outcome;
 use crate::{
     config::WriteRouting,
     ids::GroupId,
@@ -223,13 +224,12 @@ impl Router {
 /// Turns a refusal into an error. After an attempt of unknown outcome, that attempt may be the cause of the refusal.
 fn accepted(outcome: Outcome, was_unknown: bool) -> Result<SubscriptionOutcome, SubscriptionError> {
     use SubscriptionOutcome::{NoPendingWork, Refused};
-    match outcome {
-        Outcome::Subscription(Refused(_) | NoPendingWork) if was_unknown => Err(SubscriptionError::unknown(
+    match expect_outcome!(outcome, Outcome::Subscription(outcome) => outcome)? {
+        Refused(_) | NoPendingWork if was_unknown => Err(SubscriptionError::unknown(
             "the leader changed, and an earlier attempt may have succeeded",
         )),
-        Outcome::Subscription(Refused(refusal)) => Err(refusal.into()),
-        Outcome::Subscription(outcome) => Ok(outcome),
-        _ => Err(SubscriptionError::unexpected()),
+        Refused(refusal) => Err(refusal.into()),
+        outcome => Ok(outcome),
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
     queries::{Unsettled, Verdicts},
     router::by_group,
 };
+use crate::expect_outcome;
 use crate::{
     ids::GroupId,
     service::leftovers::Leftovers,
@@ -121,9 +122,8 @@ impl Subscriptions {
             incarnation: row.incarnation,
             settlements: settlements.clone(),
         };
-        let SubscriptionOutcome::Settled { wanted } = self.router.act(&row.id, settle, deadline).await? else {
-            return Err(SubscriptionError::unexpected());
-        };
+        let outcome = self.router.act(&row.id, settle, deadline).await?;
+        let wanted = expect_outcome!(outcome, SubscriptionOutcome::Settled { wanted } => wanted)?;
         let confirmations = settled.into_iter().zip(&wanted).filter(|(_, is_wanted)| **is_wanted);
         let confirmations = confirmations.flat_map(|((step, results), _)| confirmations_of(step, results));
         self.confirm(confirmations.collect(), deadline).await;

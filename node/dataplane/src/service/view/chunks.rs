@@ -226,3 +226,23 @@ impl Query for LayoutOf {
         Ok((layout, known))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_without_bytes_or_with_too_many_is_malformed() {
+        let span = Span {
+            incarnation: 1,
+            from: Offset(5),
+            to: Offset(7),
+        };
+        let read = Read {
+            span,
+            reads_ahead: false,
+        };
+        let is_valid = ["", "a", "ab", "abc"].map(|response| read.decode(response.into()).is_ok());
+        assert_eq!(is_valid, [false, true, true, false]);
+    }
+}

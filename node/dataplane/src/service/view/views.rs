@@ -97,7 +97,6 @@ impl Views {
         };
         match rt::timeout(CATCH_UP, self.groups.wait_applied(group, index)).await {
             Ok(Ok(())) if self.groups.view(group).applied_next() >= floor => Ok(()),
-            Ok(Err(error)) => Err(NotExecuted(error.to_string())),
             _ => Err(NotExecuted(format!("the replica of group {group} is behind"))),
         }
     }

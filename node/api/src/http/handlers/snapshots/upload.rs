@@ -25,7 +25,7 @@ use crate::{
         refusal,
         response::{self, HttpResult},
     },
-    service::WriteError,
+    service::{WriteError, expect_outcome},
     stream::{
         Command, IncarnationToken, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome, StreamName,
         check_snapshot_offset,
@@ -115,10 +115,8 @@ async fn begin_upload<'a>(
     };
     let mut begin = upload.command(begin, Bytes::new());
     begin.options.incarnation = expected.token();
-    match upload.execute(begin).await.map_err(nothing_published)? {
-        SnapshotOutcome::Begun { blob } => upload.blob = blob,
-        other => return Err(unexpected_outcome(other)),
-    }
+    let begun = upload.execute(begin).await.map_err(nothing_published)?;
+    upload.blob = expect_outcome!(begun, SnapshotOutcome::Begun { blob } => blob).map_err(internal)?;
     Ok(upload)
 }
 
@@ -148,10 +146,8 @@ impl Upload<'_> {
         let (blob, at) = (self.blob, self.len);
         let end = at + part.len() as u64;
         let part = self.command(SnapshotOp::Part { blob, at }, part);
-        match self.execute(part).await.map_err(nothing_published)? {
-            SnapshotOutcome::Stored { len } if len == end => Ok(len),
-            other => Err(unexpected_outcome(other)),
-        }
+        let stored = self.execute(part).await.map_err(nothing_published)?;
+        expect_outcome!(stored, SnapshotOutcome::Stored { len } if len == end => len).map_err(internal)
     }
 
     /// Makes the stored blob the newest snapshot.
@@ -166,13 +162,14 @@ impl Upload<'_> {
         };
         let publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
         match self.execute(publish).await {
-            Ok(SnapshotOutcome::Published { position }) => {
+            Ok(done) => {
+                let position =
+                    expect_outcome!(done, SnapshotOutcome::Published { position } => position).map_err(internal)?;
                 let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
                 let offset = value(offset);
                 response.headers_mut().insert(STREAM_SNAPSHOT_OFFSET, offset);
                 Ok(response)
             }
-            Ok(other) => Err(unexpected_outcome(other)),
             Err(Failed::NotExecuted(error)) => Err(error),
             Err(Failed::Unknown(because)) => Err(refusal::write_failed(WriteError::Unknown { because }, self.head)),
         }
@@ -229,6 +226,6 @@ fn nothing_published(failed: Failed) -> ApiError {
     }
 }
 
-fn unexpected_outcome(done: SnapshotOutcome) -> ApiError {
-    response::unexpected_outcome("PUT", &Outcome::Snapshot(done))
+fn internal(unexpected: WriteError) -> ApiError {
+    response::internal("PUT", &unexpected)
 }
