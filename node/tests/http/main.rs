@@ -24,6 +24,10 @@
 //! | `cluster` | three nodes that answer alike |
 //! | `placement`, `placement_live` | clusters with more nodes than replicas; live reads on a node without the replica |
 //! | `full_disk` | a cluster in which some disks are full |
+//! | `races` | streams that are trimmed, deleted or recreated during a request |
+//! | `storage_faults`, `doubles` | requests and starts while the disk or the index fails; that storage |
+//! | `peer_requests`, `encryption` | invalid requests of peers; connections without TLS or a certificate |
+//! | `operations`, `recovery` | rejected operations; rejected recoveries and restores |
 //! | `admin` | health, metrics, shutdown |
 
 mod access;
@@ -36,6 +40,8 @@ mod cold_data;
 mod compression;
 mod connections;
 mod content_encoding;
+mod doubles;
+mod encryption;
 mod envelope;
 mod expiry;
 mod follow;
@@ -46,15 +52,20 @@ mod identity;
 mod invalid_requests;
 mod live;
 mod methods;
+mod operations;
 mod own_permissions;
 mod pages;
+mod peer_requests;
 mod permissions;
 mod placement;
 mod placement_live;
 mod quotas;
+mod races;
+mod recovery;
 mod shared_events;
 mod snapshots;
 mod stalled_readers;
+mod storage_faults;
 mod subscriptions;
 mod tiering;
 mod unusual_data;

@@ -1,15 +1,7 @@
 //! Quotas: limits on streams and stored bytes, on one node and over all.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt;
 use node::{
@@ -17,12 +9,9 @@ use node::{
     config::Config,
     server::Environment,
 };
-use storage::{
-    index::{Batch, Index, Page, View},
-    memory::MemoryIndex,
-};
 
 use crate::access::{WRITER, ask, jwt, ruled, with_rules, with_rules_in};
+use crate::doubles::FaultyIndex;
 use crate::server::{Server, TEXT, within};
 use crate::three_nodes::{end, three_in};
 
@@ -245,58 +234,21 @@ fn writes_that_wait_for_room_end_at_their_deadline() {
     });
 }
 
-/// An index in which the streams of the bucket `chat` can't be listed while it is broken.
-#[derive(Default)]
-struct BreakableIndex {
-    rows: MemoryIndex,
-    is_broken: AtomicBool,
-}
-
-impl Index for BreakableIndex {
-    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        if self.is_broken.load(Ordering::Relaxed) && from.windows(4).any(|part| part == b"chat") {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        self.rows.scan(from, to, limit)
-    }
-
-    fn write(&self, batch: Batch) -> io::Result<()> {
-        self.rows.write(batch)
-    }
-
-    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        self.rows.get(key)
-    }
-
-    fn view(&self) -> io::Result<Box<dyn View>> {
-        self.rows.view()
-    }
-
-    fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
-        self.rows.last(from, to)
-    }
-
-    fn flush(&self) -> io::Result<()> {
-        self.rows.flush()
-    }
-
-    fn approximate_bytes(&self) -> u64 {
-        self.rows.approximate_bytes()
-    }
-}
-
 #[test]
 fn a_count_that_fails_makes_no_room() {
-    let index = Arc::new(BreakableIndex::default());
+    let index = Arc::new(FaultyIndex::default());
     let environment = Environment {
         index: index.clone(),
         ..ruled(TEN_BYTES)
     };
     with_rules_in(environment, async |server: &Server| {
         steps(server, &[(WRITER, "PUT", "a", b"0123456789", 201)]).await;
-        index.is_broken.store(true, Ordering::Relaxed);
+        index.unreadable.set("chat", 0);
         steps(server, &[(WRITER, "POST", "a", b"x", 500)]).await;
-        index.is_broken.store(false, Ordering::Relaxed);
+        index.unreadable.clear();
         steps(server, &[(WRITER, "POST", "a", b"x", 429)]).await;
+        // Without its stream, a request at the limit cannot be told from a retry.
+        index.unreadable.set("unreadable", 0);
+        steps(server, &[(WRITER, "PUT", "unreadable", b"x", 500)]).await;
     });
 }

@@ -708,6 +708,14 @@ fn a_read_at_offset_snapshot_continues_after_the_snapshot() {
         }
         let live = server.call("GET", "demo/log?offset=snapshot&live=sse", &[], b"").await;
         assert_eq!(code(&live), "bad_live");
+        let tag = server.call("HEAD", "demo/log", &[], b"").await;
+        let if_match = [("if-match", header(tag.headers(), "etag"))];
+        let conditional = server.call("GET", "demo/log?offset=snapshot", &if_match, b"").await;
+        assert_eq!(
+            code(&conditional),
+            "precondition_failed",
+            "a snapshot has no entity tag"
+        );
     });
 }
 

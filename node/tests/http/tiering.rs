@@ -1,7 +1,5 @@
 //! Tests of tiering and garbage collection in group 0 of a single node. The node's own worker is idle; the tests run the rounds.
 
-mod doubles;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +8,14 @@ use futures_util::future::join;
 use net::rt::{self, Either};
 use node::config::{ColdBackend, Config};
 use node::ids::GroupId;
-use node::objects::{ObjectBuilder, Store};
+use node::objects::{ObjectBuilder, Options, Store};
 use node::replication::TieringLimits;
 use node::server::{Environment, Node};
 use node::stream::{StreamName, group_of};
 use node_controlplane::tiering::{GarbageCollector, GroupRound};
 use node_testkit::time::until;
 
-use self::doubles::{DELETION, SlowDeletions, SuspendableDisk};
+use crate::doubles::{DELETION, FaultyDisk, FaultyStore};
 use crate::server::{Server, TEXT, environment, with_environment};
 
 const GROUP: GroupId = GroupId(0);
@@ -36,8 +34,8 @@ const EVERYTHING: TieringLimits = TieringLimits {
 struct Fixture<'a> {
     server: &'a Server,
     node: &'a Node,
-    disk: Arc<SuspendableDisk>,
-    backend: Arc<SlowDeletions>,
+    disk: Arc<FaultyDisk>,
+    backend: Arc<FaultyStore>,
 }
 
 fn with_node(test: impl AsyncFnOnce(&Fixture)) {
@@ -49,7 +47,7 @@ fn with_node(test: impl AsyncFnOnce(&Fixture)) {
         config.cold.sweep_every = Duration::from_millis(100);
         config.cold.grace = Duration::from_millis(100);
     };
-    let (disk, backend) = (Arc::<SuspendableDisk>::default(), Arc::<SlowDeletions>::default());
+    let (disk, backend) = (Arc::<FaultyDisk>::default(), Arc::<FaultyStore>::default());
     let environment = Environment {
         disk: disk.clone(),
         cold: Some(backend.clone()),
@@ -191,5 +189,64 @@ fn deleting_the_objects_of_a_large_stream_does_not_block_tiering() {
             take_turn().await;
         }
         assert_eq!(fixture.call("GET", "other", b"").await, content);
+    });
+}
+
+#[test]
+fn a_failed_upload_leaves_the_data_in_the_journal() {
+    with_node(async |fixture| {
+        fixture.create("log", 1, OBJECT_BYTES).await;
+        let (view, service) = (fixture.node.groups().view(GROUP), fixture.node.service());
+        let fails = async |store: &Arc<Store>, expected: &str, doubtful: usize| {
+            let round = GroupRound {
+                store,
+                ..fixture.round()
+            };
+            let error = round.run().await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+            assert_eq!(service.names.doubtful(GROUP, round.term).len(), doubtful, "{error}");
+            assert_eq!(view.tier_sizes().hot_bytes, OBJECT_BYTES as u64);
+        };
+        let store = Arc::new(Store::new(fixture.backend.clone(), Options::of(&service.config.cold)));
+        fails(&store, "has not joined a cluster", 0).await;
+        store.set_cluster(1);
+        store.set_verified(false);
+        fails(&store, "has not verified", 0).await;
+        fixture.disk.unwritable.set("_cold", 0);
+        fails(fixture.store(), "cannot commit an uploaded object", 1).await;
+    });
+}
+
+#[test]
+fn an_unreachable_object_is_compacted_in_a_later_round() {
+    with_node(async |fixture| {
+        fixture.create("dead", 1, OBJECT_BYTES / 2).await;
+        let content = fixture.create("live", 1, OBJECT_BYTES / 3).await;
+        let (round, view) = (fixture.round(), fixture.node.groups().view(GROUP));
+        round.run().await.unwrap();
+        fixture.call("DELETE", "dead", b"").await;
+        let lens = || {
+            view.objects()
+                .values()
+                .map(|row| (row.live, row.len))
+                .collect::<Vec<_>>()
+        };
+        let live = content.len() as u64;
+        let sparse = [(live, live + OBJECT_BYTES as u64 / 2)];
+        until("most of the object is garbage", async || lens() == sparse).await;
+
+        let options = Options {
+            patience: Duration::ZERO,
+            ..fixture.store().options.clone()
+        };
+        let store = &Arc::new(Store::new(fixture.backend.clone(), options));
+        store.set_cluster(fixture.store().cluster().unwrap());
+        fixture.backend.unreachable.set("/", 0);
+        GroupRound { store, ..round }.compact().await.unwrap();
+        assert_eq!(lens(), sparse);
+        fixture.backend.unreachable.clear();
+        round.compact().await.unwrap();
+        assert_eq!(lens(), [(live, live)]);
+        assert_eq!(fixture.call("GET", "live", b"").await, content);
     });
 }

@@ -180,3 +180,40 @@ fn a_wake_token_is_valid_for_one_incarnation_of_one_subscription() {
         assert_eq!(reply.outcome(), (401, "TOKEN_INVALID"));
     });
 }
+
+#[test]
+fn a_wake_stream_that_rejects_the_event_is_reported() {
+    let (json, text) = (("content-type", "application/json"), ("content-type", "text/plain"));
+    let table: [(&str, &[_], &str); 3] = [
+        (
+            "closed",
+            &[json, ("stream-closed", "true")],
+            "the wake stream is closed",
+        ),
+        ("text", &[text], "the wake stream is not a JSON stream"),
+        (
+            "deleted",
+            &[json],
+            "the wake stream is deleted, or does not accept appends",
+        ),
+    ];
+    with_server(async |server: &Server| {
+        for (id, headers, _) in table {
+            assert_eq!(server.call("PUT", id, headers, b"").await.status(), 201);
+            let config = json!({ "type": "pull-wake", "pattern": "chat/*", "wake_stream": id });
+            call(server, "PUT", id, &config).await.expect(201);
+        }
+        let from = [("stream-forked-from", "/v1/stream/deleted")];
+        assert_eq!(server.call("PUT", "fork", &from, b"").await.status(), 201);
+        assert_eq!(server.call("DELETE", "deleted", &[], b"").await.status(), 204);
+        server.create("chat/a").await;
+        server.append("chat/a", b"hello").await;
+        for (id, _, expected) in table {
+            until(server, "/cluster/subscriptions", |page| {
+                let mut reports = page["subscriptions"].as_array().expect("a list").iter();
+                reports.any(|report| report["id"] == id && report["last_error"] == expected)
+            })
+            .await;
+        }
+    });
+}

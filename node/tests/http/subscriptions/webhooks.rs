@@ -1,11 +1,14 @@
 //! Webhook subscriptions: deliveries, callbacks, retries, and signing keys.
 
+use std::{sync::Arc, time::Duration};
+
 use net::clock::{Clock, SystemClock};
-use node::webhook::Jwks;
+use node::{server::Environment, webhook::Jwks};
+use node_testkit::time::ManualClock;
 use serde_json::{Value, json};
 
 use super::{ROOT, admit_loopback, call, claim, describe, done, in_wake, link, receiver::Receiver, send, until};
-use crate::server::{Server, header, with_config, with_server};
+use crate::server::{Server, environment, header, with_config, with_environment, with_server};
 
 const JWKS: &str = "/v1/stream/__ds/jwks.json";
 
@@ -176,5 +179,38 @@ fn a_rotation_publishes_a_key_before_it_signs() {
         }
         let signature = pending(server).await.next().await.signature;
         assert!(signature.contains(rotation["previous_kid"].as_str().expect("a key id")));
+    });
+}
+
+#[test]
+fn a_webhook_without_a_response_fails_when_its_lease_expires() {
+    let environment = Environment {
+        // Only the monotonic clock advances, so the group does not expire the lease first.
+        clock: Arc::new(ManualClock::at(1 << 40)),
+        ..environment()
+    };
+    with_environment(environment, admit_loopback, async |server: &Server| {
+        let receiver = Receiver::start().await;
+        let mut config = webhook(&receiver);
+        config["lease_ttl_ms"] = json!(1000);
+        call(server, "PUT", "s", &config).await.expect(201);
+        server.create("chat/a").await;
+        server.append("chat/a", b"hello").await;
+        until(server, "/cluster/subscriptions", |page| {
+            page["subscriptions"][0]["last_error"] == "no response before the lease expired"
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_webhook_subscription_needs_a_host_for_its_callback_url() {
+    with_config(admit_loopback, async |server: &Server| {
+        let body = webhook(&Receiver::start().await).to_string();
+        let length = body.len();
+        let request = format!("PUT {ROOT}/s HTTP/1.0\r\ncontent-length: {length}\r\n\r\n{body}");
+        let response = server.raw(request.as_bytes(), Duration::from_secs(20)).await;
+        assert!(response.contains("cannot determine the callback URL"), "{response}");
+        call(server, "GET", "s", &Value::Null).await.expect(404);
     });
 }

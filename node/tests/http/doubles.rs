@@ -1,0 +1,289 @@
+//! A disk, an index and an object store that fail or wait when a test says so.
+
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use net::rt;
+use node::keys::Key;
+use storage::cold::ColdStore;
+use storage::disk::{Disk, File, Fut};
+use storage::error::ColdError;
+use storage::index::{Batch, Index, Page, View};
+use storage::memory::{MemoryColdStore, MemoryDisk, MemoryIndex};
+use tokio::sync::{RwLock, RwLockWriteGuard, oneshot};
+
+/// The least duration of a deletion.
+pub(crate) const DELETION: Duration = Duration::from_millis(40);
+
+/// The content of a file that another writer has put.
+pub(crate) const FOREIGN: &str = "foreign";
+
+/// Selects the operations that fail by their content, so that background work cannot take their place.
+#[derive(Default)]
+pub(crate) struct Marker(Mutex<Option<(Vec<u8>, usize)>>);
+
+impl Marker {
+    /// From now on, operations fail that contain these bytes, except for the first `spared`.
+    pub(crate) fn set(&self, bytes: impl AsRef<[u8]>, spared: usize) {
+        *self.0.lock().unwrap() = Some((bytes.as_ref().to_vec(), spared));
+    }
+
+    pub(crate) fn clear(&self) {
+        *self.0.lock().unwrap() = None;
+    }
+
+    fn check(&self, content: &[u8]) -> io::Result<()> {
+        if let Some((marker, spared)) = &mut *self.0.lock().unwrap()
+            && content.windows(marker.len()).any(|part| part == marker)
+        {
+            *spared = spared
+                .checked_sub(1)
+                .ok_or_else(|| io::Error::other("injected fault"))?;
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct FaultyDisk {
+    disk: MemoryDisk,
+    syncs: Arc<RwLock<()>>,
+    /// Applies to the data of writes.
+    pub(crate) unwritable: Arc<Marker>,
+    /// Applies to the data of reads.
+    pub(crate) unreadable: Arc<Marker>,
+}
+
+impl FaultyDisk {
+    /// Blocks the syncs of all files until the guard is dropped.
+    pub(crate) async fn suspend_syncs(&self) -> RwLockWriteGuard<'_, ()> {
+        self.syncs.write().await
+    }
+
+    fn wrap<'a>(&self, file: Fut<'a, io::Result<Arc<dyn File>>>) -> Fut<'a, io::Result<Arc<dyn File>>> {
+        let (syncs, unwritable, unreadable) = (self.syncs.clone(), self.unwritable.clone(), self.unreadable.clone());
+        Box::pin(async move {
+            let file = file.await?;
+            Ok(Arc::new(FaultyFile {
+                file,
+                syncs,
+                unwritable,
+                unreadable,
+            }) as Arc<dyn File>)
+        })
+    }
+}
+
+impl Disk for FaultyDisk {
+    fn create(&self, path: &str) -> Fut<'_, io::Result<Arc<dyn File>>> {
+        self.wrap(self.disk.create(path))
+    }
+
+    fn open(&self, path: &str) -> Fut<'_, io::Result<Arc<dyn File>>> {
+        self.wrap(self.disk.open(path))
+    }
+
+    fn list(&self, folder: &str) -> Fut<'_, io::Result<Vec<String>>> {
+        self.disk.list(folder)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Fut<'_, io::Result<()>> {
+        self.disk.rename(from, to)
+    }
+
+    fn remove(&self, path: &str) -> Fut<'_, io::Result<()>> {
+        self.disk.remove(path)
+    }
+
+    fn sync_dir(&self, folder: &str) -> Fut<'_, io::Result<()>> {
+        self.disk.sync_dir(folder)
+    }
+}
+
+struct FaultyFile {
+    file: Arc<dyn File>,
+    syncs: Arc<RwLock<()>>,
+    unwritable: Arc<Marker>,
+    unreadable: Arc<Marker>,
+}
+
+impl File for FaultyFile {
+    fn write_at(&self, offset: u64, pieces: Vec<Bytes>) -> Fut<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.unwritable.check(&pieces.concat())?;
+            self.file.write_at(offset, pieces).await
+        })
+    }
+
+    fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
+        Box::pin(async move {
+            let bytes = self.file.read_at(offset, len).await?;
+            self.unreadable.check(&bytes).map(|()| bytes)
+        })
+    }
+
+    fn sync(&self) -> Fut<'_, io::Result<()>> {
+        Box::pin(async {
+            drop(self.syncs.read().await);
+            self.file.sync().await
+        })
+    }
+
+    fn len(&self) -> Fut<'_, io::Result<u64>> {
+        self.file.len()
+    }
+
+    fn set_len(&self, len: u64) -> Fut<'_, io::Result<()>> {
+        self.file.set_len(len)
+    }
+}
+
+/// Its deletions are slow.
+#[derive(Default)]
+pub(crate) struct FaultyStore {
+    store: MemoryColdStore,
+    /// Applies to the keys of puts and reads.
+    pub(crate) unreachable: Marker,
+    /// Whether another writer takes the key of the next backup file first.
+    pub(crate) takes_backup_key: AtomicBool,
+    in_flight: AtomicUsize,
+    most_in_flight: AtomicUsize,
+}
+
+impl FaultyStore {
+    /// The highest number of concurrent deletions so far.
+    pub(crate) fn most_in_flight(&self) -> usize {
+        self.most_in_flight.load(Ordering::SeqCst)
+    }
+}
+
+impl ColdStore for FaultyStore {
+    fn put_if_absent(&self, key: &str, pieces: Vec<Bytes>) -> Fut<'_, Result<(), ColdError>> {
+        let key = key.to_owned();
+        Box::pin(async move {
+            self.unreachable.check(key.as_bytes())?;
+            if key.contains("/record/") && self.takes_backup_key.swap(false, Ordering::SeqCst) {
+                self.store.put_if_absent(&key, vec![Bytes::from(FOREIGN)]).await?;
+            }
+            self.store.put_if_absent(&key, pieces).await
+        })
+    }
+
+    fn get_range(&self, key: &str, range: Range<u64>) -> Fut<'_, Result<Bytes, ColdError>> {
+        let (checked, reading) = (self.unreachable.check(key.as_bytes()), self.store.get_range(key, range));
+        Box::pin(async move {
+            checked?;
+            reading.await
+        })
+    }
+
+    fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
+        self.store.list(prefix, after, limit)
+    }
+
+    fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
+        let key = key.to_owned();
+        Box::pin(async move {
+            let in_flight = self.in_flight.fetch_add(1, Ordering::SeqCst) + 1;
+            self.most_in_flight.fetch_max(in_flight, Ordering::SeqCst);
+            rt::sleep(DELETION).await;
+            self.in_flight.fetch_sub(1, Ordering::SeqCst);
+            self.store.delete(&key).await
+        })
+    }
+}
+
+/// When a scan waits: before it reads its rows, or before it returns them.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Moment {
+    Before,
+    After,
+}
+
+/// A scan that waits until this is dropped.
+pub(crate) struct PausedScan {
+    /// The start of its range.
+    pub(crate) from: Vec<u8>,
+    _resume: mpsc::Sender<()>,
+}
+
+/// The incarnation and the offset of the scan that is to wait.
+type Breakpoint = ((u64, u64, Moment), oneshot::Sender<PausedScan>);
+
+#[derive(Default)]
+pub(crate) struct FaultyIndex {
+    rows: MemoryIndex,
+    /// Applies to the keys of lookups, and to the first keys of scans.
+    pub(crate) unreadable: Marker,
+    breakpoint: Mutex<Option<Breakpoint>>,
+}
+
+impl FaultyIndex {
+    /// Pauses the next scan for the chunks of an incarnation from an offset on, whether or not the result is polled.
+    pub(crate) fn pause(
+        &self,
+        incarnation: u64,
+        offset: u64,
+        moment: Moment,
+    ) -> impl Future<Output = PausedScan> + use<> {
+        let (reached, paused) = oneshot::channel();
+        *self.breakpoint.lock().unwrap() = Some(((incarnation, offset, moment), reached));
+        paused.map(Result::unwrap)
+    }
+
+    fn pass(&self, from: &[u8], moment: Moment) {
+        let Ok(Key::Chunk { incarnation, end, .. }) = Key::decode(from) else {
+            return;
+        };
+        let here = (incarnation, end.0.wrapping_sub(1), moment);
+        let breakpoint = self.breakpoint.lock().unwrap().take_if(|(at, _)| *at == here);
+        if let Some((_, reached)) = breakpoint {
+            let (_resume, resumed) = mpsc::channel();
+            drop(reached.send(PausedScan {
+                from: from.to_vec(),
+                _resume,
+            }));
+            let _dropped = tokio::task::block_in_place(|| resumed.recv());
+        }
+    }
+}
+
+impl Index for FaultyIndex {
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.unreadable.check(from)?;
+        self.pass(from, Moment::Before);
+        let page = self.rows.scan(from, to, limit);
+        self.pass(from, Moment::After);
+        page
+    }
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        self.unreadable.check(key)?;
+        self.rows.get(key)
+    }
+
+    fn write(&self, batch: Batch) -> io::Result<()> {
+        self.rows.write(batch)
+    }
+
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        self.rows.view()
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
+        self.rows.last(from, to)
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.rows.flush()
+    }
+
+    fn approximate_bytes(&self) -> u64 {
+        self.rows.approximate_bytes()
+    }
+}

@@ -1,0 +1,148 @@
+//! Operations and join requests that are rejected because of the versions, settings or storage of nodes.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use net::rt::Instant;
+use node::{
+    admin_api::AdminRequest,
+    cluster::roster::AdminRequestError,
+    config::Config,
+    ids::{GroupId, NodeId},
+    objects::MARK_PREFIX,
+    server::Environment,
+    stream::{Append, Command, Op, Outcome, StreamName},
+};
+use node_testkit::time::until;
+
+use crate::{
+    doubles::FaultyStore,
+    recovery::use_bucket,
+    server::{Server, code, environment, with_server, within},
+    three_nodes::{configs, end, three, until_status},
+};
+
+const TRANSFER: AdminRequest = AdminRequest::Transfer {
+    group: GroupId(0),
+    node: NodeId(1),
+};
+
+#[test]
+fn an_operation_that_needs_a_later_log_format_is_rejected() {
+    let table = [
+        (1, TRANSFER, "supports membership changes"),
+        (6, AdminRequest::Set { voters: 5 }, "supports replica placement"),
+    ];
+    for (log_format, order, expected) in table {
+        within(async {
+            let servers = three(|config| config.raft.log_format = log_format).await;
+            // Until the members have told their formats, or while a leader changes, there are other reasons.
+            until(expected, async || {
+                let error = servers[0].node.order(order.clone()).await.expect_err(expected);
+                error.to_string().contains(expected)
+            })
+            .await;
+            assert_eq!(
+                servers[0].node.cancel_operation().await,
+                Err(AdminRequestError::NoOpenOperation.into())
+            );
+            end(servers).await;
+        });
+    }
+}
+
+#[test]
+fn a_change_of_an_internal_stream_that_rejects_it_is_not_reported_as_done() {
+    with_server(async |server| {
+        assert_eq!(server.call("GET", "__ds/jwks.json", &[], b"").await.status(), 200);
+        server.node.order(TRANSFER).await.unwrap();
+        until("it is done", async || {
+            server.node.is_settled(server.node.member_id()).await == Ok(true)
+        })
+        .await;
+        for stream in [StreamName::roster(), StreamName::webhook_keys()] {
+            let close = Append {
+                content_type: None,
+                close: true,
+                producer: None,
+                seq: None,
+                if_match: None,
+            };
+            let command = Command::new(stream, Op::Append(close), Bytes::new());
+            let outcome = server
+                .node
+                .write(command, Instant::now() + Duration::from_secs(20))
+                .await;
+            assert!(
+                outcome
+                    .as_ref()
+                    .is_ok_and(|outcome| !matches!(outcome, Outcome::Refused(_))),
+                "{outcome:?}"
+            );
+        }
+        let error = server.node.order(TRANSFER).await.unwrap_err().to_string();
+        assert!(
+            error.contains("cannot update the cluster membership: unexpected outcome"),
+            "{error}"
+        );
+        let response = server.call_at("POST", "/cluster/rotate-webhook-key", &[], b"").await;
+        assert_eq!(code(&response), "no_leader", "{response:?}");
+    });
+}
+
+#[test]
+fn a_replacement_without_the_settings_or_the_object_store_of_the_cluster_is_rejected() {
+    within(async {
+        let (store, unreachable) = (Arc::new(FaultyStore::default()), Arc::new(FaultyStore::default()));
+        unreachable.unreachable.set(MARK_PREFIX, 0);
+        let start = async |config: &Config, store: &Arc<FaultyStore>| {
+            Server::start(
+                config.clone(),
+                Environment {
+                    cold: Some(store.clone()),
+                    ..environment()
+                },
+            )
+            .await
+        };
+        let configs = configs(|config| {
+            use_bucket(config);
+            config.http.request_deadline = Duration::from_secs(1);
+        });
+        let mut servers = Vec::new();
+        for config in &configs {
+            servers.push(start(config, &store).await);
+        }
+        until_status(&servers[2], "/readyz/cluster", 200).await;
+        end(servers.split_off(2)).await;
+
+        let mut without_backups = configs[2].clone();
+        without_backups.cold.record_every = Duration::ZERO;
+        let table = [
+            (&without_backups, &store, "its `cold.record_every` is \"0s\""),
+            (&configs[2], &unreachable, "cannot verify the object store of node 3"),
+        ];
+        for (config, store, expected) in table {
+            let replacement = start(config, store).await;
+            // Until the members have met it, there are other reasons.
+            until(expected, async || {
+                let result = servers[0].node.order(AdminRequest::Replace { node: NodeId(3) }).await;
+                result.expect_err(expected).to_string().contains(expected)
+            })
+            .await;
+            end(vec![replacement]).await;
+        }
+
+        without_backups.server.node_id = NodeId(4);
+        let joining = start(&without_backups, &store).await;
+        until("a new node is told why it is not added", async || {
+            let waiting_for = joining.node.status().membership.waiting_for;
+            waiting_for
+                .iter()
+                .any(|reason| reason.contains("its `cold.record_every` is \"0s\""))
+        })
+        .await;
+        servers.push(joining);
+        end(servers).await;
+    });
+}

@@ -1,0 +1,303 @@
+//! Forced recoveries and restores that are rejected, or that cannot be completed at the next start.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use net::{clock::SystemClock, rng::RngSource, rt::TcpListener};
+use node::{
+    backup::{
+        BackupFiles, file_prefix,
+        restore::{self, RestoringBootstrap},
+    },
+    cluster::{ClusterMembership, GroupBootstrap, MembershipSettings},
+    config::{ColdBackend, Config, NodeRole},
+    identity::{Restore, UniqueId},
+    ids::GroupId,
+    keys::KeyRange,
+    operations::RosterError,
+    recovery::{self, Directory, RecoveryError, Report, Request, Site},
+    server::Environment,
+};
+use node_testkit::time::until;
+use storage::{cold::ColdStore, disk::Disk, memory::MemoryDisk};
+
+use crate::{
+    doubles::{FOREIGN, FaultyIndex, FaultyStore},
+    server::{Server, TEXT, environment, single_node, with_environment, within},
+    three_nodes::{configs, end, until_status},
+};
+
+const DATA: &[u8] = b"acknowledged data";
+
+pub(crate) fn use_bucket(config: &mut Config) {
+    config.cold.backend = ColdBackend::S3;
+    config.cold.record_every = Duration::from_millis(100);
+    config.s3.bucket = Some("bucket".into());
+}
+
+/// Prepares the recovery of a node. It has an S3 bucket if its configuration says so.
+async fn recover(
+    config: &Config,
+    own: &Environment,
+    others: &[&Environment],
+    losses: &[u32],
+) -> Result<Report, RecoveryError> {
+    let index = own.index.clone();
+    let site = Site {
+        disk: own.disk.clone(),
+        index: index.clone(),
+        open_index: Box::new(|| Ok(index)),
+        cold: own.cold.clone().filter(|_| config.cold.backend == ColdBackend::S3),
+        encryption: None,
+        rng: RngSource::from_seed(1),
+        clock: Arc::new(SystemClock),
+    };
+    let directory = |other: &&Environment| Directory {
+        name: "other".into(),
+        disk: other.disk.clone(),
+        index: other.index.clone(),
+    };
+    let request = Request {
+        dry_run: false,
+        others: others.iter().map(directory).collect(),
+        accepted_losses: losses.iter().copied().map(GroupId).collect(),
+    };
+    Box::pin(recovery::prepare(config, site, request, &mut ())).await
+}
+
+async fn read(disk: &dyn Disk, path: &str) -> Bytes {
+    let file = disk.open(path).await.unwrap();
+    file.read_at(0, file.len().await.unwrap() as usize).await.unwrap()
+}
+
+/// A directory with the identity of a node, and without its replicas.
+async fn without_replicas(node: &Environment, disk: MemoryDisk) -> Environment {
+    let (file, identity) = (
+        disk.create("identity").await.unwrap(),
+        read(&*node.disk, "identity").await,
+    );
+    file.write_at(0, vec![identity]).await.unwrap();
+    Environment {
+        disk: Arc::new(disk),
+        ..environment()
+    }
+}
+
+/// Creates the stream `a` with [`DATA`], as soon as its group has a leader.
+async fn write(server: &Server) {
+    let put = async || server.call("PUT", "a", &TEXT, &DATA.repeat(1000)).await;
+    until("the stream is created", async || put().await.status().is_success()).await;
+}
+
+/// Waits until the backup of this generation has all entries that are applied now. Files of other writers do not count.
+async fn until_backed_up(server: &Server, store: &FaultyStore, generation: u64) {
+    let (groups, cluster) = (server.node.groups(), server.node.status().membership.cluster.unwrap().0);
+    let applied: Vec<_> = groups
+        .ids()
+        .map(|group| groups.applied(group).map(|id| id.index))
+        .collect();
+    until("the backup is complete", async || {
+        let mut keys = Vec::new();
+        for key in store.list(&file_prefix(cluster), None, 1000).await.unwrap() {
+            if store.get_range(&key, 0..16).await.is_ok_and(|bytes| bytes != FOREIGN) {
+                keys.push(key);
+            }
+        }
+        let files = BackupFiles::among(cluster, keys);
+        let is_complete = |group: GroupId| {
+            files.generation(group) == Some(generation) && files.chain(group).end() >= applied[group.index()]
+        };
+        groups.ids().all(is_complete)
+    })
+    .await;
+}
+
+/// Why a node exits after its start.
+async fn exit_reason(server: &Server) -> String {
+    let reason = server.node.fatal().await.to_string();
+    server.node.shutdown(Duration::ZERO).await;
+    reason
+}
+
+#[test]
+fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() {
+    within(async {
+        let (configs, index) = (configs(|_| {}), Arc::new(FaultyIndex::default()));
+        let nodes = [
+            environment(),
+            Environment {
+                index: index.clone(),
+                ..environment()
+            },
+            environment(),
+        ];
+        let mut servers = Vec::new();
+        for (config, node) in configs.iter().zip(&nodes) {
+            servers.push(Server::start(config.clone(), node.clone()).await);
+        }
+        write(&servers[0]).await;
+        for server in &servers {
+            until_status(server, "/readyz/cluster", 200).await;
+            until_status(server, "/v1/stream/a", 200).await;
+        }
+        let foreign = environment();
+        servers.push(Server::start(single_node(), foreign.clone()).await);
+        write(&servers[3]).await;
+        end(servers).await;
+
+        let ([one, two, three], config) = (&nodes, &configs[0]);
+        let rejects =
+            async |config: &Config, own: &Environment, others: &[&Environment], losses: &[u32], expected: &str| {
+                let identity = read(&*own.disk, "identity").await;
+                let error = recover(config, own, others, losses)
+                    .await
+                    .expect_err(expected)
+                    .to_string();
+                assert!(error.contains(expected), "{expected}: {error}");
+                assert_eq!(read(&*own.disk, "identity").await, identity, "{expected}");
+            };
+        let (mut edge, mut occupied) = (config.clone(), config.clone());
+        edge.server.role = NodeRole::Edge;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        occupied.server.listen = listener.local_addr().unwrap().to_string();
+        let empty = &without_replicas(one, MemoryDisk::new()).await;
+        let small = &without_replicas(one, MemoryDisk::of_size(DATA.len() as u64 * 1000)).await;
+        let also_empty = &without_replicas(two, MemoryDisk::new()).await;
+        rejects(config, one, &[], &[99], "invalid value for --accept-loss: 99").await;
+        rejects(&edge, one, &[], &[], "an edge node cannot hold").await;
+        rejects(&occupied, one, &[], &[], "cannot listen on").await;
+        rejects(config, one, &[&foreign], &[], "it belongs to cluster").await;
+        rejects(config, one, &[two, two], &[], "node 2 is given twice").await;
+        rejects(config, empty, &[also_empty], &[0], "no copy of group").await;
+        rejects(config, small, &[two], &[], "MiB of disk space").await;
+
+        index.unreadable.set(KeyRange::blobs(GroupId(0), 0).from, 0);
+        rejects(config, empty, &[two], &[], "failed to copy group 0: ").await;
+        index.unreadable.clear();
+        for segment in two.disk.list("journal").await.unwrap() {
+            let path = format!("journal/{segment}");
+            if let Some(at) = read(&*two.disk, &path)
+                .await
+                .windows(DATA.len())
+                .position(|part| part == DATA)
+            {
+                let file = two.disk.open(&path).await.unwrap();
+                file.write_at(at as u64, vec![Bytes::from("corrupt")]).await.unwrap();
+            }
+        }
+        rejects(config, empty, &[two], &[], "failed to copy group").await;
+
+        recover(&configs[2], three, &[], &[]).await.unwrap();
+        rejects(config, one, &[three], &[], "only one of it and this node's directory").await;
+    });
+}
+
+#[test]
+fn a_node_whose_recovery_was_interrupted_does_not_serve() {
+    within(async {
+        let (config, node) = (single_node(), environment());
+        let server = Server::start(config.clone(), node.clone()).await;
+        write(&server).await;
+        end(vec![server]).await;
+        let membership = ClusterMembership::open(node.disk.clone(), MembershipSettings::of(&config))
+            .await
+            .unwrap();
+        let restore = Restore {
+            count: 1,
+            origin: UniqueId(1),
+        };
+        let member = membership
+            .recover(restore, 0, &[], Some(BTreeSet::new()))
+            .await
+            .unwrap();
+
+        let server = Server::start(config, node).await;
+        assert_eq!(server.node.is_settled(member).await, Err(RosterError::Recovering));
+        assert!(
+            exit_reason(&server)
+                .await
+                .contains("`holdfast recover` was interrupted")
+        );
+    });
+}
+
+#[test]
+fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
+    within(async {
+        let (store, mut config) = (Arc::new(FaultyStore::default()), single_node());
+        use_bucket(&mut config);
+        let [lost, restored, incomplete] = [(); 3].map(|()| Environment {
+            cold: Some(store.clone()),
+            ..environment()
+        });
+        let restore = async |node: &Environment| {
+            Box::pin(restore::prepare(
+                &config,
+                node.disk.clone(),
+                store.clone(),
+                0,
+                None,
+                &mut (),
+            ))
+            .await
+        };
+        let server = Server::start(config.clone(), lost.clone()).await;
+        write(&server).await;
+        let prefix = file_prefix(server.node.status().membership.cluster.unwrap().0);
+        until_backed_up(&server, &store, 0).await;
+        end(vec![server]).await;
+
+        let error = restore(&lost).await.expect_err("it is in use").to_string();
+        assert!(error.contains("this data directory belongs to cluster"), "{error}");
+        restore(&restored).await.unwrap();
+        let server = Server::start(config.clone(), restored).await;
+        assert_eq!(server.read("a").await, DATA.repeat(1000));
+        let service = server.node.service();
+        let bootstrap = RestoringBootstrap {
+            groups: service.groups.clone(),
+            membership: service.membership.clone(),
+            store: service.cold.clone(),
+            entropy: lost.entropy.clone(),
+            filled: Some(BTreeMap::new()).into(),
+        };
+        let error = bootstrap.initialise(GroupId(0), BTreeMap::new()).await.unwrap_err();
+        assert!(error.to_string().contains("group 0 already has members"), "{error}");
+        until_backed_up(&server, &store, 1).await;
+        end(vec![server]).await;
+
+        let error = recover(&config, &lost, &[], &[]).await.expect_err("it is superseded");
+        assert!(
+            matches!(error, RecoveryError::Superseded { own: 0, later: 1 }),
+            "{error}"
+        );
+        recover(&single_node(), &lost, &[], &[]).await.unwrap();
+        let reason = exit_reason(&Server::start(config.clone(), lost.clone()).await).await;
+        assert!(reason.contains("has not taken over the S3 bucket"), "{reason}");
+
+        restore(&incomplete).await.unwrap();
+        for key in store.list(&prefix, None, 1000).await.unwrap() {
+            store.delete(&key).await.unwrap();
+        }
+        let reason = exit_reason(&Server::start(config.clone(), incomplete).await).await;
+        assert!(reason.contains("before its first backup"), "{reason}");
+    });
+}
+
+#[test]
+fn a_backup_file_whose_key_is_taken_is_written_again() {
+    let store = Arc::new(FaultyStore::default());
+    store.takes_backup_key.store(true, Ordering::SeqCst);
+    let environment = Environment {
+        cold: Some(store.clone()),
+        ..environment()
+    };
+    with_environment(environment, use_bucket, async |server| {
+        write(server).await;
+        until_backed_up(server, &store, 0).await;
+        assert!(!store.takes_backup_key.load(Ordering::SeqCst));
+    });
+}
