@@ -14,7 +14,7 @@ groups:
           description: >-
             Prometheus has failed to scrape {{ $labels.instance }} for two minutes. Its groups may lose their quorum if another node
             fails.
-          runbook: docs/operations.md#a-node-is-lost
+          runbook: docs/recovery.md#a-node-is-lost
 
       # While a node is down, HoldfastNodeDown says enough.
       - alert: HoldfastPeerUnreachable
@@ -42,7 +42,7 @@ groups:
           summary: Node {{ $labels.instance }} cannot reach a quorum
           description: >-
             {{ $labels.instance }} is connected to too few voters of a group, whose writes and linearizable reads may fail.
-          runbook: docs/operations.md#a-node-is-lost
+          runbook: docs/recovery.md#a-node-is-lost
 
       - alert: HoldfastGroupWithoutLeader
         expr: max by (job, group) (holdfast_raft_leads) == 0
@@ -64,7 +64,7 @@ groups:
           description: >-
             {{ $labels.instance }} and node {{ $labels.peer }} applied the same entries but have different states. Preserve the data
             directories of all nodes.
-          runbook: docs/operations.md#two-histories
+          runbook: docs/recovery.md#two-histories
 
       - alert: HoldfastReplicaBehind
         expr: >-
@@ -131,7 +131,7 @@ groups:
           description: >-
             The nodes have been running {{ $value }} different versions for six hours. New log formats are enabled only when all nodes are
             upgraded.
-          runbook: docs/operations.md#restart-and-upgrade-one-node-after-the-other
+          runbook: docs/upgrading.md#rolling-restart
 
       - alert: HoldfastNotScraped
         expr: absent(up{job=~"holdfast.*"})
@@ -262,7 +262,7 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} failed
           description: A journal write or sync failed, and the node exits. Check the disk before you restart the node.
-          runbook: docs/operations.md#a-node-is-lost
+          runbook: docs/recovery.md#a-node-is-lost
 
       - alert: HoldfastCorruptionUnrepaired
         expr: holdfast_journal_corrupt_records > 0

@@ -18,7 +18,7 @@ tests:
               summary: Node b:4437 is unreachable
               description: >-
                 Prometheus has failed to scrape b:4437 for two minutes. Its groups may lose their quorum if another node fails.
-              runbook: docs/operations.md#a-node-is-lost
+              runbook: docs/recovery.md#a-node-is-lost
   # A link fails between two nodes that both answer Prometheus.
   - interval: 1m
     input_series:
@@ -62,7 +62,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
               description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/operations.md#a-node-is-lost
+              runbook: docs/recovery.md#a-node-is-lost
   # One node reaches most peers but no quorum of a group; another reaches all quorums but few peers.
   - interval: 1m
     input_series:
@@ -79,7 +79,7 @@ tests:
             exp_annotations:
               summary: Node a:4437 cannot reach a quorum
               description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/operations.md#a-node-is-lost
+              runbook: docs/recovery.md#a-node-is-lost
   # One cluster lacks a zone, another one nothing.
   - interval: 1m
     input_series:
@@ -141,7 +141,7 @@ tests:
             exp_annotations:
               summary: Node 3 has diverged from the leader of group 2
               description: a:4437 and node 3 applied the same entries but have different states. Preserve the data directories of all nodes.
-              runbook: docs/operations.md#two-histories
+              runbook: docs/recovery.md#two-histories
   # One replica stops applying, the other is a minute behind.
   - interval: 1m
     input_series:
@@ -212,7 +212,7 @@ tests:
               description: >-
                 The nodes have been running 2 different versions for six hours. New log formats are enabled only when all nodes are
                 upgraded.
-              runbook: docs/operations.md#restart-and-upgrade-one-node-after-the-other
+              runbook: docs/upgrading.md#rolling-restart
   # Only another program is scraped.
   - interval: 1m
     input_series:
@@ -443,7 +443,7 @@ tests:
             exp_annotations:
               summary: The disk of node a:4437 failed
               description: A journal write or sync failed, and the node exits. Check the disk before you restart the node.
-              runbook: docs/operations.md#a-node-is-lost
+              runbook: docs/recovery.md#a-node-is-lost
   # One disk stalls, another was slow once.
   - interval: 1m
     input_series:
