@@ -46,6 +46,7 @@ GUIDES = (
     Guide("subscriptions.md"),
     Guide("backup.md", "Back up a single node"),
     Guide("clusters.md", "Three nodes on one machine"),
+    Guide("clusters.md", "A secured cluster"),
     Guide("scaling.md", "Example"),
 )
 
