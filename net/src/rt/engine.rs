@@ -11,6 +11,8 @@ use std::{fmt, io};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::Quantum;
+
 /// A simulated environment with its own time, tasks, sockets and random numbers.
 pub trait Engine: Send + Sync {
     /// Starts a task.
@@ -40,6 +42,14 @@ pub trait Engine: Send + Sync {
     fn may_others_run(&self) -> bool {
         true
     }
+
+    /// The size of a quantum. It must be one of its valid sizes, and always the same.
+    fn quantum(&self, quantum: &Quantum) -> usize {
+        *quantum.sizes().end()
+    }
+
+    /// An event has occurred; see [`note`](super::note).
+    fn note(&self, _event: &'static str) {}
 
     /// Whether tasks may be suspended before they take a lock; see [`Engine::before_lock`].
     fn suspends_tasks(&self) -> bool {

@@ -10,6 +10,7 @@ mod dial;
 pub mod engine;
 mod forward;
 mod mutex;
+mod quantum;
 mod race;
 mod task;
 mod tcp;
@@ -20,6 +21,7 @@ pub use backoff::Backoff;
 pub use dial::resolve;
 pub(crate) use forward::forward_writes;
 pub use mutex::{Mutex, MutexGuard};
+pub use quantum::Quantum;
 pub use race::{Either, Race, race};
 pub use task::{
     JoinError, JoinHandle, blocking, dedicated, may_others_run, offload, spawn, yield_now, yield_until_idle,
@@ -39,4 +41,9 @@ pub fn random_u64() -> u64 {
         Some(engine) => engine.random_u64(),
         None => crate::rng::os_random_u64(),
     })
+}
+
+/// Tells the engine that a named event has occurred which is too frequent or too minor for the log. Tokio ignores it.
+pub fn note(event: &'static str) {
+    engine::with(|engine| engine.map_or((), |engine| engine.note(event)));
 }

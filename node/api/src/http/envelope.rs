@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, io::Write as _};
 
 use bytes::{Buf as _, Bytes};
-use net::rt;
+use net::rt::{self, Quantum};
 
 use super::{json, offsets::PrintedOffset};
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The output of one step; one envelope may exceed it by [`OVERHEAD_MAX`].
-const STEP_BYTES: usize = 64 * 1024;
+const STEP_BYTES: Quantum = Quantum::new(16..=64 * 1024);
 
 /// The most that an envelope adds to its message: with qualified offsets and a time.
 const OVERHEAD_MAX: usize = 150;
@@ -108,7 +108,7 @@ impl Encoder {
             self.at = reading.at();
             self.piece = reading.next().await?;
         }
-        let (fetched, limit) = (reading.at(), out.len() + STEP_BYTES);
+        let (fetched, limit) = (reading.at(), out.len() + STEP_BYTES.get());
         if !self.piece.is_empty() && self.state != State::Inside && self.run().is_none() {
             self.runs = reading.times(self.at, fetched).await?.into();
         }

@@ -15,7 +15,7 @@ use futures_util::stream;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use net::rt;
+use net::rt::{self, Quantum};
 
 use super::{headers::STREAM_MODE, response_body::ResponseBody};
 use crate::{service::ReadFailure, stream::is_json};
@@ -24,7 +24,7 @@ use crate::{service::ReadFailure, stream::is_json};
 const COMPRESS_FROM_BYTES: u64 = 1024;
 
 /// Bytes compressed at once: a fraction of a millisecond, then other tasks run.
-const STEP_BYTES: usize = 64 * 1024;
+const STEP_BYTES: Quantum = Quantum::new(128..=64 * 1024);
 
 /// Compresses the response to a GET if it is long JSON and the client `accepts` it.
 pub(super) fn compress(accepts: bool, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
@@ -121,7 +121,7 @@ impl Compressor {
             if std::mem::replace(&mut this.started, true) {
                 rt::yield_now().await;
             }
-            let step = this.rest.len().min(STEP_BYTES);
+            let step = this.rest.len().min(STEP_BYTES.get());
             in_memory(this.encoder.write_all(&this.rest[..step]));
             this.rest.advance(step);
             let compressed = std::mem::take(this.encoder.get_mut());

@@ -8,7 +8,7 @@
 //! budget for request bodies, as the body does.
 
 use bytes::{Bytes, BytesMut};
-use net::rt;
+use net::rt::{self, Quantum};
 use serde::de::IgnoredAny;
 
 use super::{
@@ -21,7 +21,7 @@ use crate::{config, service::read::MESSAGE_END};
 pub(super) const END: u8 = MESSAGE_END;
 
 /// Longer bodies are parsed on a thread for blocking work.
-const BLOCKING_FROM_BYTES: usize = 256 * 1024;
+const BLOCKING_FROM_BYTES: Quantum = Quantum::new(64..=256 * 1024);
 
 /// Limits of a JSON body.
 #[derive(Debug, Clone, Copy)]
@@ -62,7 +62,7 @@ enum InvalidBody {
 /// 400 or 413 for a body that is not JSON or exceeds a limit, 503 if the copy exceeds the budget.
 pub(super) async fn read(body: Bytes, limits: Limits, held: &mut Reservation) -> Result<Bytes, ApiError> {
     held.grow(body.len())?;
-    let read = if body.len() <= BLOCKING_FROM_BYTES {
+    let read = if body.len() <= BLOCKING_FROM_BYTES.get() {
         messages(&body, limits)
     } else {
         let parsing = rt::blocking(move || messages(&body, limits));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use net::rng::RngStream;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use rand::RngExt;
 
 use super::chain::{BackupFiles, Chain};
@@ -34,7 +34,7 @@ const FILE_BYTES: u64 = 24 << 20;
 const REST_MAX: u32 = 64;
 
 /// Bytes of entries read at once.
-const READ_BYTES: usize = 1 << 20;
+const READ_BYTES: Quantum = Quantum::new(2048..=1 << 20);
 
 /// After so many rounds a state is written anew, however short its log: a restore fetches a piece for each round, and a
 /// shared file is kept for all its groups.
@@ -235,7 +235,7 @@ impl BackupWorker {
         };
         let mut begins = true;
         while next <= applied.index {
-            let entries = match self.service.groups.back_up_log(group, next, READ_BYTES).await {
+            let entries = match self.service.groups.back_up_log(group, next, READ_BYTES.get()).await {
                 Ok(entries) if entries.is_empty() => return Ok(false),
                 Ok(entries) => entries,
                 // Other groups can be backed up all the same.
@@ -273,7 +273,7 @@ impl BackupWorker {
     /// Adds the current state of a group.
     async fn add_state(&mut self, cluster: u128, file: &mut FileBuilder, group: GroupId) -> Result<(), BackupError> {
         let object = self.service.config.cold.object;
-        let piece_bytes = usize::try_from(object).unwrap_or(usize::MAX).min(READ_BYTES);
+        let piece_bytes = usize::try_from(object).unwrap_or(usize::MAX).min(READ_BYTES.get());
         let at_ms = self.service.groups.now_ms(group);
         let mut taken = match self.service.groups.back_up_state(group, piece_bytes).await {
             Ok(Some(taken)) => taken,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use net::rt::Instant;
+use net::rt::{Instant, Quantum};
 use storage::disk::Space;
 
 use super::error::TieringError;
@@ -26,7 +26,7 @@ use crate::service::Service;
 use crate::stream::ObjectId;
 
 /// Objects that are deleted at the same time.
-const AT_ONCE: usize = 8;
+const AT_ONCE: Quantum = Quantum::new(1..=8);
 
 /// How long the barrier may take.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -132,7 +132,7 @@ impl GarbageCollector {
         }
         let began = Instant::now();
         while !self.due.is_empty() && began.elapsed() < turn {
-            let objects = self.due.drain(..self.due.len().min(AT_ONCE));
+            let objects = self.due.drain(..self.due.len().min(AT_ONCE.get()));
             let deleting = objects.map(|object| async move { (object, store.delete(group, object).await) });
             for (object, deleted) in join_all(deleting).await {
                 let Err(because) = deleted else {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rng::RngStream;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use rand::RngExt;
 
 use super::error::TieringError;
@@ -22,7 +22,7 @@ use crate::service::{Service, expect_outcome};
 use crate::stream::{Command, Op, Outcome, Tiered};
 
 /// Streams that are looked up at once.
-const STREAMS: usize = 4096;
+const STREAMS: Quantum = Quantum::new(2..=4096);
 
 /// For how many rounds at least bytes that don't fill an object wait for more.
 const ROUNDS_MIN: u32 = 12;
@@ -120,7 +120,7 @@ impl GroupRound<'_> {
         };
         loop {
             let now_ms = self.service.groups.now_ms(self.group);
-            let due = view.streams_to_tier(now_ms, bounds, STREAMS)?;
+            let due = view.streams_to_tier(now_ms, bounds, STREAMS.get())?;
             if due.is_empty() || !has_space_to_tier(self.service).await {
                 return Ok(false);
             }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use net::rt::Instant;
+use net::rt::{Instant, Quantum};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -26,13 +26,13 @@ use crate::{
 pub(super) const QUERIES: &[Handler] = &[Handler::of::<StreamPage>(), Handler::of::<BucketPage>()];
 
 /// Rows that a replica reads at once.
-const ROWS: usize = 256;
+const ROWS: Quantum = Quantum::new(1..=256);
 
 /// Streams in the output of one query.
-const STREAMS_MAX: usize = 1024;
+const STREAMS_MAX: Quantum = Quantum::new(1..=1024);
 
 /// Groups that are queried at once.
-const GROUPS_AT_ONCE: usize = 4;
+const GROUPS_AT_ONCE: Quantum = Quantum::new(1..=4);
 
 /// Which streams are listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Buckets {
         let has_more = names.len() > listing.limit;
         names.truncate(listing.limit);
         let mut totals = vec![0; names.len()];
-        for views in views.chunks(GROUPS_AT_ONCE) {
+        for views in views.chunks(GROUPS_AT_ONCE.get()) {
             let mut counting = Vec::new();
             for view in views {
                 counting.push(view.streams_in(&names));
@@ -125,7 +125,7 @@ impl Buckets {
 /// If a group cannot be read.
 pub(super) async fn gather(views: &[(View, u64)], bucket: &str, listing: &Listing) -> Result<Page, ReadFailure> {
     let mut page = Page::default();
-    for views in views.chunks(GROUPS_AT_ONCE) {
+    for views in views.chunks(GROUPS_AT_ONCE.get()) {
         let last = page.streams.last_key_value().filter(|_| page.has_more);
         let mut listing_groups = Vec::new();
         for (view, now_ms) in views {
@@ -155,7 +155,7 @@ async fn list_group(view: &View, mut query: StreamPage) -> Result<Vec<(String, W
     let mut all = Vec::new();
     loop {
         let streams = view.query(query.clone()).await?;
-        let is_last = streams.len() < STREAMS_MAX || streams.len() >= query.limit;
+        let is_last = streams.len() < STREAMS_MAX.get() || streams.len() >= query.limit;
         query.limit = query.limit.saturating_sub(streams.len());
         query.after = streams.last().map(|(name, _)| name.clone());
         all.extend(streams);
@@ -183,11 +183,11 @@ impl Query for StreamPage {
 
     fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let now_ms = self.now_ms.max(replica.now_ms());
-        let limit = self.limit.min(STREAMS_MAX);
+        let limit = self.limit.min(STREAMS_MAX.get());
         let mut after = self.after.clone();
         let mut found = Vec::new();
         loop {
-            let rows = replica.list(&self.bucket, &self.prefix, after.as_deref(), ROWS)?;
+            let rows = replica.list(&self.bucket, &self.prefix, after.as_deref(), ROWS.get())?;
             debug_assert!(
                 after
                     .iter()
@@ -195,7 +195,7 @@ impl Query for StreamPage {
                     .is_sorted_by(|a, b| a < b),
                 "a group lists its streams out of order"
             );
-            let is_last = rows.len() < ROWS;
+            let is_last = rows.len() < ROWS.get();
             after = rows.last().map(|(name, _)| name.clone());
             for (name, row) in rows {
                 if found.len() >= limit || self.before.as_ref().is_some_and(|before| name >= *before) {

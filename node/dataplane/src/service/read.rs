@@ -6,6 +6,7 @@ mod pipelined;
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
+use net::rt::Quantum;
 
 pub use super::view::TimedRun;
 use super::{
@@ -64,7 +65,7 @@ pub struct Reading {
 const SHORT_BYTES: usize = 16 * 1024;
 
 /// Short pieces are put together up to this length.
-const TOGETHER_BYTES: usize = 64 * 1024;
+const TOGETHER_BYTES: Quantum = Quantum::new(256..=64 * 1024);
 
 impl Reading {
     /// The bytes of a plan, fetched about `piece` bytes at once.
@@ -344,7 +345,7 @@ fn detached(pieces: Vec<Bytes>) -> VecDeque<Bytes> {
     let mut together = BytesMut::new();
     for piece in pieces {
         let short = piece.len() < SHORT_BYTES;
-        let fits = short && together.len() + piece.len() <= TOGETHER_BYTES;
+        let fits = short && together.len() + piece.len() <= TOGETHER_BYTES.get();
         if !fits && !together.is_empty() {
             detached.push_back(std::mem::take(&mut together).freeze());
         }

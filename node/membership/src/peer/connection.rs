@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::Stream;
-use net::rt::{self, Instant, Sleep};
+use net::rt::{self, Instant, Quantum, Sleep};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
 };
 
 /// Frames that are read before other tasks get a turn.
-pub(super) const FRAMES_PER_TURN: usize = 64;
+pub(super) const FRAMES_PER_TURN: Quantum = Quantum::new(1..=64);
 
 /// How often progress is noted while frames arrive in parts. On a fast network none takes that long.
 const PROGRESS_EVERY: Duration = Duration::from_millis(100);

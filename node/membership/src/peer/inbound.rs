@@ -94,7 +94,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
 
     /// Reads requests. `true`: there may be more.
     fn receive(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
-        for _ in 0..FRAMES_PER_TURN {
+        for _ in 0..FRAMES_PER_TURN.get() {
             if self.connection.batch.bytes() > UNSENT_BYTES_MAX {
                 return Ok(false);
             }

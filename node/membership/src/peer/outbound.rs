@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use net::rt::Instant;
+use net::rt::{Instant, Quantum};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
 };
 
 /// About how many bytes are handed to the socket at once.
-const BATCH_BYTES: usize = 256 << 10;
+const BATCH_BYTES: Quantum = Quantum::new(256..=256 << 10);
 
 /// Drives a connection. Resolves to the reason why it has ended.
 pub(super) struct OutboundConnection<'a, IO> {
@@ -51,7 +51,10 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
     fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         let connection = &mut self.connection;
         loop {
-            if !self.link.take_queued(self.channel, &mut connection.batch, BATCH_BYTES) {
+            if !self
+                .link
+                .take_queued(self.channel, &mut connection.batch, BATCH_BYTES.get())
+            {
                 return Err(Disconnect::ShuttingDown);
             }
             if connection.batch.bytes() == 0 {
@@ -65,7 +68,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> OutboundConnection<'a, IO> {
 
     /// Hands out the answers that have arrived. `true`: there may be more.
     fn receive(&mut self, cx: &mut Context<'_>) -> Result<bool, Disconnect> {
-        for _ in 0..FRAMES_PER_TURN {
+        for _ in 0..FRAMES_PER_TURN.get() {
             let Some((header, payload)) = self.connection.read(cx)? else {
                 return Ok(false);
             };

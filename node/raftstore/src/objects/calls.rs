@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use serde::de::DeserializeOwned;
 use storage::error::ColdError;
 
@@ -15,7 +15,7 @@ use crate::ids::GroupId;
 use crate::stream::ObjectId;
 
 /// Names listed at once.
-const PAGE: usize = 1000;
+const PAGE: Quantum = Quantum::new(4..=1000);
 
 /// The longest file that is read whole, in bytes: owners and heartbeats. No more than a block, since larger reads get
 /// more time before they count as slow.
@@ -93,8 +93,8 @@ impl Store {
     pub async fn names(&self, prefix: &str, after: Option<&str>) -> Result<Vec<String>, StoreError> {
         let (mut found, mut after) = (Vec::new(), after.map(str::to_owned));
         loop {
-            let page = self.page(prefix, after.as_deref(), PAGE).await?;
-            let is_last = page.len() < PAGE;
+            let page = self.page(prefix, after.as_deref(), PAGE.get()).await?;
+            let is_last = page.len() < PAGE.get();
             after = page.last().cloned();
             found.extend(page);
             if is_last {

@@ -115,7 +115,7 @@ impl Applier {
         while more {
             let (mut batch, mut responders) = (Vec::new(), Vec::new());
             let mut bytes = 0;
-            while bytes < BATCH_BYTES && (batch.len() as u64) < BATCH_ENTRIES {
+            while bytes < BATCH_BYTES.get() && (batch.len() as u64) < BATCH_ENTRIES.get_u64() {
                 let Some(next) = entries.next().await else {
                     more = false;
                     break;

@@ -160,7 +160,7 @@ async fn apply_through(machine: &StateMachine, last: u64) -> io::Result<()> {
     let committed = next_index(machine.log.state().committed);
     while machine.applied_lower_bound() <= last {
         for entry in reader
-            .read(machine.applied_lower_bound(), last + 1, BATCH_BYTES)
+            .read(machine.applied_lower_bound(), last + 1, BATCH_BYTES.get())
             .await?
         {
             let voters = machine.state().position.membership.membership().voter_ids().count();

@@ -240,7 +240,7 @@ impl StoppedReplica {
 
     fn pieces(&self, copies: &Copies) -> Result<Pieces, ReadError> {
         let source = Arc::new(Salvage(self.0.clone(), copies.clone()));
-        Ok(Pieces::new(self.0.clone(), BATCH_BYTES)?.reading_from(source))
+        Ok(Pieces::new(self.0.clone(), BATCH_BYTES.get())?.reading_from(source))
     }
 
     async fn entry(&self, index: u64, copies: &Copies) -> Result<Bytes, CopyError> {

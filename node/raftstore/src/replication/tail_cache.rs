@@ -8,14 +8,14 @@ use crate::ids::GroupId;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use net::rt::Mutex;
+use net::rt::{Mutex, Quantum};
 use rustc_hash::FxHashMap;
 
 /// Bytes that an entry takes besides its content.
 const OVERHEAD: usize = 128;
 
 /// A group bypasses the cache once it has added this much, or the size of the cache, since it last had a reader.
-const UNREAD_BYTES_MAX: usize = 1 << 20;
+const UNREAD_BYTES_MAX: Quantum = Quantum::new(512..=1 << 20);
 
 /// Group and incarnation.
 type StreamKey = (GroupId, u64);
@@ -63,7 +63,7 @@ impl TailCache {
         let unread = inner.unread.entry(group).or_default();
         if has_waiters {
             *unread = 0;
-        } else if *unread < UNREAD_BYTES_MAX.min(self.bytes_max) {
+        } else if *unread < UNREAD_BYTES_MAX.get().min(self.bytes_max) {
             *unread += appends.iter().map(|(.., bytes)| bytes.len() + OVERHEAD).sum::<usize>();
         } else {
             return;
@@ -219,12 +219,12 @@ mod tests {
 
     #[test]
     fn a_group_is_cached_only_while_it_has_readers() {
-        let cache = TailCache::new(100 * UNREAD_BYTES_MAX);
+        let cache = TailCache::new(100 * UNREAD_BYTES_MAX.get());
         let mut incarnation = 0;
         let mut is_cached = |group, has_waiters| {
             let before = cache.bytes();
             incarnation += 1;
-            let appends = vec![(incarnation, 0, vec![0; UNREAD_BYTES_MAX].into())];
+            let appends = vec![(incarnation, 0, vec![0; UNREAD_BYTES_MAX.get()].into())];
             cache.put_applied(GroupId(group), has_waiters, appends);
             cache.bytes() > before
         };

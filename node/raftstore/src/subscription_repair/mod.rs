@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use net::entropy::Entropy;
+use net::rt::Quantum;
 
 use crate::ids::GroupId;
 use crate::replication::{GroupView, Groups};
@@ -26,7 +27,7 @@ use crate::stream::{Offset, StreamName, StreamRow, group_of};
 const CLOCK_SKEW_MS: u64 = 60_000;
 
 /// Rows that are read at once.
-const PAGE: usize = 1024;
+const PAGE: Quantum = Quantum::new(1..=1024);
 
 /// Steps, by the group that applies them.
 pub(crate) type Steps = BTreeMap<GroupId, Vec<RestoreStep>>;
@@ -82,7 +83,7 @@ impl Plan {
         let home = groups.view(subscription.id.group(groups.count()));
         let mut after = None;
         loop {
-            let links = home.subscriptions(|rows, _| rows.links(&subscription.id, after.as_ref(), PAGE))?;
+            let links = home.subscriptions(|rows, _| rows.links(&subscription.id, after.as_ref(), PAGE.get()))?;
             for link in &links {
                 let view = groups.view(group_of(&link.stream, groups.count()));
                 let row = view.row(&link.stream)?.filter(|row| !row.is_tombstone);
@@ -98,7 +99,7 @@ impl Plan {
                 };
                 self.set_link(groups, subscription, &link.stream, current, acked);
             }
-            if links.len() < PAGE {
+            if links.len() < PAGE.get() {
                 return Ok(());
             }
             after = links.into_iter().last().map(|link| link.stream);

@@ -7,6 +7,7 @@ use std::{io::Write, sync::Arc};
 use bytes::{Buf, Bytes};
 use flate2::write::MultiGzDecoder;
 use http::{HeaderMap, HeaderValue, header};
+use net::rt::Quantum;
 
 use super::{
     super::errors::{ApiError, ErrorCode},
@@ -17,7 +18,7 @@ use super::{
 const DECODER_BYTES: usize = 128 * 1024;
 
 /// Bytes decoded at once: a fraction of a millisecond, then other tasks run.
-const STEP_BYTES: usize = 64 * 1024;
+const STEP_BYTES: Quantum = Quantum::new(64..=64 * 1024);
 
 /// The coding of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,10 +96,10 @@ impl Decoder {
         let mut taken = 0;
         // An empty member has 20 bytes and costs as much as any.
         for _ in 0..64 {
-            if self.encoded.is_empty() || taken >= STEP_BYTES || self.inner.get_ref().len() >= STEP_BYTES {
+            if self.encoded.is_empty() || taken >= STEP_BYTES.get() || self.inner.get_ref().len() >= STEP_BYTES.get() {
                 break;
             }
-            let some = self.encoded.len().min(STEP_BYTES);
+            let some = self.encoded.len().min(STEP_BYTES.get());
             let now = self.inner.write(&self.encoded[..some]).map_err(damaged)?;
             if now == 0 {
                 return Err(damaged("no progress"));
@@ -201,7 +202,7 @@ pub(super) mod tests {
         assert!(bomb.len() < 100_000);
         let (decoded, largest) = decode(&bomb, bomb.len()).unwrap();
         assert_eq!(decoded.len(), 64 << 20);
-        assert!(largest <= 2 * STEP_BYTES, "{largest}");
+        assert!(largest <= 2 * STEP_BYTES.get(), "{largest}");
     }
 
     #[test]

@@ -60,7 +60,7 @@ fn encoding_stops_before_a_message_whose_time_is_missing() {
         time_ms: None,
     });
     let mut out = Vec::new();
-    encoder.write(&|_| Vec::new(), &mut out, STEP_BYTES);
+    encoder.write(&|_| Vec::new(), &mut out, STEP_BYTES.get());
     assert_eq!(encoder.piece, "2\n");
     assert!(out.ends_with(br#""value":1,"next":"00000000000000000002"}"#));
 }

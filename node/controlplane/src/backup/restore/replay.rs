@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::StreamExt;
 use net::entropy::Entropy;
-use net::rt;
+use net::rt::{self, Quantum};
 use tokio::sync::Mutex;
 
 use super::RestoreError;
@@ -23,10 +23,10 @@ use crate::stream::{LostRange, reconcile};
 use crate::{stream::subscription::SubscriptionOp, subscription_repair::Plan};
 
 /// Steps of a repair of subscriptions in one command. Each may take 2 KiB.
-const COMMAND_STEPS: usize = 32;
+const COMMAND_STEPS: Quantum = Quantum::new(1..=32);
 
 /// Steps that are applied at once.
-const BATCH_STEPS: usize = 16 * COMMAND_STEPS;
+const BATCH_STEPS: Quantum = Quantum::new(2..=512);
 
 /// The most rounds of reconciliation. Mostly the second finds nothing; each generation of forks may take one more.
 const ROUNDS_MAX: usize = 32;
@@ -128,8 +128,8 @@ async fn repair_subscriptions(
         let Some(restoration) = restored.get_mut(&group) else {
             continue;
         };
-        for batch in steps.chunks(BATCH_STEPS) {
-            for steps in batch.chunks(COMMAND_STEPS) {
+        for batch in steps.chunks(BATCH_STEPS.get()) {
+            for steps in batch.chunks(COMMAND_STEPS.get()) {
                 restoration.add_command(&SubscriptionOp::Restore(steps.to_vec()).into_command());
             }
             restoration.wait_applied_all().await?;

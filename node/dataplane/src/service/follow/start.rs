@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use net::rt::Instant;
+use net::rt::{Instant, Quantum};
 
 use super::{Checkpoint, Discovery, FollowError, Follower, Position, Progress, Selection, live_row};
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Streams that are resolved at once. Each may read a window of data, from the object store if it is cold.
-const CONCURRENCY: usize = 16;
+const CONCURRENCY: Quantum = Quantum::new(1..=16);
 
 /// A start offset, and the incarnation that it belongs to if it is qualified.
 pub type StartOffset = (ReadPosition, Option<IncarnationToken>);
@@ -148,7 +148,7 @@ impl Follower {
             Start::Offsets(_, window) => window,
             Start::Resume(_) => Window::default(),
         };
-        for batch in selected.chunks(CONCURRENCY) {
+        for batch in selected.chunks(CONCURRENCY.get()) {
             let mut resolving = Vec::new();
             for selected in batch {
                 resolving.push(follower.resolve(selected, window, deadline));

@@ -6,7 +6,7 @@
 use std::{future::poll_fn, io};
 
 use bytes::Bytes;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 
 use super::{
     HOLD, Mirrors, STALE_TIMEOUT,
@@ -21,13 +21,13 @@ use crate::{
 };
 
 /// The most stream data in a response. Readers fetch more than this by queries.
-const DATA_BYTES_MAX: u64 = 512 * 1024;
+const DATA_BYTES_MAX: Quantum = Quantum::new(128..=512 * 1024);
 
 /// The most names in a response.
-const NAMES_MAX: usize = 1024;
+const NAMES_MAX: Quantum = Quantum::new(1..=1024);
 
 /// Rows that are listed at once.
-const ROWS: usize = 256;
+const ROWS: Quantum = Quantum::new(1..=256);
 
 /// Why a request is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -132,7 +132,7 @@ impl Mirrors {
         since: u64,
     ) -> Result<PrefixNews, Rejection> {
         let until = Instant::now() + HOLD;
-        let waiter = self.waiters.wait_for_prefix(bucket, prefix, NAMES_MAX);
+        let waiter = self.waiters.wait_for_prefix(bucket, prefix, NAMES_MAX.get());
         let news = self.list_created(group, bucket, prefix, since).await?;
         if news.names.as_ref().is_none_or(|names| !names.is_empty()) {
             return Ok(news);
@@ -180,7 +180,7 @@ impl Mirrors {
 fn new_runs(view: &GroupView, row: &StreamRow, known: Option<StreamPosition>) -> Option<Vec<Run>> {
     let known = known.filter(|known| known.incarnation == row.incarnation);
     let mut from = known.map_or(row.earliest, |known| known.tail.max(row.earliest));
-    if row.tail.0.checked_sub(from.0)? > DATA_BYTES_MAX {
+    if row.tail.0.checked_sub(from.0)? > DATA_BYTES_MAX.get_u64() {
         return None;
     }
     let mut pieces = view.recent(row.incarnation, from, row.tail)?;
@@ -222,13 +222,13 @@ fn created_since(view: &GroupView, bucket: &str, prefix: &str, since: u64) -> io
     let mut names = Vec::new();
     let mut after: Option<String> = None;
     loop {
-        let rows = view.list(bucket, prefix, after.as_deref(), ROWS)?;
-        let is_last = rows.len() < ROWS;
+        let rows = view.list(bucket, prefix, after.as_deref(), ROWS.get())?;
+        let is_last = rows.len() < ROWS.get();
         after = rows.last().map(|(name, _)| name.clone());
         // An incarnation is the index of the entry that created the stream.
         let is_new = |(_, row): &(String, StreamRow)| row.incarnation >= since && !row.is_tombstone;
         names.extend(rows.into_iter().filter(is_new).map(|(name, _)| name));
-        if names.len() > NAMES_MAX {
+        if names.len() > NAMES_MAX.get() {
             return Ok(None);
         }
         if is_last {

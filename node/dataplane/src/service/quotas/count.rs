@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use net::rt::Instant;
+use net::rt::{Instant, Quantum};
 use serde::{Deserialize, Serialize};
 
 use super::{at_limit::charged_bytes, tally::Amount};
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Streams that are read at once.
-const ROWS: usize = 1000;
+const ROWS: Quantum = Quantum::new(1..=1000);
 
 /// How many streams a quota has in one group, and, if that is limited, how many bytes.
 #[derive(Clone, Serialize, Deserialize)]
@@ -74,11 +74,11 @@ fn count(view: &GroupView, query: &Count) -> io::Result<Amount> {
         }
         let mut after: Option<String> = None;
         loop {
-            let rows = view.list(&scope.bucket, &scope.prefix, after.as_deref(), ROWS)?;
+            let rows = view.list(&scope.bucket, &scope.prefix, after.as_deref(), ROWS.get())?;
             all.streams += rows.len() as u64;
             all.stored += rows.iter().map(|(_, row)| charged_bytes(row)).sum::<u64>();
             match rows.last() {
-                Some((name, _)) if rows.len() == ROWS => after = Some(name.clone()),
+                Some((name, _)) if rows.len() == ROWS.get() => after = Some(name.clone()),
                 _ => break,
             }
         }

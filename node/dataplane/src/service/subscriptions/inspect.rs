@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use net::rt::Instant;
+use net::rt::{Instant, Quantum};
 
 use super::{
     Subscriptions,
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Groups that are asked for their subscriptions at once.
-const GROUPS_AT_ONCE: usize = 4;
+const GROUPS_AT_ONCE: Quantum = Quantum::new(1..=4);
 
 /// A subscription, and a page of its streams.
 pub struct Description {
@@ -122,7 +122,7 @@ impl Subscriptions {
             limit: limit + 1,
         };
         let mut page = Vec::new();
-        for views in views.chunks(GROUPS_AT_ONCE) {
+        for views in views.chunks(GROUPS_AT_ONCE.get()) {
             let mut reads = Vec::new();
             for (view, _) in views {
                 reads.push(subscriptions_in(view, query.clone()));

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The most commands in flight to one group: a burst of wakes must not crowd out appends.
-const WRITES_MAX: usize = 128;
+const WRITES_MAX: Quantum = Quantum::new(4..=128);
 
 /// How long a wake waits for the present tails of its streams. Without them it lists the tails that were notified.
 const OBSERVE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -67,7 +67,7 @@ pub(super) fn failure(error: impl ToString) -> ReadError {
 impl Router {
     pub(super) fn new(leaders: Arc<Leaders>, views: Arc<Views>, writer: Arc<Writer>) -> Self {
         Self {
-            writes: leaders.groups.ids().map(|_| Semaphore::new(WRITES_MAX)).collect(),
+            writes: leaders.groups.ids().map(|_| Semaphore::new(WRITES_MAX.get())).collect(),
             leaders,
             views,
             writer,

@@ -6,7 +6,7 @@
 use std::{iter, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use net::rt;
+use net::rt::{self, Quantum};
 
 use super::{Subscriptions, jobs::Jobs};
 use crate::{
@@ -22,7 +22,7 @@ const FOLLOWER_PAUSE: Duration = Duration::from_millis(100);
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The most tasks that one round starts.
-const STARTS_MAX: usize = 1000;
+const STARTS_MAX: Quantum = Quantum::new(1..=1000);
 
 /// A round passes over all running tasks under the group's lock. The pause after it is one millisecond for so many.
 const TASKS_PER_PAUSE_MS: usize = 200;
@@ -91,9 +91,12 @@ impl Subscriptions {
                 let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
                 let due = due_jobs(catalog, now_ms).chain(timers);
                 let due = due.filter(|job| !jobs.is_running(job));
-                (due.take(STARTS_MAX).collect::<Vec<_>>(), catalog.next_due_ms(now_ms))
+                (
+                    due.take(STARTS_MAX.get()).collect::<Vec<_>>(),
+                    catalog.next_due_ms(now_ms),
+                )
             });
-            let is_complete = due.len() < STARTS_MAX;
+            let is_complete = due.len() < STARTS_MAX.get();
             for job in due {
                 self.start(&mut jobs, group, job);
             }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use net::rt::Quantum;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -24,7 +25,7 @@ pub(super) const QUERIES: &[Handler] = &[
 ];
 
 /// Runs that [`View::times`] returns at once.
-const RUNS_MAX: usize = 4096;
+const RUNS_MAX: Quantum = Quantum::new(1..=4096);
 
 /// Consecutive bytes with the same commit time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -196,7 +197,7 @@ impl Query for Times {
         let (appends, known) = replica.append_times(incarnation, from, to)?;
         let mut runs: Vec<TimedRun> = Vec::new();
         for (end, time_ms) in appends {
-            let (end, is_full) = (end.min(to), runs.len() == RUNS_MAX);
+            let (end, is_full) = (end.min(to), runs.len() == RUNS_MAX.get());
             match runs.last_mut() {
                 Some(last) if last.end == to || is_full => break,
                 Some(last) if last.time_ms == time_ms => last.end = end,

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
+use net::rt::Quantum;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -17,7 +18,7 @@ use crate::{
 };
 
 /// Streams in one query.
-const STREAMS_MAX: usize = 256;
+const STREAMS_MAX: Quantum = Quantum::new(1..=256);
 
 pub(super) const QUERIES: &[Handler] = &[
     Handler::of::<Streams>(),
@@ -62,7 +63,7 @@ impl View {
     ) -> Result<(Vec<Option<Arc<StreamRow>>>, u64), ReadFailure> {
         let mut all = Vec::with_capacity(streams.len());
         let mut first_ms = None;
-        for batch in streams.chunks(STREAMS_MAX) {
+        for batch in streams.chunks(STREAMS_MAX.get()) {
             let (rows, now_ms) = self.query(Streams(batch.to_vec())).await?;
             if rows.len() != batch.len() {
                 return Err(ReadFailure::of("a replica returned the wrong number of rows"));
@@ -117,7 +118,7 @@ impl Query for Streams {
     fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let now_ms = replica.now_ms();
         let mut rows = Vec::new();
-        for stream in self.0.iter().take(STREAMS_MAX) {
+        for stream in self.0.iter().take(STREAMS_MAX.get()) {
             rows.push(replica.row(stream)?.map(WireRow));
         }
         Ok((rows, now_ms))

@@ -12,14 +12,15 @@ use std::{
 };
 
 use bytes::Bytes;
+use net::rt::Quantum;
 
 use crate::stream::Offset;
 
 /// Events kept of one stream.
-const EVENTS_MAX: usize = 16;
+const EVENTS_MAX: Quantum = Quantum::new(1..=16);
 
 /// Bytes kept of one stream, unless one event alone is longer.
-const STREAM_BYTES_MAX: usize = 256 * 1024;
+const STREAM_BYTES_MAX: Quantum = Quantum::new(256..=256 * 1024);
 
 /// Bytes of all streams.
 const NODE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -77,7 +78,9 @@ impl Shared {
 
     pub(super) fn keep(&mut self, place: EventPlace, event: Event) {
         let len = event.whole.len();
-        while !self.events.is_empty() && (self.events.len() == EVENTS_MAX || self.bytes + len > STREAM_BYTES_MAX) {
+        while !self.events.is_empty()
+            && (self.events.len() == EVENTS_MAX.get() || self.bytes + len > STREAM_BYTES_MAX.get())
+        {
             self.drop_oldest();
         }
         if self.node_bytes.fetch_add(len, Ordering::Relaxed) + len > NODE_BYTES_MAX {
@@ -152,9 +155,9 @@ mod tests {
         }
         assert!(shared.find(at(83)).is_none());
         assert!(shared.find(at(84)).is_some());
-        shared.keep(at(100), event(STREAM_BYTES_MAX));
+        shared.keep(at(100), event(STREAM_BYTES_MAX.get()));
         assert!(shared.find(at(99)).is_none());
-        assert_eq!(node_bytes.load(Ordering::Relaxed), STREAM_BYTES_MAX);
+        assert_eq!(node_bytes.load(Ordering::Relaxed), STREAM_BYTES_MAX.get());
         drop(shared);
         assert_eq!(node_bytes.load(Ordering::Relaxed), 0);
     }

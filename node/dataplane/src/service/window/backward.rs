@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, Bytes};
-use net::rt;
+use net::rt::{self, Quantum};
 
 use crate::{
     replication::Layout,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The size of the first step.
-const STEP_BYTES_MIN: u64 = 4 * 1024;
+const STEP_BYTES_MIN: Quantum = Quantum::new(16..=4 * 1024);
 
 /// The size of the largest step, which a cold chunk may extend to its beginning.
 const STEP_BYTES_MAX: u64 = 256 * 1024;
@@ -124,7 +124,7 @@ impl Reader {
             last_byte: None,
             selection,
         };
-        let mut step_bytes = STEP_BYTES_MIN;
+        let mut step_bytes = STEP_BYTES_MIN.get_u64();
         while scan.selection.missing > 0 && scan.at > scan.selection.first_relevant() {
             if step_bytes == STEP_BYTES_MAX {
                 rt::yield_now().await;

@@ -57,7 +57,7 @@ pub(crate) async fn first_other(log: &GroupLog, theirs: &[EntryChecksum]) -> Opt
 
 async fn read(log: &GroupLog, from: u64, to: u64) -> Vec<EntryChecksum> {
     // Entries that cannot be read are not compared. Others that need them report the error.
-    let entries = LogReader::new(log.clone()).read(from, to, BATCH_BYTES).await;
+    let entries = LogReader::new(log.clone()).read(from, to, BATCH_BYTES.get()).await;
     entries
         .unwrap_or_default()
         .iter()

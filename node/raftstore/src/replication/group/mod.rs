@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use net::rt::{self, Either, Mutex};
+use net::rt::{self, Either, Mutex, Quantum};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{self, Fatal, RaftError};
 use openraft::{Config, Raft, SnapshotPolicy};
@@ -56,7 +56,7 @@ use waiting_reads::ReadIndexBatcher;
 pub(crate) const PROPOSALS: usize = 4096;
 
 /// Bytes of entries on their way to one follower beyond which the next ones wait.
-const WINDOW_BYTES: usize = 4 << 20;
+const WINDOW_BYTES: Quantum = Quantum::new(16 << 10..=4 << 20);
 
 /// The leader of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,7 +156,7 @@ impl Group {
             pause: raft_settings.heartbeat,
             window: Window {
                 requests: usize::try_from(raft_settings.appends_in_flight).unwrap_or(1),
-                bytes: WINDOW_BYTES,
+                bytes: WINDOW_BYTES.get(),
             },
             piece_bytes: usize::try_from(raft_settings.snapshot_chunk).unwrap_or(usize::MAX),
             first_sent: machine.retention.first_sent(),

@@ -102,7 +102,7 @@ impl Groups {
     /// # Errors
     /// If the index fails.
     pub async fn inventory(&self, group: GroupId) -> io::Result<Inventory> {
-        let view = SnapshotView::take(self.group(group).machine.clone(), PAGE)?;
+        let view = SnapshotView::take(self.group(group).machine.clone(), PAGE.get())?;
         let mut inventory = Inventory {
             streams: Vec::new(),
             runs: Vec::new(),

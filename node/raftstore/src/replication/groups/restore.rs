@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::rt;
+use net::rt::{self, Quantum};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 
@@ -33,7 +33,7 @@ use crate::stream::{BadFormat, Command};
 const REPLAY_LEADER: MemberId = MemberId(0);
 
 /// Bytes of entries replayed at once.
-const BATCH_BYTES: usize = 1 << 20;
+const BATCH_BYTES: Quantum = Quantum::new(512..=1 << 20);
 
 /// The usual length of an entry without its content.
 const ENTRY_BYTES: usize = 64;
@@ -325,7 +325,7 @@ impl Restoration {
     }
 
     async fn append_if_full(&mut self) -> Result<(), ReplayError> {
-        if self.waiting_bytes < BATCH_BYTES {
+        if self.waiting_bytes < BATCH_BYTES.get() {
             return Ok(());
         }
         self.append().await

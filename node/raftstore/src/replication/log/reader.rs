@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use openraft::OptionalSend;
 use openraft::storage::RaftLogReader;
 use storage::journal::{JournalError, RecordLocation};
@@ -19,10 +19,10 @@ use crate::replication::{
 };
 
 /// Bytes of entries in one AppendEntries, or applied at once. A larger entry goes alone.
-pub(crate) const BATCH_BYTES: usize = 1 << 20;
+pub(crate) const BATCH_BYTES: Quantum = Quantum::new(4 << 10..=1 << 20);
 
 /// Entries applied at once.
-pub(crate) const BATCH_ENTRIES: u64 = 512;
+pub(crate) const BATCH_ENTRIES: Quantum = Quantum::new(2..=512);
 
 /// How long the repair of an entry that is to be applied is retried. Then the node exits: its group cannot continue.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -154,7 +154,7 @@ impl RaftLogReader<Types> for LogReader {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         // Called for a follower. Entries may have been purged meanwhile, because this node no longer leads or got a snapshot: that is no
         // error. But entries that don't begin at `start` would be sent as if they did. After an empty answer, openraft tries again.
-        let entries = self.read(start, end, BATCH_BYTES).await;
+        let entries = self.read(start, end, BATCH_BYTES.get()).await;
         let purged = self.log.state().first > start;
         match entries {
             Ok(entries) if entries.first().is_some_and(|first| first.log_id.index == start) => Ok(entries),
@@ -182,8 +182,8 @@ impl RaftLogReader<Types> for LogReader {
             let reader = reader.clone();
             async move {
                 let from = next.filter(|from| *from < to)?;
-                let upto = to.min(from.saturating_add(BATCH_ENTRIES));
-                let (items, next) = match reader.read_within(APPLY_TIMEOUT, from, upto, BATCH_BYTES).await {
+                let upto = to.min(from.saturating_add(BATCH_ENTRIES.get_u64()));
+                let (items, next) = match reader.read_within(APPLY_TIMEOUT, from, upto, BATCH_BYTES.get()).await {
                     // Entries outside the log are no error: the state machine refuses what doesn't follow.
                     Ok(entries) => {
                         let next = entries.last().map(|last| last.log_id.index + 1);

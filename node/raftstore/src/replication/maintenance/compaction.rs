@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 use storage::index::Batch;
 use storage::journal::{Journal, JournalError, Position, Record, RecordKind, RecordLocation};
 
@@ -35,10 +35,10 @@ use crate::replication::{
 };
 
 /// Bytes that are relocated with one sync, and up to one chunk more.
-const BATCH_BYTES: u64 = 4 << 20;
+const BATCH_BYTES: Quantum = Quantum::new(1024..=4 << 20);
 
 /// Short chunks share a record of up to this size. With a header for each, their new segment would qualify for compaction again.
-const RECORD_BYTES: usize = 16 << 10;
+const RECORD_BYTES: Quantum = Quantum::new(256..=16 << 10);
 
 /// How long a segment with unreadable chunks is left alone.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -200,7 +200,7 @@ impl ChunkScan {
         let mut batch = Vec::new();
         let mut bytes = 0;
         for _ in 0..PAGES {
-            let page = self.machine.index.scan(&self.rest.from, &self.rest.to, PAGE)?;
+            let page = self.machine.index.scan(&self.rest.from, &self.rest.to, PAGE.get())?;
             for (key, value) in &page {
                 let located = LocatedChunk::decode(key, value)?;
                 if !segment_of(&located).is_some_and(|segment| self.segments.contains(&segment)) {
@@ -209,13 +209,13 @@ impl ChunkScan {
                 bytes += u64::from(located.chunk.len);
                 self.missing = self.missing.saturating_sub(located.chunk.len.into());
                 batch.push(located);
-                if bytes >= BATCH_BYTES || batch.len() == PAGE || self.is_done() {
+                if bytes >= BATCH_BYTES.get_u64() || batch.len() == PAGE.get() || self.is_done() {
                     self.rest.from = next_key(key);
                     return Ok(batch);
                 }
             }
             match page.last() {
-                Some((last, _)) if page.len() == PAGE => self.rest.from = next_key(last),
+                Some((last, _)) if page.len() == PAGE.get() => self.rest.from = next_key(last),
                 _ => {
                     self.missing = 0;
                     break;
@@ -319,7 +319,7 @@ fn pack(group: GroupId, chunks: impl Iterator<Item = Bytes>) -> (Vec<Record>, Ve
     let (mut records, mut places) = (Vec::<Record>::new(), Vec::new());
     let mut filled = 0;
     for bytes in chunks {
-        if records.is_empty() || filled + bytes.len() > RECORD_BYTES {
+        if records.is_empty() || filled + bytes.len() > RECORD_BYTES.get() {
             filled = 0;
             records.push(Record {
                 kind: RecordKind::Hot,
@@ -343,10 +343,10 @@ mod tests {
 
     #[test]
     fn short_chunks_share_a_record() {
-        let lens = [100, RECORD_BYTES - 100, 1, 3 * RECORD_BYTES, 5];
+        let lens = [100, RECORD_BYTES.get() - 100, 1, 3 * RECORD_BYTES.get(), 5];
         let (records, places) = pack(GroupId(0), lens.into_iter().map(|len| vec![0; len].into()));
         assert_eq!(places, [(0, 0), (0, 100), (1, 0), (2, 0), (3, 0)]);
         let payloads: Vec<usize> = records.iter().map(|record| record.payload_len() as usize).collect();
-        assert_eq!(payloads, [RECORD_BYTES, 1, 3 * RECORD_BYTES, 5]);
+        assert_eq!(payloads, [RECORD_BYTES.get(), 1, 3 * RECORD_BYTES.get(), 5]);
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::clock::Clock;
-use net::rt::{self, Instant};
+use net::rt::{self, Instant, Quantum};
 
 use crate::keys::{Key, KeyRange};
 use crate::replication::{
@@ -25,7 +25,7 @@ use crate::ticks::Ticks;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Proposals of one group at once.
-const AT_ONCE: usize = 64;
+const AT_ONCE: Quantum = Quantum::new(1..=64);
 
 /// The pause after so many: other proposals go first.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -51,10 +51,10 @@ async fn expire_due(group: &Group, clock: &dyn Clock) -> io::Result<()> {
     let mut after = None;
     while group.leader() == Leader::ThisNode {
         let now_ms = group.now_ms(clock.now_ms());
-        let due = group.machine.due_streams(after.as_ref(), now_ms, AT_ONCE)?;
+        let due = group.machine.due_streams(after.as_ref(), now_ms, AT_ONCE.get())?;
         let proposals = due.iter().map(|(_, stream)| expire(group, clock, stream.clone()));
         let all_done = join_all(proposals).await.into_iter().all(|done| done);
-        if due.len() < AT_ONCE || !all_done {
+        if due.len() < AT_ONCE.get() || !all_done {
             return Ok(());
         }
         // The rows of these streams should be gone or moved now. If not, the ones behind them still get their turn.

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use net::rt;
+use net::rt::{self, Quantum};
 use storage::journal::{Extent, Journal, JournalError, Position};
 
 use super::error::ReadError;
@@ -22,7 +22,7 @@ use crate::replication::{
 };
 
 /// Reads from the cold store at once.
-const AT_ONCE: usize = 16;
+const AT_ONCE: Quantum = Quantum::new(2..=16);
 
 /// Chunks shorter than this are read together with their neighbours. They are copied anyway when they are sent.
 const SHORT_BYTES: u64 = 16 << 10;
@@ -31,7 +31,7 @@ const SHORT_BYTES: u64 = 16 << 10;
 const GAP_BYTES: u64 = 4 << 10;
 
 /// The most that is read at once, if it is not a single chunk.
-const TOGETHER_BYTES: u64 = 256 << 10;
+const TOGETHER_BYTES: Quantum = Quantum::new(512..=256 << 10);
 
 /// What a read does about corrupt bytes in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl StateMachine {
         // Chunks of the cold store may be in as many objects, each far away.
         let read: Vec<Vec<Bytes>> = stream::iter(parts)
             .map(|range| self.read_part(on_corruption, read_ahead, &chunks[range]))
-            .buffered(AT_ONCE)
+            .buffered(AT_ONCE.get())
             .try_collect()
             .await?;
         Ok(read.into_iter().flatten().collect())
@@ -273,7 +273,7 @@ fn is_neighbour(first: &Chunk, last: &Chunk, next: &Chunk) -> bool {
     };
     at.segment == from.segment
         && (end..=end + GAP_BYTES).contains(&at.offset)
-        && to - from.offset <= TOGETHER_BYTES
+        && to - from.offset <= TOGETHER_BYTES.get_u64()
         && u64::from(last.len.max(next.len)) < SHORT_BYTES
 }
 

@@ -2,13 +2,15 @@
 
 use std::io;
 
+use net::rt::Quantum;
+
 use super::view::GroupView;
 use crate::keys::Key;
 use crate::replication::state_machine::rows::next_key;
 use crate::stream::{ForkIntent, PendingRelease, Reference, Token};
 
 /// Rows that [`GroupView::unfinished_forks`] returns at once, of each kind.
-const PAGE: usize = 64;
+const PAGE: Quantum = Quantum::new(1..=64);
 
 /// A reference that its fork has not confirmed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +44,7 @@ impl GroupView {
         let (mut intents, mut references) = (Vec::new(), Vec::new());
         let rows = self.machine.rows(&state);
         let from = rows.intent_key(after.0.saturating_add(1));
-        for (key, row) in state.backlog.fork_intents.scan(rows.index, &from, PAGE)? {
+        for (key, row) in state.backlog.fork_intents.scan(rows.index, &from, PAGE.get())? {
             if let Key::ForkIntent { token, .. } = Key::decode(&key)? {
                 let intent = ForkIntent::decode(&row)?;
                 intents.push(PendingRelease { token, intent });
@@ -52,7 +54,11 @@ impl GroupView {
             .1
             .map(|(incarnation, token)| rows.reference_key(false, incarnation, token));
         let from = after.map(|key| next_key(&key)).unwrap_or_default();
-        for (key, row) in state.backlog.unconfirmed_references.scan(rows.index, &from, PAGE)? {
+        for (key, row) in state
+            .backlog
+            .unconfirmed_references
+            .scan(rows.index, &from, PAGE.get())?
+        {
             if let Key::Reference { incarnation, token, .. } = Key::decode(&key)? {
                 references.push(UnconfirmedReference {
                     token,

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use net::rt::Quantum;
 
 use crate::ids::MemberId;
 use crate::keys::{Chunk, Key, KeyRange};
@@ -18,10 +19,10 @@ use crate::replication::{
 use crate::stream::{BlobRow, BucketRow, Offset, PIECE_BYTES, ProducerState, StreamName, StreamRow};
 
 /// Chunks looked up at once.
-const CHUNKS: usize = 64;
+const CHUNKS: Quantum = Quantum::new(4..=64);
 
 /// Bytes read at once, and up to one chunk more.
-const READ_BYTES: u64 = 1 << 20;
+const READ_BYTES: Quantum = Quantum::new(1024..=1 << 20);
 
 /// The state of a group, for reading. Cheap to clone.
 #[derive(Clone)]
@@ -366,7 +367,9 @@ impl GroupView {
         mut visit: impl FnMut(Offset, &Chunk),
     ) -> Result<Offset, ReadError> {
         let rows = self.machine.rows(&self.machine.state());
-        let mut chunks = rows.chunks(rows.chunks_from(incarnation, from), CHUNKS).take(CHUNKS);
+        let mut chunks = rows
+            .chunks(rows.chunks_from(incarnation, from), CHUNKS.get())
+            .take(CHUNKS.get());
         let mut known = from;
         while known < to
             && let Some(chunk) = chunks.next()
@@ -391,7 +394,7 @@ impl GroupView {
     pub fn append_end(&self, incarnation: u64, offset: Offset) -> io::Result<Option<Offset>> {
         let rows = self.machine.rows(&self.machine.state());
         let mut last = None;
-        for chunk in rows.chunks(rows.chunks_from(incarnation, offset), CHUNKS) {
+        for chunk in rows.chunks(rows.chunks_from(incarnation, offset), CHUNKS.get()) {
             let (end, chunk) = chunk?;
             if end.0.saturating_sub(chunk.len.into()) > last.unwrap_or(offset).0 {
                 // The chunks before this one are trimmed.
@@ -409,7 +412,7 @@ impl GroupView {
     /// The bytes from `from` on that are in the tail cache, up to `to` and about a MiB.
     pub fn cached(&self, incarnation: u64, from: u64, to: u64) -> Vec<Bytes> {
         let (mut pieces, mut at) = (Vec::new(), from);
-        while at < to && at - from < READ_BYTES {
+        while at < to && at - from < READ_BYTES.get_u64() {
             let Some(mut piece) = self.machine.tail.get(self.machine.group, incarnation, at) else {
                 break;
             };
@@ -429,10 +432,13 @@ impl GroupView {
             to: far.from.clone(),
             ..rows.chunks_from(incarnation, Offset(from))
         };
-        let mut found = rows.chunks(near, CHUNKS).chain(rows.chunks(far, 1)).take(CHUNKS);
+        let mut found = rows
+            .chunks(near, CHUNKS.get())
+            .chain(rows.chunks(far, 1))
+            .take(CHUNKS.get());
         let (mut start, mut chunks, mut at) = (from, Vec::new(), from);
         while at < to
-            && at - from < READ_BYTES
+            && at - from < READ_BYTES.get_u64()
             && let Some(chunk) = found.next()
         {
             let (end, chunk) = chunk?;

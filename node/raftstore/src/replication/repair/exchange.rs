@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use net::rt;
+use net::rt::{self, Quantum};
 use serde::{Deserialize, Serialize};
 use storage::journal::{JournalError, Position, with_padding};
 
@@ -26,7 +26,7 @@ use crate::replication::{
 use crate::stream::Offset;
 
 /// The most items of one request, and their bytes. A single item may be larger.
-pub(super) const REQUEST_ITEMS: usize = 4096;
+pub(super) const REQUEST_ITEMS: Quantum = Quantum::new(1..=4096);
 pub(super) const REQUEST_BYTES: u64 = 4 << 20;
 
 /// What corrupt bytes are.
@@ -142,7 +142,7 @@ pub(in crate::replication) async fn respond(
     let mut lengths = Lengths::new();
     let mut tail = Vec::new();
     let mut total = 0;
-    for item in items.into_iter().take(REQUEST_ITEMS) {
+    for item in items.into_iter().take(REQUEST_ITEMS.get()) {
         let copy = match item {
             Item::Entry { term, index } => read_entry(machine, term, index).await,
             Item::Bytes { incarnation, end, len } => read_bytes(machine, incarnation, end, len).await,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::rt;
+use net::rt::{self, Quantum};
 use serde::{Deserialize, Serialize};
 use storage::journal::{Journal, JournalError, Position, SegmentInfo};
 
@@ -15,7 +15,7 @@ use crate::ticks::Ticks;
 const PASS_PAUSE: Duration = Duration::from_secs(30);
 
 /// The most bytes of one step. A step takes a second's worth of the rate, so that an idle node wakes rarely.
-const STEP_BYTES: u64 = 4 << 20;
+const STEP_BYTES: Quantum = Quantum::new(8 << 10..=4 << 20);
 
 /// How long a pass waits for one attempt. The attempt continues afterwards.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -117,7 +117,7 @@ impl Repairer {
 
     /// Verifies a segment up to `end`, and returns how many bytes it read.
     async fn scrub_segment(&self, segment: u64, end: u64, rate: Option<u64>) -> Result<u64, ScrubError> {
-        let step = rate.unwrap_or(STEP_BYTES).min(STEP_BYTES);
+        let step = rate.unwrap_or(STEP_BYTES.get_u64()).min(STEP_BYTES.get_u64());
         let mut bytes = 0;
         let mut next = Some(0);
         while let Some(offset) = next.filter(|offset| *offset < end) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use net::rt::Quantum;
 
 use super::view::{Cursor, SnapshotView};
 use crate::keys::Chunk;
@@ -19,19 +20,19 @@ use crate::replication::{
 use crate::stream::{ImageRow, ObjectId, encode_rows};
 
 /// Rows in one piece. At up to 2 KiB each they fit into a frame.
-const ROWS_MAX: usize = 1024;
+const ROWS_MAX: Quantum = Quantum::new(4..=1024);
 
 /// Bytes of rows of subscriptions in one piece, and up to one row more. These rows may be much longer than others.
-const SUBSCRIPTION_BYTES_MAX: usize = 512 << 10;
+const SUBSCRIPTION_BYTES_MAX: Quantum = Quantum::new(256..=512 << 10);
 
 /// The usual length of a row.
 const ROW_BYTES: usize = 256;
 
 /// Runs of bytes in one piece, however short they are.
-const RUNS_MAX: usize = 16 << 10;
+const RUNS_MAX: Quantum = Quantum::new(8..=16 << 10);
 
 /// Runs in one offer, and their bytes: the receiver reads all that it has, and its disk may have to seek for each.
-const OFFER_RUNS: usize = 2048;
+const OFFER_RUNS: Quantum = Quantum::new(8..=2048);
 const OFFER_BYTES: usize = 16 << 20;
 
 /// Bytes that describe a run in the cold store, and the end and commit time of each append in it. There may be thousands of these.
@@ -80,7 +81,7 @@ impl Offers {
     /// If the index fails.
     pub(crate) async fn next(&mut self) -> io::Result<Option<(usize, Vec<Run>)>> {
         let size = |located: &LocatedChunk| Some(located.chunk.len as usize);
-        let chunks = self.hot.take_bytes(OFFER_RUNS, OFFER_BYTES, size).await?;
+        let chunks = self.hot.take_bytes(OFFER_RUNS.get(), OFFER_BYTES, size).await?;
         let first = self.next_run;
         self.next_run += chunks.len();
         Ok((!chunks.is_empty()).then(|| (first, chunks.iter().map(Run::of).collect())))
@@ -144,7 +145,7 @@ impl Pieces {
             _ => Some(0),
         };
         let count = rows_in(self.piece_bytes);
-        let rows = self.rows.take_bytes(count, SUBSCRIPTION_BYTES_MAX, size).await?;
+        let rows = self.rows.take_bytes(count, SUBSCRIPTION_BYTES_MAX.get(), size).await?;
         if !rows.is_empty() {
             return Ok(Some((PieceContent::Rows, vec![Bytes::from(encode_rows(&rows))])));
         }
@@ -153,25 +154,31 @@ impl Pieces {
             self.next_run += 1;
             (!is_known).then_some(located.chunk.len as usize)
         };
-        let hot = self.hot.take_bytes(RUNS_MAX, self.piece_bytes, size_if_missing).await?;
+        let hot = self
+            .hot
+            .take_bytes(RUNS_MAX.get(), self.piece_bytes, size_if_missing)
+            .await?;
         if !hot.is_empty() {
             let (runs, tail) = load(&*self.source, hot).await?;
             return Ok(Some((PieceContent::bytes(runs), tail)));
         }
         let description = |located: &LocatedChunk| Some(COLD_RUN_BYTES + CUT_BYTES * located.chunk.cuts.len());
-        let cold = self.cold.take_bytes(ROWS_MAX, self.piece_bytes, description).await?;
+        let cold = self
+            .cold
+            .take_bytes(ROWS_MAX.get(), self.piece_bytes, description)
+            .await?;
         if !cold.is_empty() {
             let runs = cold.iter().filter_map(ColdRun::of).collect();
             return Ok(Some((PieceContent::cold(runs), Vec::new())));
         }
-        let lens = self.objects.take(ROWS_MAX).await?;
+        let lens = self.objects.take(ROWS_MAX.get()).await?;
         Ok((!lens.is_empty()).then(|| (PieceContent::Objects { lens }, Vec::new())))
     }
 }
 
 /// How many rows a piece holds.
 fn rows_in(piece_bytes: usize) -> usize {
-    (piece_bytes / ROW_BYTES).clamp(1, ROWS_MAX)
+    (piece_bytes / ROW_BYTES).clamp(1, ROWS_MAX.get())
 }
 
 /// The runs of chunks in the journal, and their bytes.

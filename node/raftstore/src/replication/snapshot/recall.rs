@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use net::rt::Quantum;
 
 use super::incoming::IncomingSnapshot;
 use super::resume::FoundRun;
@@ -20,7 +21,7 @@ use crate::replication::{
 use crate::stream::encode_rows;
 
 /// Rows that are written at once.
-const ROWS: usize = 1024;
+const ROWS: Quantum = Quantum::new(2..=1024);
 
 /// How many bytes more the disk must have than are taken back.
 pub(in crate::replication) const SPARE_BYTES: u64 = 256 << 20;
@@ -34,7 +35,7 @@ impl StateMachine {
         if self.is_released() {
             return Ok(0);
         }
-        let view = SnapshotView::take(self.clone(), ROWS)?;
+        let view = SnapshotView::take(self.clone(), ROWS.get())?;
         let mut bytes = 0;
         let mut cold = view.cold_chunks();
         while let Some(located) = cold.next().await? {
@@ -54,11 +55,11 @@ impl StateMachine {
         }
         let mut incoming = IncomingSnapshot::begin(self, 0, view.position.clone());
         let mut rows = view.rows();
-        while let page @ [_, ..] = &rows.take(ROWS).await?[..] {
+        while let page @ [_, ..] = &rows.take(ROWS.get()).await?[..] {
             incoming.add_rows(&encode_rows(page))?;
         }
         let mut hot = view.hot_chunks();
-        while let chunks @ [_, ..] = &hot.take(ROWS).await?[..] {
+        while let chunks @ [_, ..] = &hot.take(ROWS.get()).await?[..] {
             let found = chunks.iter().filter_map(|located| match located.chunk.location {
                 Location::Journal(position) => Some(FoundRun {
                     place: 0,

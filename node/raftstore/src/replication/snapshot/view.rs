@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-use net::rt;
+use net::rt::{self, Quantum};
 use storage::index::{Page, View};
 
 use crate::ids::GroupId;
@@ -23,7 +23,7 @@ use crate::stream::{
 };
 
 /// Rows of subscriptions that are read at once. The snapshot of a wake may take 256 KiB.
-const SUBSCRIPTION_PAGE: usize = 64;
+const SUBSCRIPTION_PAGE: Quantum = Quantum::new(1..=64);
 
 /// The state of a group at one moment.
 pub(crate) struct SnapshotView {
@@ -138,7 +138,7 @@ impl SnapshotView {
     /// How many rows are read at once from this key on.
     fn page_rows_at(&self, key: &[u8]) -> usize {
         match KeyRange::subscription_rows(self.machine.group, self.generation).contains(key) {
-            true => self.page_rows.min(SUBSCRIPTION_PAGE),
+            true => self.page_rows.min(SUBSCRIPTION_PAGE.get()),
             false => self.page_rows,
         }
     }
@@ -165,7 +165,7 @@ impl SnapshotView {
         };
         // For each incarnation of the page, the offset up to which its chunks are garbage.
         let mut garbage: BTreeMap<u64, u64> = chunks.iter().map(|located| (located.incarnation, 0)).collect();
-        let scan = |from: &[u8]| self.index.scan(from, &range.to, PAGE);
+        let scan = |from: &[u8]| self.index.scan(from, &range.to, PAGE.get());
         each_row(&range, scan, |key, below| {
             if let Key::Garbage { incarnation, .. } = key
                 && let Some(upto) = garbage.get_mut(&incarnation)

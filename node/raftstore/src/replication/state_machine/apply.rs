@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use net::rt::Quantum;
+
 use super::changes::{ChangedStream, Changes};
 use super::tiering::apply_tiered;
 use super::{GroupState, StateMachine};
@@ -22,7 +24,7 @@ use crate::stream::{
 
 /// Bytes of bodies after which the index is flushed, however few entries they came in. After a crash the rest of the log is read again,
 /// and openraft reads many entries at once.
-const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
+const UNFLUSHED_BYTES_MAX: Quantum = Quantum::new(32 << 10..=64 << 20);
 
 impl StateMachine {
     /// Applies entries that follow the last one applied, in one batch. Their bytes must be durable here.
@@ -104,7 +106,7 @@ impl StateMachine {
     /// Whether so much was applied since the last flush of the index that a restart would take long, or the index much memory.
     pub(crate) fn is_flush_due(&self, state: &GroupState) -> bool {
         let unflushed = next_index(state.position.applied) - next_index(state.flushed.applied);
-        unflushed >= self.limits.flush_entries || state.unflushed_bytes >= UNFLUSHED_BYTES_MAX
+        unflushed >= self.limits.flush_entries || state.unflushed_bytes >= UNFLUSHED_BYTES_MAX.get()
     }
 
     fn apply_command(

@@ -85,9 +85,9 @@ impl<'a> Changes<'a> {
     /// Deletes the producers of an incarnation, also those that this batch has put.
     pub(super) fn delete_producers(&mut self, incarnation: u64) -> io::Result<()> {
         let range = KeyRange::producers(self.rows.group, self.rows.generation, incarnation);
-        let found = self.rows.index.scan(&range.from, &range.to, PAGE)?;
+        let found = self.rows.index.scan(&range.from, &range.to, PAGE.get())?;
         // Each range tombstone slows down all reads of the index until it is flushed, so they must be rare.
-        if found.len() == PAGE {
+        if found.len() == PAGE.get() {
             self.batch.delete_range(range.from, range.to);
             return Ok(());
         }

@@ -5,16 +5,17 @@
 
 use std::collections::VecDeque;
 
+use net::rt::Quantum;
 use serde::{Deserialize, Serialize};
 
 /// Every replica remembers the digest after each entry whose index is a multiple of this.
-const CHECKPOINT_INTERVAL: u64 = 256;
+const CHECKPOINT_INTERVAL: Quantum = Quantum::new(4..=256);
 
 /// How many of these digests are remembered.
-const CHECKPOINTS: usize = 64;
+const CHECKPOINTS: Quantum = Quantum::new(4..=64);
 
 /// How many digests are remembered of the last batches applied.
-const LATEST: usize = 512;
+const LATEST: Quantum = Quantum::new(4..=512);
 
 /// How many of those are sent to another node.
 const LATEST_SENT: usize = 32;
@@ -55,14 +56,14 @@ pub(crate) struct Digests {
 impl Digests {
     /// Whether every replica remembers the digest after this entry. A batch must end there.
     pub(crate) fn is_checkpoint(index: u64) -> bool {
-        index.is_multiple_of(CHECKPOINT_INTERVAL)
+        index.is_multiple_of(CHECKPOINT_INTERVAL.get_u64())
     }
 
     pub(super) fn add(&mut self, point: DigestPoint) {
         let (points, max) = if Self::is_checkpoint(point.index) {
-            (&mut self.checkpoints, CHECKPOINTS)
+            (&mut self.checkpoints, CHECKPOINTS.get())
         } else {
-            (&mut self.latest, LATEST)
+            (&mut self.latest, LATEST.get())
         };
         // `compare` searches them by index.
         debug_assert!(
@@ -135,14 +136,17 @@ mod tests {
 
     #[test]
     fn a_busy_replica_remembers_old_checkpoints_and_a_bounded_number_of_digests() {
-        let busy = digests((1..=CHECKPOINT_INTERVAL * 100).map(|index| (index, index)));
-        assert_eq!(busy.checkpoints.len() + busy.latest.len(), CHECKPOINTS + LATEST);
-        assert_eq!(busy.to_send().len(), CHECKPOINTS + LATEST_SENT);
-        let behind = digests([(CHECKPOINT_INTERVAL * 40, 7)]);
+        let busy = digests((1..=CHECKPOINT_INTERVAL.get_u64() * 100).map(|index| (index, index)));
+        assert_eq!(
+            busy.checkpoints.len() + busy.latest.len(),
+            CHECKPOINTS.get() + LATEST.get()
+        );
+        assert_eq!(busy.to_send().len(), CHECKPOINTS.get() + LATEST_SENT);
+        let behind = digests([(CHECKPOINT_INTERVAL.get_u64() * 40, 7)]);
         let differs = busy.compare(&behind.to_send()).differs;
         assert_eq!(
             differs.map(|difference| difference.index),
-            Some(CHECKPOINT_INTERVAL * 40)
+            Some(CHECKPOINT_INTERVAL.get_u64() * 40)
         );
     }
 }

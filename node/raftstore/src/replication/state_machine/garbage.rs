@@ -2,6 +2,7 @@
 
 use std::io;
 
+use net::rt::Quantum;
 use storage::index::Batch;
 
 use super::rows::PAGE;
@@ -11,7 +12,7 @@ use crate::lock_labels;
 use crate::stream::Offset;
 
 /// Streams that are swept under one lock.
-const STREAMS: usize = 128;
+const STREAMS: Quantum = Quantum::new(1..=128);
 
 impl StateMachine {
     /// Deletes up to a page of chunks. `true`: there may be more.
@@ -31,7 +32,7 @@ impl StateMachine {
         }
         let rows = self.rows(state);
         let (mut batch, mut segments, mut objects) = (Batch::default(), Vec::new(), Vec::new());
-        let mut budget = PAGE;
+        let mut budget = PAGE.get();
         for incarnation in streams {
             debug_assert!(
                 !state.retained.contains_key(&incarnation),
@@ -84,7 +85,7 @@ pub(crate) fn next_streams(state: &GroupState) -> io::Result<Vec<u64>> {
         {
             streams.push(incarnation);
         }
-        if streams.len() == STREAMS {
+        if streams.len() == STREAMS.get() {
             break;
         }
     }

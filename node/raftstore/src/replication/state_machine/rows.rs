@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
+use net::rt::Quantum;
 use storage::index::{Batch, Index, Page};
 
 use crate::ids::GroupId;
@@ -11,10 +12,10 @@ use crate::keys::{Chunk, Key, KeyRange, number};
 use crate::stream::{BadFormat, BlobRow, BucketRow, History, ObjectId, Offset, StreamName, Token};
 
 /// Rows that are scanned or deleted at once.
-pub(crate) const PAGE: usize = 1024;
+pub(crate) const PAGE: Quantum = Quantum::new(2..=1024);
 
 /// Rows that are deleted one by one rather than as a range: every read of the index checks all ranges that were deleted lately.
-pub(crate) const SINGLE_DELETES_MAX: usize = 64;
+pub(crate) const SINGLE_DELETES_MAX: Quantum = Quantum::new(1..=64);
 
 /// The rows of one generation of a group.
 #[derive(Clone, Copy)]
@@ -109,7 +110,7 @@ impl<'a> Rows<'a> {
 
     /// Visits all rows of a range.
     pub(crate) fn each(self, range: &KeyRange, visit: impl FnMut(Key<'_>, &[u8]) -> io::Result<()>) -> io::Result<()> {
-        each_row(range, |from| self.index.scan(from, &range.to, PAGE), visit)
+        each_row(range, |from| self.index.scan(from, &range.to, PAGE.get()), visit)
     }
 
     /// The rows of a range, by a part of their keys.
@@ -184,7 +185,7 @@ pub(crate) fn each_row(
             visit(Key::decode(key)?, value)?;
         }
         match page.last() {
-            Some((last, _)) if page.len() == PAGE => from = next_key(last),
+            Some((last, _)) if page.len() == PAGE.get() => from = next_key(last),
             _ => return Ok(()),
         }
     }

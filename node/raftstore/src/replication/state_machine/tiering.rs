@@ -56,7 +56,7 @@ pub(super) fn apply_tiered(state: &mut GroupState, changes: &mut Changes<'_>, ti
         let key = rows.chunk_key(run.incarnation, run.end());
         // The row of the last one is overwritten.
         let others = &replaced[..replaced.len() - 1];
-        if others.len() > SINGLE_DELETES_MAX {
+        if others.len() > SINGLE_DELETES_MAX.get() {
             batch.delete_range(rows.chunks_from(run.incarnation, run.start).from, key.clone());
         } else {
             for (end, _) in others {
@@ -88,7 +88,7 @@ fn replaced_chunks(rows: Rows<'_>, run: &TieredRun) -> io::Result<Vec<(Offset, C
         to: next_key(&rows.chunk_key(run.incarnation, run.end())),
         ..rows.chunks_from(run.incarnation, run.start)
     };
-    let chunks = rows.chunks(range, PAGE).map(|chunk| {
+    let chunks = rows.chunks(range, PAGE.get()).map(|chunk| {
         let (end, chunk) = chunk?;
         if end.0.saturating_sub(chunk.len.into()) < run.start.0 {
             return Err(io::Error::other(format!(

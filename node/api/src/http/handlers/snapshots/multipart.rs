@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
+use net::rt::Quantum;
 
 use crate::{
     http::{json, response_body::ResponseBody},
@@ -17,7 +18,7 @@ use crate::{
 };
 
 /// Bytes of a stream that become parts at once: the parts' heads fit in memory, however many appends there are.
-const STEP_BYTES: usize = 16 * 1024;
+const STEP_BYTES: Quantum = Quantum::new(64..=16 * 1024);
 
 /// The content type of the first part if there is no snapshot.
 const EMPTY_CONTENT_TYPE: &str = "application/octet-stream";
@@ -112,7 +113,7 @@ impl Parts {
         if self.piece.is_empty() {
             self.piece = self.rest.next().await?;
         }
-        let piece = self.piece.split_to(self.piece.len().min(STEP_BYTES));
+        let piece = self.piece.split_to(self.piece.len().min(STEP_BYTES.get()));
         let kind = self.rest.content_type().to_owned();
         if self.rest.is_json() {
             self.messages(&mut out, &kind, piece);
