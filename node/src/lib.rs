@@ -14,7 +14,7 @@ pub use node_controlplane::{backup, operations, recovery};
 pub use node_dataplane::{admin_api, service};
 pub use node_membership::{cluster, identity, peer};
 pub use node_model::{ids, lock_labels, stream};
-pub use node_policy::{access, config, webhook};
+pub use node_policy::{access, config, decision_row, webhook};
 pub use node_raftstore::{keys, objects, replication};
 pub use server::{Ending, Environment, FatalError, Node, RestartReason, StartError};
 pub use service::NodeStatus;

@@ -21,5 +21,5 @@ pub mod tiering;
 use node_dataplane::{admin_api, service};
 use node_membership::{cluster, identity, peer};
 use node_model::{ids, stream, timestamp};
-use node_policy::{access, config};
+use node_policy::{access, config, decision_row};
 use node_raftstore::{keys, objects, replication, subscription_repair};

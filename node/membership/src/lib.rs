@@ -13,4 +13,4 @@ pub mod identity;
 pub mod peer;
 
 use node_model::{ids, stream};
-use node_policy::config;
+use node_policy::{config, decision_row};

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | [`access`] | authentication, permissions and limits |
 //! | [`config`] | all settings |
+//! | [`decision_row`] | names for the rows of decision tables |
 //! | [`webhook`] | outgoing webhooks: address policy, signatures, delivery |
 
 #![allow(missing_docs, reason = "many items are public only for the layers above")]
 
 pub mod access;
 pub mod config;
+pub mod decision_row;
 pub mod webhook;
 
 use node_model::{ids, stream, timestamp};

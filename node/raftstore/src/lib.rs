@@ -20,4 +20,4 @@ mod ticks;
 
 use node_membership::{cluster, identity, peer};
 use node_model::{ids, lock_labels, stream};
-use node_policy::config;
+use node_policy::{config, decision_row};

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::roster::quorum::has_quorum;
+use crate::decision_row::DecisionRow;
 use crate::ids::{GroupId, MemberId};
 use crate::service::{
     catch_up::Currency,
@@ -63,14 +64,24 @@ pub(super) fn reasons(facts: &Facts) -> Vec<String> {
 pub(super) fn own_reasons(facts: &Facts) -> Vec<String> {
     let groups = facts.numbered().filter(|(_, group)| !group.is_unreachable());
     let replicas = groups.filter_map(|(number, group)| {
-        let reason = match group.currency {
-            Currency::Starting => "this node has not caught up since it started",
-            Currency::Behind => "this node is far behind the leader",
-            Currency::Current if facts.awaits_vote(group) => "this node does not vote yet, and the group lacks a voter",
+        let (row, reason) = match group.currency {
+            Currency::Starting => (
+                DecisionRow::ReadinessStarting,
+                "this node has not caught up since it started",
+            ),
+            Currency::Behind => (DecisionRow::ReadinessBehind, "this node is far behind the leader"),
+            Currency::Current if facts.awaits_vote(group) => (
+                DecisionRow::ReadinessAwaitsVote,
+                "this node does not vote yet, and the group lacks a voter",
+            ),
             Currency::Current => return None,
         };
+        row.record();
         Some(format!("group {number}: {reason}"))
     });
+    if !facts.defects.is_empty() {
+        DecisionRow::ReadinessDefect.record();
+    }
     facts.defects.iter().cloned().chain(replicas).collect()
 }
 
@@ -78,6 +89,7 @@ pub(super) fn own_reasons(facts: &Facts) -> Vec<String> {
 fn cut_off(facts: &Facts) -> Option<String> {
     let unreachable = facts.groups_where(GroupFacts::is_unreachable);
     if unreachable.is_empty() {
+        DecisionRow::ReadinessReachesAll.record();
         return None;
     }
     let responding: BTreeSet<MemberId> = facts.peer_reach.keys().copied().chain([facts.member]).collect();
@@ -95,15 +107,19 @@ fn cut_off(facts: &Facts) -> Option<String> {
         None => facts.groups.iter().all(has_responding_quorum),
     };
     if let Some((peer, _)) = facts.peer_reach.iter().find(|(_, reach)| serves_more(reach)) {
+        DecisionRow::ReadinessPeerServesMore.record();
         return Some(format!("node {} serves more groups than this node", peer.node()));
     }
     if !serves_nothing {
+        DecisionRow::ReadinessReachesSome.record();
         return None;
     }
     let silent = &facts.peers - &responding;
     if facts.groups.iter().any(|group| may_have_quorum(&group.voters, &silent)) {
+        DecisionRow::ReadinessCutOff.record();
         return Some("this node serves no group, and the nodes that it cannot reach may have a quorum".to_owned());
     }
+    DecisionRow::ReadinessTotalOutage.record();
     let is_starting = facts.groups.iter().any(|group| group.currency == Currency::Starting);
     is_starting.then(|| "this node serves no group, and has not caught up since it started".to_owned())
 }

@@ -18,6 +18,7 @@ use crate::{
         BackupReader, FilledGroups, add_members, last_object_term, reconcile_and_report, replay_as_leader,
     },
     cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster},
+    decision_row::DecisionRow,
     objects::{Store, is_taken_over},
     operations::replacement_of,
     replication::{Groups, Restoration},
@@ -55,6 +56,7 @@ impl GroupBootstrap for RecoveringBootstrap {
 impl RecoveringBootstrap {
     async fn commit_all(&self) -> Result<FilledGroups, GroupError> {
         if self.pending.importing.is_some() {
+            DecisionRow::RecoveryInterrupted.record();
             return Err(RecoveryError::Interrupted.into());
         }
         let (groups, backup) = (&self.groups, self.backup().await?);

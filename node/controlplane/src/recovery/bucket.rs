@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::error::RecoveryError;
 use crate::backup::restore::{BackupReader, GroupFound, RestoreError};
 use crate::cluster::ClusterMembership;
+use crate::decision_row::DecisionRow;
 use crate::identity::UniqueId;
 use crate::ids::GroupId;
 use crate::objects::{Owner, Store, is_taken_over};
@@ -41,6 +42,7 @@ impl Bucket {
         let mut ends = Vec::new();
         for group in GroupId::all(groups) {
             if let Some(later) = backup.generation(group).filter(|generation| *generation > own) {
+                DecisionRow::RecoverySuperseded.record();
                 return Err(RecoveryError::Superseded { own, later });
             }
             ends.extend(backup_of(&backup, group, own).await?);

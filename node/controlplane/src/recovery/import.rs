@@ -12,6 +12,7 @@ use super::{
     survivors::Survivor,
 };
 use crate::backup::restore::{BackupReader, Progress, RestoreError, replay_backup};
+use crate::decision_row::DecisionRow;
 use crate::identity::UniqueId;
 use crate::ids::GroupId;
 use crate::objects::Store;
@@ -54,6 +55,7 @@ impl<'a> Import<'a> {
                 Source::Directory | Source::Backup | Source::Nothing => {}
             }
             if !can_continue {
+                DecisionRow::RecoveryDiscard.record();
                 discarded.insert(group);
             }
             let Some(last) = report.last else { continue };

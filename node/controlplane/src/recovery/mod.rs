@@ -31,6 +31,7 @@ use crate::{
     backup::restore::{GroupFound, Progress, RestoreError, offline, wait_for_silence},
     cluster::{ClusterMembership, FormerMember, IdentityError, MembershipSettings},
     config::{Config, NodeRole},
+    decision_row::DecisionRow,
     identity::{Restore, UniqueId},
     objects::{Options, Owner, Store},
     replication::{Copies, StartError, StoppedNode, discard_replicas},
@@ -145,15 +146,19 @@ pub async fn prepare(
     }
 
     if let Some((node, address)) = running.into_iter().next() {
+        DecisionRow::RecoveryMemberRunning.record();
         return Err(RecoveryError::MemberRunning { node, address });
     }
     if config.server.role == NodeRole::Edge {
+        DecisionRow::RecoveryOnEdge.record();
         return Err(RecoveryError::Edge);
     }
     let lost = report.lost_groups();
     if !lost.iter().all(|group| request.accepted_losses.contains(group)) {
+        DecisionRow::RecoveryLossNotAccepted.record();
         return Err(RecoveryError::NoCopy(lost));
     }
+    report.groups.iter().for_each(|group| group.row().record());
     let store = bucket.map(|bucket| bucket.store);
     // An earlier attempt may have committed entries that a better copy replaces.
     let can_continue = |group| own.ends.contains_key(&group) && pending.is_none();
@@ -241,10 +246,13 @@ async fn check_space(disk: Arc<dyn Disk>, bytes: u64) -> Result<(), RecoveryErro
     let space = space.map_err(io::Error::other).flatten().map_err(IdentityError::Io)?;
     let needed = bytes + bytes / 4;
     match space {
-        Some(space) if space.free < needed => Err(RecoveryError::NoSpace {
-            needed_mib: needed.div_ceil(1 << 20),
-            free_mib: space.free >> 20,
-        }),
+        Some(space) if space.free < needed => {
+            DecisionRow::RecoveryNoSpace.record();
+            Err(RecoveryError::NoSpace {
+                needed_mib: needed.div_ceil(1 << 20),
+                free_mib: space.free >> 20,
+            })
+        }
         _ => Ok(()),
     }
 }

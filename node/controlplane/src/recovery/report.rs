@@ -8,6 +8,7 @@ use super::error::list;
 use crate::ids::{GroupId, NodeId};
 use crate::{
     backup::restore::{GroupFound, timestamp},
+    decision_row::DecisionRow,
     identity::UniqueId,
     replication::{EntryId, LogEnd},
 };
@@ -130,6 +131,17 @@ impl GroupReport {
         let committed = replicas.iter().map(|replica| replica.committed).max().unwrap_or(0);
         report.lost = committed.saturating_sub(report.last.map_or(0, |last| last.index + 1));
         report
+    }
+
+    /// The rule by which the copy was chosen.
+    pub(super) fn row(&self) -> DecisionRow {
+        match self.source {
+            Source::Directory if self.directory.is_none() => DecisionRow::RecoveryOwnDirectory,
+            Source::Directory => DecisionRow::RecoveryOtherDirectory,
+            Source::Backup if self.replaces_corrupt_copy => DecisionRow::RecoveryIntactBackup,
+            Source::Backup => DecisionRow::RecoveryNewerBackup,
+            Source::Nothing => DecisionRow::RecoveryLostGroup,
+        }
     }
 }
 

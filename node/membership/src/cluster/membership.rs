@@ -27,10 +27,11 @@ use super::{
     promises::Promises,
     shared_settings::SharedSettings,
     starts::{Start, Starts},
-    startup::{Data, Directory, Peer, Responses, Step, decide},
+    startup::{Data, Directory, Peer, Responses, Step, decide, row_of},
     witnesses::Witnesses,
 };
 use crate::config::{Config, VOTERS_DEFAULT};
+use crate::decision_row::DecisionRow;
 use crate::identity::{BootstrapRecord, Exclusion, Profile, Restore, RestoredCluster, UniqueId};
 use crate::ids::{MemberId, NodeId};
 use crate::peer::{PeerOptions, Peers};
@@ -133,7 +134,9 @@ impl ClusterMembership {
         let earlier_promise = starts.promise();
         starts.set_promise(earlier_promise.max(settings.shared.promise()));
         let identity = match &stored {
-            Some(stored) => stored.configured_as(&settings)?,
+            Some(stored) => stored
+                .configured_as(&settings)
+                .inspect_err(|_| DecisionRow::StartupMismatch.record())?,
             None => Identity::new(&settings),
         };
         let observed = Observed {
@@ -209,7 +212,10 @@ impl ClusterMembership {
     pub(super) fn next_step(&self, data: Data, responses: &Responses) -> Step {
         let stored = self.0.stored.clone().filter(|_| data == Data::Unopened);
         let identity = stored.unwrap_or_else(|| self.identity().clone());
-        decide(&Directory { identity, data }, &self.0.settings, responses)
+        let directory = Directory { identity, data };
+        let step = decide(&directory, &self.0.settings, responses);
+        row_of(&step, &directory, responses).inspect(|row| row.record());
+        step
     }
 
     #[track_caller]

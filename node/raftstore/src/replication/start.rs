@@ -13,6 +13,7 @@ use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, JournalError, MonotonicClock, Needed, Opened};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
+use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
@@ -446,6 +447,9 @@ async fn open_journal(
             }
         };
         let opened = Journal::open_needed(disk, "journal", options, &needed, &mut visit).await;
+        if matches!(opened, Err(JournalError::Damaged { .. })) {
+            DecisionRow::RepairFailGap.record();
+        }
         opened.map(|opened| (opened, recovery, references, progress.plan.skipped))
     };
     let (opened, recovery, references, skipped) = rt::offload(opening).await.map_err(io::Error::other)??;

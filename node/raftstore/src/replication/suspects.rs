@@ -7,6 +7,7 @@ use net::rt::{self, Instant, Mutex, MutexGuard};
 use storage::journal::{Corruption, CorruptionKind, Extent, Position, RecordKind, RecordLocation};
 use tokio::sync::Notify;
 
+use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 
@@ -124,6 +125,7 @@ impl Suspects {
         let extent = corruption.extent;
         let suspect = match corruption.kind {
             CorruptionKind::Corrected => {
+                DecisionRow::RepairHeader.record();
                 let counters = &mut self.state().counters;
                 note_found(counters, extent);
                 note_repaired(counters, extent);

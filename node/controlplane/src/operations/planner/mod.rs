@@ -24,6 +24,7 @@ pub(super) use feasibility::assess;
 pub(super) use outlook::{is_at_rest, shortfalls};
 
 use crate::cluster::roster::{AdminRequest, GroupPlacement, Move, MoveReason, OperationState, Role, Roster};
+use crate::decision_row::DecisionRow;
 use crate::ids::{GroupId, NodeId};
 use facts::is_settled;
 use round::{Pace, Round};
@@ -60,6 +61,7 @@ fn review_move(roster: &mut Roster, facts: &Facts, number: GroupId, moving: Move
     }
     let votes = |node: &NodeId| facts.votes(roster, number, *node);
     if is_orphaned || has_failed(roster, facts, number, &placed, moving) {
+        DecisionRow::PlacementUndo.record();
         let can_return = |node: &NodeId| votes(node) || facts.is_reachable(roster, *node);
         placed.begin(Move {
             from: moving.to,

@@ -11,6 +11,7 @@ use storage::disk::Space;
 use super::facts::{Facts, fits, is_settled};
 use crate::cluster::roster::{Move, MoveReason, Role, Roster};
 use crate::config::VOTERS_DEFAULT;
+use crate::decision_row::DecisionRow;
 use crate::ids::{GroupId, NodeId};
 
 /// How many moves begin.
@@ -264,6 +265,9 @@ impl<'a> Round<'a> {
     }
 
     fn begin(&mut self, number: GroupId, change: Move) {
+        if self.pace == Pace::OnePerNode {
+            row_of(change).inspect(|row| row.record());
+        }
         if let Some(from) = change.from {
             self.loads.entry(from).and_modify(|load| *load -= 1);
         }
@@ -289,6 +293,22 @@ impl Target {
             Self::Later | Self::Blocked | Self::Nowhere => None,
         }
     }
+}
+
+/// The row of the planner's table that has led to a move, unless an operator has ordered it.
+fn row_of(change: Move) -> Option<DecisionRow> {
+    Some(match (change.reason, change.to) {
+        (MoveReason::Ordered, _) => return None,
+        (MoveReason::Undo, _) => DecisionRow::PlacementUndo,
+        (MoveReason::Repair, Some(_)) => DecisionRow::PlacementRepair,
+        (MoveReason::Repair, None) => DecisionRow::PlacementRepairDrop,
+        (MoveReason::Voters, Some(_)) => DecisionRow::PlacementAddVoter,
+        (MoveReason::Voters, None) => DecisionRow::PlacementRemoveVoter,
+        (MoveReason::Drain, Some(_)) => DecisionRow::PlacementDrain,
+        (MoveReason::Drain, None) => DecisionRow::PlacementDrainDrop,
+        (MoveReason::Zone, _) => DecisionRow::PlacementZone,
+        (MoveReason::Balance, _) => DecisionRow::PlacementBalance,
+    })
 }
 
 fn change(from: Option<NodeId>, to: Option<NodeId>, reason: MoveReason) -> Move {

@@ -18,6 +18,7 @@ use super::{
     rejection::{Rejection, not_admitted},
 };
 use crate::config::NodeRole;
+use crate::decision_row::DecisionRow;
 use crate::identity::{BootstrapRecord, Hello, Member};
 use crate::ids::{MemberId, NodeId};
 use crate::stream::LOG_FORMAT_PLACEMENT;
@@ -158,6 +159,34 @@ pub(super) fn decide(directory: &Directory, settings: &MembershipSettings, respo
         (Data::Open, Some(record)) => Step::Initialise(record.clone()),
         (Data::Open, None) => without_a_cluster(&identity, settings, responses),
     }
+}
+
+/// The row of the table that has led to a step. Steps that only gather responses have none.
+pub(super) fn row_of(step: &Step, directory: &Directory, responses: &Responses) -> Option<DecisionRow> {
+    let has_witness =
+        !responses.witnesses.is_empty() || responses.peers().any(|(_, it)| !it.extension.witnesses.is_empty());
+    Some(match step {
+        Step::Ask(_) | Step::ConfirmQuorum => return None,
+        Step::Mismatch(_) => DecisionRow::StartupMismatch,
+        Step::Refuse(Rejection::AlreadyRunning { .. }) => DecisionRow::StartupClone,
+        Step::Refuse(Rejection::ClusterExists { .. }) => DecisionRow::StartupNameTaken,
+        Step::Refuse(_) => DecisionRow::StartupRestoreBesideCluster,
+        Step::Open => DecisionRow::StartupOpen,
+        Step::Keep(Denied::NoPeers) => DecisionRow::StartupCorruptAlone,
+        Step::Keep(Denied::Occupied) => DecisionRow::StartupCorruptAgain,
+        Step::Keep(Denied::Unconfirmed(_)) => DecisionRow::StartupUnconfirmed,
+        Step::Quarantine => DecisionRow::StartupQuarantine,
+        Step::Serve => DecisionRow::StartupServe,
+        Step::Initialise(_) => DecisionRow::StartupInitialize,
+        Step::Join(_) => DecisionRow::StartupJoin,
+        Step::Wait(_) if responses.peers().any(|(_, it)| it.hello.bootstrap.is_some()) => {
+            DecisionRow::StartupAwaitAdmission
+        }
+        Step::Wait(_) if has_witness || directory.identity.replaces().is_some() => DecisionRow::StartupAwaitMembers,
+        Step::Wait(_) => DecisionRow::StartupAwaitRoutes,
+        Step::Listen => DecisionRow::StartupListen,
+        Step::Create(_) => DecisionRow::StartupBootstrap,
+    })
 }
 
 /// Rejects a copy of a running member, and a single node that would take the name of an existing cluster.

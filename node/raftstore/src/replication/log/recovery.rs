@@ -11,6 +11,7 @@ use storage::journal::{Corruption, CorruptionKind, JournalError, Position, Recor
 
 use super::codec::{body_len, decode_entry, decode_vote, next_index};
 use super::state::{GroupLogState, Slot};
+use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
 use crate::stream::BadFormat;
@@ -89,6 +90,7 @@ impl Recovery {
             return Ok(None);
         }
         if below > next_index(applied) {
+            DecisionRow::RepairFailGap.record();
             return Err(JournalError::Damaged {
                 segment: gap.segment,
                 offset: gap.offset,

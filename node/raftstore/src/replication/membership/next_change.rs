@@ -7,6 +7,7 @@
 //! ```
 //! Nothing else is remembered, so any leader can go on from what the group's log says.
 
+use crate::decision_row::DecisionRow;
 use crate::ids::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,6 +82,7 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
     let last = voters.last().cloned().unwrap_or_default();
     let target = wanted_voters(&last, wanted);
     if voters.len() > 1 {
+        DecisionRow::MembersLeaveJoint.record();
         // Either set may follow. It is the other one if the change was cancelled.
         let end = voters.iter().find(|set| **set == target).unwrap_or(&last);
         return hand_over(current, end).unwrap_or_else(|| NextChange::Members(vec![end.clone()], all.clone()));
@@ -96,21 +98,26 @@ pub(super) fn next_change(current: &CurrentMembers, wanted: &WantedMembers) -> N
         return NextChange::Done;
     }
     if !wanted.may_begin {
+        DecisionRow::MembersPaused.record();
         return NextChange::Wait("paused".into());
     }
     if !members.is_subset(all) {
+        DecisionRow::MembersAddLearner.record();
         return NextChange::Members(voters.clone(), all | &members);
     }
     if target != last {
         if let Some(member) = target.difference(&last).find(|member| !ready.contains(member)) {
+            DecisionRow::MembersCatchingUp.record();
             return NextChange::Wait(format!("node {} is catching up", member.node()));
         }
         if (&target & ready).len() <= target.len() / 2 {
+            DecisionRow::MembersAwaitQuorum.record();
             return NextChange::Wait("a majority of the new voters is unreachable or behind".into());
         }
         let joint = NextChange::Members(vec![last, target.clone()], all.clone());
         return hand_over(current, &target).unwrap_or(joint);
     }
+    DecisionRow::MembersRemoveLearner.record();
     NextChange::Members(voters.clone(), all - &superfluous)
 }
 
@@ -121,8 +128,14 @@ fn hand_over(current: &CurrentMembers, voters: &BTreeSet<MemberId>) -> Option<Ne
     }
     let stays = |member: &&MemberId| voters.contains(member) && current.voters[0].contains(member);
     Some(match current.ready.iter().find(stays) {
-        Some(member) => NextChange::Transfer(*member),
-        None => NextChange::Wait("no remaining voter is ready to become the leader".into()),
+        Some(member) => {
+            DecisionRow::MembersTransfer.record();
+            NextChange::Transfer(*member)
+        }
+        None => {
+            DecisionRow::MembersAwaitSuccessor.record();
+            NextChange::Wait("no remaining voter is ready to become the leader".into())
+        }
     })
 }
 

@@ -11,6 +11,7 @@ use storage::journal::{CorruptionKind, Extent, Journal, JournalError, RecordLoca
 
 use super::Repairer;
 use super::exchange::{Item, Peers, REQUEST_BYTES, REQUEST_ITEMS, Wanted};
+use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
 use crate::keys::{Chunk, Key, KeyRange, Location};
 use crate::replication::{
@@ -166,6 +167,7 @@ impl Repairer {
         let scrubbed = scrubbing.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         for corruption in scrubbed.corruptions {
             if corruption.kind == CorruptionKind::Corrected {
+                DecisionRow::RepairHeader.record();
                 findings.repaired = true;
             } else {
                 self.suspects.report_corruption(corruption, Finder::Scrub);
@@ -215,6 +217,7 @@ impl Repairer {
         let pieces: Vec<_> = wanted.iter().zip(copies).filter_map(placed).collect();
         let is_complete = pieces.len() == wanted.len();
         if !pieces.is_empty() {
+            DecisionRow::RepairFromPeer.record();
             self.journal.rewrite(pieces).await.map_err(io::Error::other)?;
             findings.repaired = true;
         }
@@ -248,7 +251,7 @@ fn chunks_in(machine: &StateMachine, mut range: KeyRange, extent: Extent) -> io:
     let mut found = Vec::new();
     let mut bytes = 0;
     loop {
-        let page = machine.index.scan(&range.from, &range.to, PAGE)?;
+        let page = machine.index.scan(&range.from, &range.to, PAGE.get())?;
         for (key, value) in &page {
             let chunk = Chunk::decode(value)?;
             let len = chunk.len;
@@ -257,7 +260,7 @@ fn chunks_in(machine: &StateMachine, mut range: KeyRange, extent: Extent) -> io:
                 && let Key::Chunk { incarnation, end, .. } = Key::decode(key)?
             {
                 bytes += u64::from(len);
-                if found.len() == REQUEST_ITEMS || (bytes > REQUEST_BYTES && !found.is_empty()) {
+                if found.len() == REQUEST_ITEMS.get() || (bytes > REQUEST_BYTES && !found.is_empty()) {
                     range.from = key.clone();
                     return Ok((found, Some(range)));
                 }
@@ -272,7 +275,7 @@ fn chunks_in(machine: &StateMachine, mut range: KeyRange, extent: Extent) -> io:
             }
         }
         match page.last() {
-            Some((last, _)) if page.len() == PAGE => range.from = next_key(last),
+            Some((last, _)) if page.len() == PAGE.get() => range.from = next_key(last),
             _ => return Ok((found, None)),
         }
     }

@@ -10,6 +10,7 @@ use storage::journal::{JournalError, Position};
 use super::Repairer;
 use super::attempt::Findings;
 use super::exchange::Peers;
+use crate::decision_row::DecisionRow;
 use crate::replication::{
     error::StartError,
     suspects::{Outcome, Suspect},
@@ -57,6 +58,20 @@ fn next_step(findings: &Findings, waited: Duration, without_copy: WithoutCopy) -
     }
 }
 
+/// The row of the table in `docs/internals/repair.md` that has led to a step.
+fn row_of(step: Step, findings: &Findings) -> DecisionRow {
+    match (step, findings.peers) {
+        (Step::Retry, _) => DecisionRow::RepairStartRetry,
+        (Step::Fail(_), Some(Peers::Unable)) => DecisionRow::RepairFailNoPeer,
+        (Step::Fail(_), Some(_)) => DecisionRow::RepairFailTimeout,
+        (Step::Fail(_), None) => DecisionRow::RepairFailGap,
+        (Step::Start, Some(Peers::Unable)) if findings.has_chunks => DecisionRow::RepairStartWithoutCopy,
+        (Step::Start, _) if findings.has_chunks => DecisionRow::RepairStartLater,
+        (Step::Start, _) if findings.applied.is_empty() => DecisionRow::RepairStartIntact,
+        (Step::Start, _) => DecisionRow::RepairStartPurge,
+    }
+}
+
 impl Repairer {
     /// Repairs what recovery has found, as far as the groups need that to start.
     ///
@@ -87,7 +102,9 @@ impl Repairer {
                 let known = (!may_ask).then_some(Peers::Unreachable);
                 let findings = self.attempt(suspect, known).await?;
                 may_ask = findings.peers != Some(Peers::Unreachable);
-                match next_step(&findings, began.elapsed(), without_copy) {
+                let step = next_step(&findings, began.elapsed(), without_copy);
+                row_of(step, &findings).record();
+                match step {
                     Step::Start => done.push((suspect, findings)),
                     Step::Retry => pending.push(suspect),
                     Step::Fail(what) => {
@@ -134,6 +151,7 @@ impl Repairer {
                 Either::Right((None, _)) => continue,
                 Either::Right((Some(suspect), _)) => suspect,
             };
+            DecisionRow::RepairDuringRaftStart.record();
             let repairing = async {
                 if !connect.is_terminated() {
                     (&mut connect).await?;

@@ -11,6 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Notify;
 
 use super::Repairer;
+use crate::decision_row::DecisionRow;
 use crate::ids::{GroupId, MemberId};
 use crate::replication::{
     group::Group,
@@ -60,6 +61,7 @@ impl Worker {
         if !findings.has_chunks {
             for (group, id) in std::mem::take(&mut findings.applied) {
                 if self.purge(&self.groups[group.index()], id.index).await {
+                    DecisionRow::RepairByPurge.record();
                     findings.repaired = true;
                 } else {
                     findings.applied.push((group, id));
