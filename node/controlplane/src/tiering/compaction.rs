@@ -127,16 +127,14 @@ impl GroupRound<'_> {
             from = end.0;
             chunks.retain(|(end, _)| seen.insert((incarnation, *end)));
             living += chunks.iter().map(|(_, chunk)| u64::from(chunk.len)).sum::<u64>();
-            for piece in contiguous(&chunks) {
-                let mut rest = piece;
-                while let Some((run_chunks, more)) = next_run(rest) {
-                    rest = more;
-                    match view.run_bytes(incarnation, run_chunks).await {
-                        Ok(bytes) => builder.add(incarnation, run_chunks, bytes),
-                        // It was deleted meanwhile, or can't be read: it stays where it is.
-                        Err(error) => {
-                            tracing::debug!(group = self.group.0, ?object, %error, "skipping data that cannot be read for compaction")
-                        }
+            let mut rest = &chunks[..];
+            while let Some((run_chunks, more)) = next_run(rest) {
+                rest = more;
+                match view.run_bytes(incarnation, run_chunks).await {
+                    Ok(bytes) => builder.add(incarnation, run_chunks, bytes),
+                    // It was deleted meanwhile, or can't be read: it stays where it is.
+                    Err(error) => {
+                        tracing::debug!(group = self.group.0, ?object, %error, "skipping data that cannot be read for compaction")
                     }
                 }
             }
@@ -144,15 +142,9 @@ impl GroupRound<'_> {
     }
 }
 
-/// Splits chunks where there is a gap.
-fn contiguous(chunks: &[StreamChunk]) -> impl Iterator<Item = &[StreamChunk]> {
-    chunks.chunk_by(|(end, _), (next_end, next)| end.0 + u64::from(next.len) == next_end.0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::{Chunk, Location, ObjectLocation};
 
     #[test]
     fn an_object_is_compacted_when_less_than_half_of_it_is_live() {
@@ -165,27 +157,5 @@ mod tests {
         ] {
             assert_eq!(is_mostly_garbage(&ObjectRow { live, len }), dead, "{live} of {len}");
         }
-    }
-
-    #[test]
-    fn chunks_with_a_gap_between_them_are_separate_runs() {
-        let chunk = |end, len| {
-            let location = ObjectLocation {
-                object: ObjectId { term: 1, sequence: 1 },
-                offset: 0,
-            };
-            let chunk = Chunk {
-                location: Location::Cold(location),
-                len,
-                crc32c: 0,
-                ends: true,
-                cuts: vec![],
-                times: crate::keys::CommitTimes::default(),
-            };
-            (Offset(end), chunk)
-        };
-        let chunks = [chunk(5, 5), chunk(8, 3), chunk(20, 2), chunk(21, 1)];
-        let counts: Vec<usize> = contiguous(&chunks).map(<[StreamChunk]>::len).collect();
-        assert_eq!(counts, [2, 2]);
     }
 }

@@ -1,6 +1,7 @@
 //! Packing: chunks become runs, and runs an object.
 
 use bytes::Bytes;
+use net::rt::Quantum;
 
 use super::object::{Directory, Packed, RunEntry};
 use crate::ids::GroupId;
@@ -11,7 +12,7 @@ use crate::{keys::Chunk, stream::ObjectId};
 const RUN_BYTES: u64 = PIECE_BYTES as u64;
 
 /// Rows that one command replaces, about: applying it holds up the group. A longer run goes alone.
-const ROWS_TOLD: usize = 1024;
+const ROWS_TOLD: Quantum = Quantum::new(4..=1024);
 
 /// A chunk, and the offset of the stream after it.
 pub type StreamChunk = (Offset, Chunk);
@@ -67,10 +68,10 @@ impl ObjectBuilder {
         };
         let packed = Packed::new(&directory, self.data.clone());
         let mut at = packed.head.len() as u64;
-        let (mut run_lists, mut rows) = (Vec::<Vec<TieredRun>>::new(), ROWS_TOLD);
+        let (mut run_lists, mut rows) = (Vec::<Vec<TieredRun>>::new(), ROWS_TOLD.get());
         for run in &self.runs {
             rows += run.lens.len() + 1;
-            if rows > ROWS_TOLD {
+            if rows > ROWS_TOLD.get() {
                 rows = run.lens.len() + 1;
                 run_lists.push(Vec::new());
             }
@@ -90,15 +91,15 @@ impl ObjectBuilder {
     }
 }
 
-/// The first chunks, as many as make a run, and the rest; `None` if there are none.
+/// The first chunks, as many as make a run, and the rest; `None` if there are none. A run ends at a gap.
 pub fn next_run(chunks: &[StreamChunk]) -> Option<(&[StreamChunk], &[StreamChunk])> {
-    let mut bytes = 0;
-    let most = chunks.iter().position(|(_, chunk)| {
+    let (first_end, first) = chunks.first()?;
+    let (start, mut bytes) = (first_end.0 - u64::from(first.len), 0);
+    let most = chunks.iter().position(|(end, chunk)| {
         bytes += u64::from(chunk.len);
-        bytes > RUN_BYTES
+        bytes > RUN_BYTES || start + bytes != end.0
     });
-    let (run, rest) = chunks.split_at(most.unwrap_or(chunks.len()).max(1).min(chunks.len()));
-    (!run.is_empty()).then_some((run, rest))
+    Some(chunks.split_at(most.unwrap_or(chunks.len()).max(1)))
 }
 
 #[cfg(test)]
@@ -143,6 +144,15 @@ mod tests {
             rest = left;
         }
         assert_eq!(counts, [2, 1, 1, 2, 1]);
+    }
+
+    #[test]
+    fn a_run_ends_at_a_gap() {
+        let chunks = [chunk(20, 10), chunk(25, 5), chunk(40, 5)];
+        assert_eq!(
+            next_run(&chunks).map(|(run, rest)| (run.len(), rest.len())),
+            Some((2, 1))
+        );
     }
 
     #[test]

@@ -70,7 +70,8 @@ impl GroupView {
         Ok(larger.filter(may_move).take(count).collect())
     }
 
-    /// The first chunks of a stream that are in the journal, about `bytes` of them, with their ends.
+    /// The first chunks of a stream that are in the journal, about `bytes` of them, with their ends. Appends that were uploaded
+    /// directly leave gaps between them.
     ///
     /// # Errors
     /// If the index fails or is damaged.
@@ -83,13 +84,15 @@ impl GroupView {
             (self.machine.rows(&state), hot.row.from)
         };
         let (mut found, mut total) = (Vec::new(), 0);
-        for chunk in rows.chunks(rows.chunks_from(incarnation, from), PAGE) {
+        for chunk in rows.chunks(rows.chunks_from(incarnation, from), PAGE.get()) {
             let (end, chunk) = chunk?;
-            if !matches!(chunk.location, Location::Journal(_)) || total >= bytes {
+            if total >= bytes {
                 break;
             }
-            total += u64::from(chunk.len);
-            found.push((end, chunk));
+            if matches!(chunk.location, Location::Journal(_)) {
+                total += u64::from(chunk.len);
+                found.push((end, chunk));
+            }
         }
         Ok(found)
     }
@@ -121,9 +124,9 @@ impl GroupView {
     ) -> io::Result<Vec<(Offset, Chunk)>> {
         let rows = self.machine.rows(&self.machine.state());
         let mut found = Vec::new();
-        for chunk in rows.chunks(rows.chunks_from(incarnation, Offset(from)), PAGE) {
+        for chunk in rows.chunks(rows.chunks_from(incarnation, Offset(from)), PAGE.get()) {
             let (end, chunk) = chunk?;
-            if found.len() >= PAGE || end.0 - u64::from(chunk.len) >= to {
+            if found.len() >= PAGE.get() || end.0 - u64::from(chunk.len) >= to {
                 break;
             }
             if matches!(chunk.location, Location::Cold(location) if location.object == object) {
