@@ -56,4 +56,4 @@ pub(crate) use admission::{NotAdmitted, RequestClass};
 pub(crate) use connection::ConnectionInfo;
 pub use response_body::ResponseBody;
 pub use server::Http;
-pub(crate) use starting::{probe_while_starting, rejection_while_starting};
+pub(crate) use starting::StartingResponses;

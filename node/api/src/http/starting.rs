@@ -1,42 +1,57 @@
 //! Responses of a node that is still recovering its data.
 
 use bytes::Bytes;
-use http::{Method, Response, request::Parts};
+use http::{Method, Response, header, request::Parts};
 use serde_json::json;
 
 use super::{
     admission::RequestClass,
+    cors::AllowedOrigins,
     errors::ErrorCode,
     response,
     response_body::ResponseBody,
     routes::{AdminEndpoint, Route, route},
 };
-use crate::admin;
+use crate::{admin, config::Config};
 
 const REASON: &str = "this node is starting and still recovering its data";
 
-/// The response to a probe: the node is alive, but not ready. `None` for other requests.
-pub(crate) fn probe_while_starting(head: &Parts) -> Option<Response<ResponseBody>> {
-    if RequestClass::of(head) != RequestClass::Probe || !matches!(head.method, Method::GET | Method::HEAD) {
-        return None;
-    }
-    let response = match route(head.uri.path()) {
-        Ok(Route::Admin(AdminEndpoint::Health)) => response::report(true, &admin::health().body),
-        _ => response::report(false, &json!({ "status": "not ready", "reasons": [REASON] })),
-    };
-    Some(for_method(&head.method, response))
+/// Creates the responses of a node that is starting.
+pub(crate) struct StartingResponses {
+    origins: AllowedOrigins,
 }
 
-/// The rejection of any other request.
-pub(crate) fn rejection_while_starting(head: &Parts) -> Response<ResponseBody> {
-    let error =
-        ErrorCode::NoLeader.with_message(format!("{REASON}; nothing was stored, retry later or use another node"));
-    for_method(&head.method, response::error(error))
-}
-
-fn for_method(method: &Method, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
-    if method == Method::HEAD {
-        *response.body_mut() = ResponseBody::from(Bytes::new());
+impl StartingResponses {
+    pub(crate) fn new(config: &Config) -> Self {
+        let origins = AllowedOrigins::new(&config.http.cors_origin);
+        Self { origins }
     }
-    response
+
+    /// The response to a probe: the node is alive, but not ready. `None` for other requests.
+    pub(crate) fn probe(&self, head: &Parts) -> Option<Response<ResponseBody>> {
+        if RequestClass::of(head) != RequestClass::Probe || !matches!(head.method, Method::GET | Method::HEAD) {
+            return None;
+        }
+        let response = match route(head.uri.path()) {
+            Ok(Route::Admin(AdminEndpoint::Health)) => response::report(true, &admin::health().body),
+            _ => response::report(false, &json!({ "status": "not ready", "reasons": [REASON] })),
+        };
+        Some(self.finish(head, response))
+    }
+
+    /// The rejection of any other request.
+    pub(crate) fn rejection(&self, head: &Parts) -> Response<ResponseBody> {
+        let error =
+            ErrorCode::NoLeader.with_message(format!("{REASON}; nothing was stored, retry later or use another node"));
+        self.finish(head, response::error(error))
+    }
+
+    fn finish(&self, head: &Parts, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
+        if head.method == Method::HEAD {
+            *response.body_mut() = ResponseBody::from(Bytes::new());
+        }
+        self.origins
+            .add_headers(head.headers.get(header::ORIGIN), response.headers_mut());
+        response
+    }
 }

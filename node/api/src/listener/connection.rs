@@ -106,7 +106,7 @@ impl Connections {
         let http = &config.http;
         let window = u32::try_from(http.h2_window).unwrap_or(u32::MAX);
         Self {
-            http: StartingHttp::new(),
+            http: StartingHttp::new(config),
             counts,
             shutdown: Shutdown::new(),
             cut: Shutdown::new(),

@@ -9,7 +9,8 @@ use net::{
 };
 use tokio::sync::SetOnce;
 
-use crate::http::{Http, ResponseBody, probe_while_starting, rejection_while_starting};
+use crate::config::Config;
+use crate::http::{Http, ResponseBody, StartingResponses};
 
 /// For so long after the port opens, requests wait for the node. That hides an ordinary start from a client that has seen `/healthz`
 /// respond; during a long recovery, clients should try another node instead.
@@ -19,13 +20,15 @@ const WAIT_FOR_START: Duration = Duration::from_secs(5);
 pub(super) struct StartingHttp {
     pub(super) started: SetOnce<Http>,
     wait_until: Instant,
+    responses: StartingResponses,
 }
 
 impl StartingHttp {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(config: &Config) -> Self {
         Self {
             started: SetOnce::new(),
             wait_until: Instant::now() + WAIT_FOR_START,
+            responses: StartingResponses::new(config),
         }
     }
 
@@ -39,12 +42,12 @@ impl StartingHttp {
         is_admitted: bool,
         shutdown: &Shutdown,
     ) -> Result<&Http, Box<Response<ResponseBody>>> {
-        if let Some(response) = probe_while_starting(head).filter(|_| is_admitted) {
+        if let Some(response) = self.responses.probe(head).filter(|_| is_admitted) {
             return Err(Box::new(response));
         }
         match rt::timeout_at(self.wait_until, rt::race(self.started.wait(), shutdown.begun())).await {
             Ok(Either::Left(http)) => Ok(http),
-            Ok(Either::Right(())) | Err(rt::Elapsed) => Err(Box::new(rejection_while_starting(head))),
+            Ok(Either::Right(())) | Err(rt::Elapsed) => Err(Box::new(self.responses.rejection(head))),
         }
     }
 }
