@@ -25,6 +25,7 @@
 //! | [`availability_without_faults`] | no request fails before the first fault; the caller supplies that time |
 //! | [`availability_during_faults`] | a request to a healthy quorum succeeds in time; the caller says which requests these are |
 //! | [`pipelined_append_acceptance`] | an append is not rejected for overtaking its predecessor; the caller knows the leaders |
+//! | [`no_needless_rejection`] | a rejection that no model judges has a reason; for servers without limits or access rules in the way |
 //! | [`availability_after_recovery`] | no request fails in the recovery phase |
 //! | [`minimum_activity`] | the run had writes, reads and faults |
 //!
@@ -54,6 +55,7 @@ pub mod live_read_delivery;
 pub mod live_read_freshness;
 pub mod log_order;
 pub mod minimum_activity;
+pub mod no_needless_rejection;
 pub mod offset_monotonicity;
 pub mod pipelined_append_acceptance;
 pub mod producer_idempotence;

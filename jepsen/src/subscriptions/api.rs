@@ -103,7 +103,7 @@ impl Subscribers {
             };
             contents.insert(stream, records);
         }
-        self.shared().history.complete(id, Outcome::Contents(contents));
+        self.complete(id, Outcome::Contents(contents));
     }
 
     /// PUT of a subscription.
@@ -169,6 +169,11 @@ impl Subscribers {
         self.shared().history.invoke(subject, op, now_ns)
     }
 
+    fn complete(&self, id: usize, outcome: Outcome) {
+        let now_ns = self.transport.now_ns();
+        self.shared().history.complete(id, outcome, now_ns);
+    }
+
     /// Sends and records a request. `parse` gets a successful response.
     async fn call(
         &self,
@@ -183,7 +188,7 @@ impl Subscribers {
             Ok(response) => parse(&response).unwrap_or(Outcome::Unknown),
             Err(outcome) => outcome,
         };
-        self.shared().history.complete(id, outcome.clone());
+        self.complete(id, outcome.clone());
         outcome
     }
 

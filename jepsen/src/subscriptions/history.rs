@@ -18,6 +18,9 @@ pub struct History {
     pub(super) events: Vec<Event>,
     /// The periods in which acknowledged writes may have been lost, as positions in the order. The periods between them are eras.
     pub(super) rollbacks: Vec<Range<u64>>,
+    /// Whether no lease can have ended early.
+    #[serde(skip)]
+    pub(super) has_right_clocks: bool,
     #[serde(skip)]
     order: u64,
 }
@@ -30,6 +33,9 @@ pub(super) struct Event {
     pub(super) invoked: Timestamp,
     /// The position of the response in the order; `u64::MAX` without one.
     pub(super) returned: u64,
+    /// Its time.
+    #[serde(skip)]
+    pub(super) returned_ns: u64,
     pub(super) op: Op,
     pub(super) outcome: Outcome,
 }
@@ -115,6 +121,15 @@ pub(super) struct Wake {
 }
 
 impl History {
+    /// The same history, of a run in which the clocks of all nodes were right. Leases must then last as long as they are granted for.
+    #[must_use]
+    pub fn with_right_clocks(self) -> Self {
+        Self {
+            has_right_clocks: true,
+            ..self
+        }
+    }
+
     /// The number of wakes that were delivered by webhook.
     #[must_use]
     pub fn deliveries(&self) -> usize {
@@ -164,13 +179,15 @@ impl History {
             subject: subject.to_owned(),
             invoked: Timestamp { ns, order },
             returned: u64::MAX,
+            returned_ns: u64::MAX,
             op,
             outcome: Outcome::Unknown,
         });
         id
     }
 
-    pub(super) fn complete(&mut self, id: usize, outcome: Outcome) {
+    pub(super) fn complete(&mut self, id: usize, outcome: Outcome, ns: u64) {
+        self.events[id].returned_ns = ns;
         self.events[id].returned = self.next_order();
         self.events[id].outcome = outcome;
     }
@@ -178,7 +195,7 @@ impl History {
     /// Records an event without duration.
     pub(super) fn record(&mut self, subject: &str, op: Op, outcome: Outcome, ns: u64) {
         let id = self.invoke(subject, op, ns);
-        self.complete(id, outcome);
+        self.complete(id, outcome, ns);
     }
 
     pub(super) fn begin_rollback(&mut self) {

@@ -4,7 +4,7 @@
 //! numbers of bytes.
 //!
 //! Every record is unique, and a worker acknowledges only what it has read. The history therefore shows which records were handed to a
-//! worker, even if a stream was recreated meanwhile. No property depends on when a lease expires, since clocks may jump.
+//! worker, even if a stream was recreated meanwhile. Unless the caller vouches for the clocks, no property depends on when a lease expires.
 
 mod api;
 mod checker;

@@ -117,7 +117,7 @@ impl Subscribers {
             self.report(id, wake, route, &acks, true).await;
             return;
         }
-        match self.random(0..10) {
+        match self.random(0..11) {
             // A crash.
             0 => {}
             1 => {
@@ -135,6 +135,14 @@ impl Subscribers {
             }
             5 => {
                 self.report_nonsense(id, wake, route, &acks).await;
+                self.report(id, wake, route, &acks, true).await;
+            }
+            // A job that outlasts its lease, and extends it in time.
+            6 => {
+                for _ in 0..3 {
+                    self.report(id, wake, route, &[], false).await;
+                    self.pause(LEASE_MS * 2 / 5..LEASE_MS / 2).await;
+                }
                 self.report(id, wake, route, &acks, true).await;
             }
             // Both may be proposed before either is applied.

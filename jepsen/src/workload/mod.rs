@@ -18,11 +18,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use rand::{Rng, RngExt};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,7 @@ mod appenders;
 mod bucket_churn;
 mod closers;
 mod conditional;
+mod cues;
 mod expiring_streams;
 mod forkers;
 mod kind;
@@ -48,6 +50,7 @@ mod sequenced;
 mod snapshotters;
 mod tailers;
 
+pub use cues::{Cue, Cues};
 pub use kind::*;
 pub use phases::{create_streams, final_reads};
 
@@ -101,6 +104,8 @@ impl Workload {
                 workload: self.clone(),
                 node: 0,
                 turn: 0,
+                cued_stream: None,
+                owed_ns: 0,
             };
             task.node = task.random_node();
             match self.kind {
@@ -142,6 +147,8 @@ pub struct RunState {
     deadlines: Arc<Mutex<BTreeMap<u32, u64>>>,
     /// The turns that are taken, by client and number; `None`: all.
     turns: Option<Arc<BTreeSet<(u32, u32)>>>,
+    /// `None`: clients do not aim.
+    cues: Option<Cues>,
 }
 
 impl RunState {
@@ -155,6 +162,16 @@ impl RunState {
             removed: Arc::default(),
             deadlines: Arc::default(),
             turns: None,
+            cues: None,
+        }
+    }
+
+    /// The same run, in which some turns of the clients begin at these cues.
+    #[must_use]
+    pub fn with_cues(self, cues: Cues) -> Self {
+        Self {
+            cues: Some(cues),
+            ..self
         }
     }
 
@@ -241,6 +258,10 @@ struct ClientTask {
     node: usize,
     /// Number of turns taken or skipped.
     turn: u32,
+    /// The stream of the cue that began this turn.
+    cued_stream: Option<Arc<str>>,
+    /// By how much cues have shortened its pauses. It makes up for that, to keep its pace.
+    owed_ns: u64,
 }
 
 impl ClientTask {
@@ -264,12 +285,32 @@ impl ClientTask {
         } else {
             0
         };
-        self.client.transport.sleep(Duration::from_nanos(ns)).await;
+        let cue = self.sleep_or_take_cue(ns).await;
         // Clients prefer one node, and change it now and then.
-        if self.one_in(4) || !self.state.present_nodes().contains(&self.node) {
+        let keeps_node = cue.is_some() || !self.one_in(4);
+        self.node = cue.as_ref().map_or(self.node, |cue| cue.node);
+        if !keeps_node || !self.state.present_nodes().contains(&self.node) {
             self.node = self.random_node();
         }
+        self.cued_stream = cue.and_then(|cue| cue.stream);
         !self.state.is_stopped()
+    }
+
+    /// If clients aim, half of the pauses end at a change in the cluster, and half of those also at a write.
+    async fn sleep_or_take_cue(&mut self, ns: u64) -> Option<Cue> {
+        let (transport, ns) = (self.client.transport.clone(), ns + std::mem::take(&mut self.owed_ns));
+        let (began_ns, sleep) = (transport.now_ns(), transport.sleep(Duration::from_nanos(ns)));
+        let Some(cues) = self.state.cues.clone().filter(|_| self.one_in(2)) else {
+            sleep.await;
+            return None;
+        };
+        match select(sleep, pin!(cues.next(self.one_in(2), began_ns))).await {
+            Either::Left(_) => None,
+            Either::Right((cue, _)) => {
+                self.owed_ns = (began_ns + ns).saturating_sub(transport.now_ns());
+                Some(cue)
+            }
+        }
     }
 
     fn random_node(&mut self) -> usize {
@@ -285,8 +326,15 @@ impl ClientTask {
         self.random_stream("log-")
     }
 
-    /// A name with the number of any stream of a family.
+    /// A name with the number of any stream of a family, or that of the cue.
     fn random_stream(&mut self, family: &str) -> Arc<str> {
+        let is_of_family = |stream: &mut Arc<str>| {
+            let number = stream.strip_prefix(family).and_then(|number| number.parse().ok());
+            number.is_some_and(|number: u32| number < self.state.streams)
+        };
+        if let Some(stream) = self.cued_stream.take_if(is_of_family) {
+            return stream;
+        }
         format!("{family}{}", self.rng.random_range(0..self.state.streams.max(1))).into()
     }
 

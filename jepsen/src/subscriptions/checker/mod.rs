@@ -8,6 +8,7 @@ mod history_builder;
 mod link_start;
 mod links;
 mod maxima;
+mod rejections;
 mod wake_delivery;
 
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub struct Property {
 }
 
 /// All properties. A lost wake comes last, because it is often a consequence of another violation.
-pub const PROPERTIES: [Property; 5] = [
+pub const PROPERTIES: [Property; 6] = [
     Property {
         name: "generations-grow",
         check: generations::check,
@@ -41,6 +42,10 @@ pub const PROPERTIES: [Property; 5] = [
     Property {
         name: "acks-cover-only-delivered-bytes",
         check: ack_coverage::check,
+    },
+    Property {
+        name: "subscription-rejections-have-a-reason",
+        check: rejections::check,
     },
     Property {
         name: "no-wake-is-lost",

@@ -1,0 +1,155 @@
+//! Every rejection has a reason, and every invalid acknowledgement is rejected.
+
+use super::by_subject;
+use crate::subscriptions::api::is_missing;
+use crate::subscriptions::history::{Event, History, Op, Outcome};
+use crate::subscriptions::managers::LEASE_MS;
+use crate::subscriptions::writers::RECREATED;
+
+/// How much earlier than its duration a lease may end: clocks count whole milliseconds, and may tick in steps.
+const MARGIN_MS: u64 = 50;
+
+pub(super) fn check(history: &History) -> Result<(), String> {
+    // After a rollback, workers hold wakes and offsets that the cluster has lost.
+    for (subject, events) in by_subject(history.eras().swap_remove(0)) {
+        for event in &events {
+            let context = Context {
+                event,
+                events: &events,
+                has_right_clocks: history.has_right_clocks,
+            };
+            match &event.outcome {
+                Outcome::Rejected(code) if !context.has_reason(code) => {
+                    return Err(format!("{subject}: {event} was rejected with {code} without a reason"));
+                }
+                outcome if outcome.is_done() && event.op == Op::InvalidAck => {
+                    return Err(format!("{subject}: {event} was accepted"));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A request, and all requests for its stream or subscription.
+struct Context<'a> {
+    event: &'a Event,
+    events: &'a [&'a Event],
+    has_right_clocks: bool,
+}
+
+impl Context<'_> {
+    /// The other requests that may have taken effect before the response.
+    fn possible(&self) -> impl Iterator<Item = &Event> {
+        let earlier = self
+            .events
+            .iter()
+            .take_while(|other| other.invoked.order < self.event.returned);
+        earlier
+            .copied()
+            .filter(|other| other.id != self.event.id && other.may_take_effect())
+    }
+
+    /// The requests that had certainly taken effect before the request.
+    fn certain(&self) -> impl Iterator<Item = &Event> {
+        self.possible()
+            .filter(|other| other.is_done() && other.returned < self.event.invoked.order)
+    }
+
+    fn may_be_absent(&self) -> bool {
+        let exists = |other: &Event| matches!(other.op, Op::Subscribe { .. } | Op::Append { .. });
+        !self.certain().any(exists)
+            || self
+                .possible()
+                .any(|other| matches!(other.op, Op::Unsubscribe | Op::DeleteStream))
+    }
+
+    fn has_reason(&self, code: &str) -> bool {
+        match (&self.event.op, code) {
+            (Op::InvalidAck, _) => true,
+            (Op::Subscribe { .. } | Op::Unsubscribe, _) => false,
+            (_, "SUBSCRIPTION_NOT_FOUND") => self.may_be_absent(),
+            (Op::Append { .. } | Op::DeleteStream, _) => is_missing(code) && self.may_be_absent(),
+            // `no-wake-is-lost` judges this.
+            (Op::Claim { .. }, "NO_PENDING_WORK") => true,
+            (Op::Claim { .. }, "ALREADY_CLAIMED") => self.may_be_claimed(),
+            (Op::Ack { generation, .. }, "FENCED") => self.may_be_absent() || self.may_have_ended(*generation),
+            (Op::Ack { acks, .. }, "INVALID_OFFSET") => {
+                let is_unlinked = self.possible().any(|other| matches!(other.op, Op::Unlink { .. }));
+                is_unlinked || acks.iter().any(|ack| ack.stream.starts_with(RECREATED))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a claim may have succeeded whose wake is not known to have ended.
+    fn may_be_claimed(&self) -> bool {
+        let ended = self.certain().filter_map(Event::ended_generation).max();
+        let mut claims = self.possible().filter(|other| matches!(other.op, Op::Claim { .. }));
+        claims.any(|claim| claim.generation().is_none_or(|generation| Some(generation) > ended))
+    }
+
+    /// Whether a request may have ended the wake, or its lease may have expired. A webhook's lease begins at an unknown time.
+    fn may_have_ended(&self, generation: u64) -> bool {
+        let of_wake = || {
+            self.possible()
+                .filter(move |other| other.generation() == Some(generation))
+        };
+        let is_ended = of_wake().any(|other| matches!(other.op, Op::Ack { ends_wake: true, .. }));
+        let renewals = self
+            .certain()
+            .filter(|other| other.generation() == Some(generation) && other.op != Op::Delivery);
+        let renewed_ns = renewals.map(|other| other.invoked.ns).max();
+        let is_webhook = of_wake().any(|other| other.op == Op::Delivery);
+        let is_expired =
+            renewed_ns.is_none_or(|at_ns| self.event.returned_ns - at_ns >= (LEASE_MS - MARGIN_MS) * 1_000_000);
+        is_ended || is_webhook || is_expired || !self.has_right_clocks
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subscriptions::checker::history_builder::{HistoryBuilder, fenced};
+
+    fn rejected(code: &str) -> Outcome {
+        Outcome::Rejected(code.into())
+    }
+
+    #[test]
+    fn a_worker_is_fenced_only_after_its_wake_may_have_ended() {
+        for (has_ended, has_right_clocks, is_valid) in [(true, true, true), (false, true, false), (false, false, true)]
+        {
+            let mut run = HistoryBuilder::subscribed();
+            run.history.has_right_clocks = has_right_clocks;
+            run.append(1).claim("a", 1, 0..16);
+            if has_ended {
+                run.ack(1, 0..16, Outcome::Unknown);
+            }
+            run.ack(1, 0..16, fenced());
+            assert_eq!(check(&run.history).is_ok(), is_valid, "{has_ended} {has_right_clocks}");
+        }
+    }
+
+    #[test]
+    fn a_claim_is_rejected_only_while_another_may_hold_the_wake() {
+        for (ack, is_valid) in [(Outcome::Unknown, true), (Outcome::Accepted, false)] {
+            let mut run = HistoryBuilder::subscribed();
+            run.append(1).claim("a", 1, 0..16).ack(1, 0..16, ack);
+            run.call(Op::Claim { worker: "b".into() }, rejected("ALREADY_CLAIMED"));
+            assert_eq!(check(&run.history).is_ok(), is_valid);
+        }
+    }
+
+    #[test]
+    fn an_existing_subscription_is_found_and_rejects_invalid_acks() {
+        for (op, outcome) in [
+            (Op::Inspect, rejected("SUBSCRIPTION_NOT_FOUND")),
+            (Op::InvalidAck, Outcome::Accepted),
+        ] {
+            let mut run = HistoryBuilder::subscribed();
+            assert!(check(&run.call(op, outcome).history).is_err());
+        }
+    }
+}
