@@ -12,9 +12,10 @@ use jepsen::history::{Answer, Append, Create, Ending, Producer, Recorder};
 use jepsen::record::{LEN_MIN, Tag};
 use jepsen::transport::Transport;
 use net::rt;
+use node::decision_row::DecisionRow;
 use sim::cluster::{Cluster, Shape, WebhookEndpoint};
 use sim::disk::SimulatedDisk;
-use sim::engine::{Engine, Options};
+use sim::engine::{Control, Engine, Options};
 use sim::fault::{Fault, Target};
 use sim::net::NetOptions;
 
@@ -22,6 +23,9 @@ use crate::transport::SimTransport;
 
 /// How long a client waits for an answer.
 const DEADLINE: Duration = Duration::from_secs(4);
+
+/// The most runs of [`DirectedTest::reach`].
+pub const SEEDS_MAX: u64 = 200;
 
 /// A directed test that is about to run.
 pub struct DirectedTest {
@@ -56,6 +60,7 @@ impl DirectedTest {
         let cluster = Cluster::new(&control, self.shape, NetOptions::default());
         let transport = Arc::new(SimTransport::new(&control, &cluster));
         let under_test = TestCluster {
+            control: control.clone(),
             cluster: cluster.clone(),
             tags: Arc::new(Mutex::new(client(1, &transport))),
             transport,
@@ -78,6 +83,29 @@ impl DirectedTest {
         }
         assert_eq!(cluster.broken(), None, "an invariant is violated");
     }
+
+    /// Runs it with successive seeds until each of these rows of the decision tables has applied. Procedures take random variants.
+    ///
+    /// # Panics
+    /// When a run fails, or [`SEEDS_MAX`] of them do not reach a row.
+    pub fn reach<F: Future<Output = ()> + Send + 'static>(self, rows: &[DecisionRow], test: impl Fn(TestCluster) -> F) {
+        let unreached = Arc::new(Mutex::new(rows.to_vec()));
+        let left = || unreached.lock().expect("a failed run ends the test").clone();
+        for seed in (self.seed..self.seed + SEEDS_MAX).take_while(|_| !left().is_empty()) {
+            let (shape, unreached) = (self.shape.clone(), unreached.clone());
+            Self { seed, shape }.run(|t| {
+                let steps = test(t.clone());
+                async move {
+                    steps.await;
+                    unreached
+                        .lock()
+                        .expect("a failed run ends the test")
+                        .retain(|row| !t.has_reached(*row));
+                }
+            });
+        }
+        assert_eq!(left(), [], "these rows were not reached");
+    }
 }
 
 fn client(id: u32, transport: &Arc<SimTransport>) -> Client {
@@ -88,6 +116,7 @@ fn client(id: u32, transport: &Arc<SimTransport>) -> Client {
 /// What a directed test can do and see. Clones are the same cluster. Nodes are named by their position, from 0.
 #[derive(Clone)]
 pub struct TestCluster {
+    control: Control,
     cluster: Cluster,
     transport: Arc<SimTransport>,
     /// Numbers the records.
@@ -168,6 +197,12 @@ impl TestCluster {
         self.converge().await;
         assert_eq!(completed(), before + 1, "`{procedure}` was skipped");
         self.transport.reconnect();
+    }
+
+    /// Whether a row of a decision table has applied on any node.
+    #[must_use]
+    pub fn has_reached(&self, row: DecisionRow) -> bool {
+        self.control.notes().iter().any(|(name, _)| *name == row.name())
     }
 
     /// How many corrupt records were injected.

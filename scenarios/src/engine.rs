@@ -147,6 +147,15 @@ impl Simulation {
         }
     }
 
+    /// The events of [`net::rt::note`], each with the time of its first occurrence. Only the default engine records them.
+    pub(crate) fn notes(&self) -> Vec<(&'static str, u64)> {
+        match self {
+            Self::Default(engine) => engine.control().notes(),
+            #[cfg(any(feature = "turmoil", madsim))]
+            _ => Vec::new(),
+        }
+    }
+
     /// The cluster of a scenario.
     pub(crate) fn cluster(&self, scenario: &Scenario) -> Cluster {
         let shape = scenario.shape.clone();

@@ -9,6 +9,8 @@
 //! | [`run`], [`page`] | the result of a run, as text and as a page for a browser |
 //! | [`coverage`], `rare_events` | what a run must have met to prove anything; rare events by name |
 //! | `liveness` | which requests must succeed during faults, and how soon a failed leader is replaced |
+//! | `audit` | a monitoring system that checks probes, the status, metrics and background work in every run |
+//! | `costs` | budgets of latency, messages, syncs and bytes for each kind of request |
 //! | `one_history` | the property that no two nodes serve different histories |
 //! | `tenants` | a client that checks permissions, token expiry and quotas |
 //! | `extended_reads` | clients that check paging, commit times, resumption and `/v1/follow` |
@@ -23,8 +25,10 @@
 //! The command is `cargo sim`. Everything here needs the feature `sim`.
 #![cfg(feature = "sim")]
 
+mod audit;
 pub mod client_group;
 pub mod corpus;
+mod costs;
 pub mod coverage;
 pub mod directed;
 pub mod engine;

@@ -57,6 +57,15 @@ pub struct Parameters {
     /// Whether the subscribers run, too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub subscribers: bool,
+    /// Whether clients and the operator aim at races.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub aims: bool,
+    /// Whether requests are sent in equivalent forms.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub varies_requests: bool,
+    /// Whether the costs of requests are measured.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub measures_costs: bool,
     /// Zones, roles and the number of voters, where they are not the defaults.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement: Placement,
@@ -94,6 +103,9 @@ pub struct SimulationSettings {
     /// The longest hold of a task at a lock site, in microseconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hold_max_us: u64,
+    /// The share of page, batch and piece sizes that are small.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub small_quanta: f64,
 }
 
 /// Settings that no node can start with.
@@ -127,6 +139,7 @@ impl SimulationSettings {
             suspend: engine.suspend,
             stall_max_us: us(engine.stall_max),
             hold_max_us: us(engine.hold_max),
+            small_quanta: engine.small_quanta,
         }
     }
 }
@@ -161,6 +174,9 @@ impl Parameters {
             clients: scenario.clients.iter().cloned().map(ClientGroup).collect(),
             extended_readers: scenario.has_extended_readers,
             subscribers: scenario.has_subscribers,
+            aims: scenario.aims,
+            varies_requests: scenario.varies_requests,
+            measures_costs: scenario.measures_costs,
             simulation: Some(SimulationSettings::of(net, engine)).filter(|settings| !is_default(settings)),
             settings,
         }
@@ -186,6 +202,9 @@ impl Parameters {
             has_tenants: crate::tenants::are_configured(&config),
             has_extended_readers: self.extended_readers,
             has_subscribers: self.subscribers,
+            aims: self.aims,
+            varies_requests: self.varies_requests,
+            measures_costs: self.measures_costs,
             shape: Shape {
                 config,
                 cold: scenario.shape.cold,
@@ -217,6 +236,7 @@ impl Parameters {
                 suspend: simulation.suspend,
                 stall_max: Duration::from_micros(simulation.stall_max_us),
                 hold_max: Duration::from_micros(simulation.hold_max_us),
+                small_quanta: simulation.small_quanta,
                 ..scenario.engine
             },
             ..scenario
@@ -294,10 +314,21 @@ impl fmt::Display for Parameters {
         }
         let placement = Some(self.placement).filter(|placement| !is_default(placement));
         f.write_str(&titled("placement", placement.iter().map(ToString::to_string)))?;
-        let readers = self.extended_readers.then(|| "extended readers".to_owned());
-        let subscribers = self.subscribers.then(|| "subscribers".to_owned());
-        let clients = self.clients.iter().map(ToString::to_string);
-        f.write_str(&titled("clients", clients.chain(readers).chain(subscribers)))?;
+        let options = [
+            (self.extended_readers, "extended readers"),
+            (self.subscribers, "subscribers"),
+            (self.aims, "aiming at races"),
+            (self.varies_requests, "varying the form of requests"),
+            (self.measures_costs, "measuring costs first"),
+        ];
+        let options = options
+            .into_iter()
+            .filter(|(is_on, _)| *is_on)
+            .map(|(_, text)| text.to_owned());
+        f.write_str(&titled(
+            "clients",
+            self.clients.iter().map(ToString::to_string).chain(options),
+        ))?;
         let turns = self.turns.chunk_by(|one, next| one.0 == next.0);
         let turns = turns.map(|turns| format!("client {}: {}", turns[0].0, describe_turns(turns)));
         f.write_str(&titled("turns", turns))?;
@@ -331,6 +362,9 @@ impl fmt::Display for SimulationSettings {
             if self.hold_max_us > 0 {
                 write!(f, ", tasks are held until an event for up to {} us", self.hold_max_us)?;
             }
+        }
+        if self.small_quanta > 0.0 {
+            write!(f, ", {:.0} % of quanta are small", self.small_quanta * 100.0)?;
         }
         match self.tick_us {
             0 => Ok(()),

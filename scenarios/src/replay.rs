@@ -49,6 +49,9 @@ impl Replay {
             clients: Vec::new(),
             extended_readers: false,
             subscribers: false,
+            aims: false,
+            varies_requests: false,
+            measures_costs: false,
             simulation: None,
             settings: [].into(),
             ..Parameters::of(&like)
@@ -113,6 +116,7 @@ impl Replay {
             suspend: 0.0,
             stall_max_us: 0,
             hold_max_us: 0,
+            small_quanta: 0.0,
         });
         self
     }
@@ -145,6 +149,13 @@ impl Replay {
         self
     }
 
+    /// The share of page, batch and piece sizes that are small.
+    #[must_use]
+    pub fn with_small_quanta(mut self, share: f64) -> Self {
+        self.parameters.simulation.get_or_insert_default().small_quanta = share;
+        self
+    }
+
     /// Clients, see [`ClientGroup`](crate::client_group::ClientGroup).
     ///
     /// # Panics
@@ -167,6 +178,27 @@ impl Replay {
     #[must_use]
     pub fn with_subscribers(mut self) -> Self {
         self.parameters.subscribers = true;
+        self
+    }
+
+    /// Clients and the operator aim at races.
+    #[must_use]
+    pub fn aiming(mut self) -> Self {
+        self.parameters.aims = true;
+        self
+    }
+
+    /// Requests are sent in equivalent forms.
+    #[must_use]
+    pub fn varying_requests(mut self) -> Self {
+        self.parameters.varies_requests = true;
+        self
+    }
+
+    /// The costs of requests are measured.
+    #[must_use]
+    pub fn measuring_costs(mut self) -> Self {
+        self.parameters.measures_costs = true;
         self
     }
 
@@ -253,11 +285,15 @@ pub fn source(failure: &Failure) -> Option<String> {
     if parameters.placement != Placement::default() {
         call(format_args!("placed(sim::cluster::{:?})", parameters.placement));
     }
-    if parameters.extended_readers {
-        call(format_args!("with_extended_readers()"));
-    }
-    if parameters.subscribers {
-        call(format_args!("with_subscribers()"));
+    let options = [
+        (parameters.extended_readers, "with_extended_readers"),
+        (parameters.subscribers, "with_subscribers"),
+        (parameters.aims, "aiming"),
+        (parameters.varies_requests, "varying_requests"),
+        (parameters.measures_costs, "measuring_costs"),
+    ];
+    for (_, method) in options.iter().filter(|(is_on, _)| *is_on) {
+        call(format_args!("{method}()"));
     }
     for (key, value) in &parameters.settings {
         match value {
@@ -276,6 +312,7 @@ pub fn source(failure: &Failure) -> Option<String> {
             suspend,
             stall_max_us,
             hold_max_us,
+            small_quanta,
         } = simulation;
         call(format_args!(
             "simulation([{latency_us}, {jitter_us}], {partial:?}, {defer:?}, {defer_max_us})"
@@ -291,6 +328,9 @@ pub fn source(failure: &Failure) -> Option<String> {
         }
         if *hold_max_us > 0 {
             call(format_args!("holding({hold_max_us})"));
+        }
+        if *small_quanta > 0.0 {
+            call(format_args!("with_small_quanta({small_quanta:?})"));
         }
     }
     for group in &parameters.clients {

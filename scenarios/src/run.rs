@@ -65,6 +65,8 @@ pub struct Run {
     pub exemptions: BTreeMap<&'static str, u64>,
     /// Named events in the nodes' logs.
     pub logged: Vec<LogEvent>,
+    /// The [rows of decision tables](node::decision_row) that applied, by name, each with the time of its first use in nanoseconds.
+    pub decision_rows: Vec<(&'static str, u64)>,
     /// The lock sites at which tasks were held.
     pub holds: HoldCoverage,
     /// Steps of the executor.
@@ -217,6 +219,9 @@ pub struct Coverage {
     /// Those of them that had to succeed.
     #[serde(default)]
     pub guaranteed_during_faults: u64,
+    /// Those that could fail, but had to get a response in time.
+    #[serde(default)]
+    pub timed_during_faults: u64,
     /// Failovers that had a time limit.
     #[serde(default)]
     pub timed_failovers: u64,
@@ -259,6 +264,7 @@ impl std::fmt::Display for Coverage {
             (self.procedures, "procedures completed"),
             (self.requests_during_faults, "requests during faults"),
             (self.guaranteed_during_faults, "of them required to succeed"),
+            (self.timed_during_faults, "others required to get a response"),
             (self.timed_failovers, "failovers timed"),
             (self.rejected_resumptions, "resumptions rejected"),
             (self.pages, "backward pages"),

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jepsen::checker::availability_during_faults::Guarantee;
 use jepsen::checker::{
     self, PROPERTIES, append_durability, availability_after_recovery, availability_without_faults, minimum_activity,
+    no_needless_rejection,
 };
 use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
 use jepsen::verdict::{CheckResult, Property, Verdict};
-use jepsen::workload::RunState;
+use jepsen::workload::{Cues, RunState};
 use sim::cluster::{Cluster, Exemption, SpanKind};
 use sim::engine::{Halt, Trace};
 use sim::fault::Fault;
@@ -49,6 +49,10 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     if !scenario.turns.is_empty() {
         state = state.with_turns(scenario.turns);
     }
+    let cues = scenario.aims.then(Cues::default);
+    if let Some(cues) = &cues {
+        state = state.with_cues(cues.clone());
+    }
     let recorder = Recorder::new(true);
     if let Some(error) = scenario.clock_error {
         recorder.clock_error(error);
@@ -67,6 +71,9 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         has_tenants: scenario.has_tenants,
         has_extended_readers: scenario.has_extended_readers,
         has_subscribers: scenario.has_subscribers,
+        cues,
+        varies_requests: scenario.varies_requests,
+        measures_costs: scenario.measures_costs,
         record: record.clone(),
     };
     let execution = execution.run(
@@ -150,6 +157,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
             .map(|(exemption, times)| (exemption.name(), times))
             .collect(),
         logged: logs.all(),
+        decision_rows: simulation.notes(),
         holds: simulation.hold_coverage(),
         steps: control.steps(),
     };
@@ -169,10 +177,14 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
 
 /// The guarantees of a run. They end where observation ends, and before a scenario loses more than a majority can repair.
 fn liveness_of(cluster: &Cluster, timing: Timing, loss_ns: Option<u64>, ended_ns: u64) -> Liveness {
-    let until_ns = [cluster.broken_at_ns(), loss_ns]
-        .into_iter()
-        .flatten()
-        .fold(ended_ns, u64::min);
+    let until_ns = [
+        cluster.broken_at_ns(),
+        loss_ns,
+        cluster.rollbacks().first().map(|it| it.at_ns),
+    ]
+    .into_iter()
+    .flatten()
+    .fold(ended_ns, u64::min);
     Liveness::new(
         cluster.shape(),
         timing,
@@ -182,7 +194,7 @@ fn liveness_of(cluster: &Cluster, timing: Timing, loss_ns: Option<u64>, ended_ns
     )
 }
 
-/// Counts the requests that overlap this time, those of them that had to succeed, and the failures of the others.
+/// Counts the requests that overlap this time, those of them that had to succeed, and why the others did not.
 fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, faults_ns: Range<u64>) -> Coverage {
     let mut coverage = Coverage {
         timed_failovers: liveness.failovers(),
@@ -195,10 +207,15 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
             event.ending,
             Ending::Unknown(_) | Ending::Refused(Refusal::Unavailable { .. } | Refusal::NotSent)
         );
-        let is_guaranteed = liveness.guarantee(event) != Guarantee::None;
         coverage.requests_during_faults += 1;
-        coverage.guaranteed_during_faults += u64::from(is_guaranteed);
-        cluster.exempt_if(has_failed && !is_guaranteed, Exemption::FailureDuringFaults);
+        match liveness.guarantee(event) {
+            Ok(_) => coverage.guaranteed_during_faults += 1,
+            Err(exemption) => {
+                coverage.timed_during_faults += u64::from(liveness.must_get_response(event));
+                cluster.exempt(exemption);
+                cluster.exempt_if(has_failed, Exemption::FailureDuringFaults);
+            }
+        }
         if let Some(exemption) = liveness.placement_exemption(event) {
             cluster.exempt(exemption);
         }
@@ -295,7 +312,13 @@ fn check(
         verdict: availability_without_faults::check_in(history, healthy_until_ns(record), context),
     });
     match cluster.rollbacks().first() {
-        None => results.extend(checker::check_in(&properties, history, context)),
+        None => {
+            results.extend(checker::check_in(&properties, history, context));
+            results.extend((properties.len() == PROPERTIES.len()).then(|| CheckResult {
+                law: no_needless_rejection::NAME.into(),
+                verdict: no_needless_rejection::check(history),
+            }));
+        }
         Some(rollback) => results.extend(check_until(cluster, rollback.at_ns, properties, history, context)),
     }
     // A stream with a lost record accepts appends, but every read from its beginning ends with an error.
@@ -305,12 +328,24 @@ fn check(
         }
     }
     results.extend(liveness.check(history, healthy_until_ns(record), context));
+    results.extend(check_findings(cluster, record, liveness));
     let at = match ended {
         Ok(()) => results.len(),
         Err(_) => usize::from(cluster.broken().is_some()),
     };
     results.insert(at, check_cluster(cluster, record, ended));
     results
+}
+
+/// The earliest finding that no fault explains.
+fn check_findings(cluster: &Cluster, record: &Record, liveness: &Liveness) -> Option<CheckResult> {
+    let findings = record.transports.iter().flat_map(|transport| transport.take_findings());
+    let unexplained = findings.filter(|it| !cluster.exempt_if(liveness.excuses(it), Exemption::FindingDuringFaults));
+    let first = unexplained.min_by_key(|it| it.period.end)?;
+    Some(violated(
+        first.property,
+        format!("at {} ms, {}", first.period.end / 1_000_000, first.because),
+    ))
 }
 
 /// Checks a history in which acknowledged writes may have been lost at this time. From then on the [ledger](crate::ledger) checks the data.

@@ -49,6 +49,12 @@ pub struct Scenario {
     pub has_extended_readers: bool,
     /// Whether the subscribers run beside the clients: writers, workers and a webhook receiver.
     pub has_subscribers: bool,
+    /// Whether clients and the operator aim at races: right after acknowledgements and changes in the cluster, and at lagging nodes.
+    pub aims: bool,
+    /// Whether requests are sent in equivalent forms: compressed, chunked, over HTTP/2, and with headers that change nothing.
+    pub varies_requests: bool,
+    /// Whether the cost of each kind of request is measured before the clients start.
+    pub measures_costs: bool,
     /// Settings of the simulated network.
     pub net: NetOptions,
     /// Settings of the executor.
@@ -63,9 +69,14 @@ impl Scenario {
     /// The faults that the nemeses inject in a run with this seed, by their times in the fault phase. Roles are not resolved.
     #[must_use]
     pub fn planned_faults(mut self, seed: u64) -> Vec<(Duration, Fault)> {
+        self.take_planned_faults(&RngSource::from_seed(seed))
+    }
+
+    /// Removes the nemeses, and returns the faults that they would inject with these random numbers.
+    pub(crate) fn take_planned_faults(&mut self, source: &RngSource) -> Vec<(Duration, Fault)> {
         let mut faults = Vec::new();
-        for (number, nemesis) in (0..).zip(&mut self.nemeses) {
-            let (mut rng, mut at) = (rng_of(&RngSource::from_seed(seed), number), Duration::ZERO);
+        for (number, mut nemesis) in (0..).zip(self.nemeses.drain(..)) {
+            let (mut rng, mut at) = (rng_of(source, number), Duration::ZERO);
             while let Some(injection) = nemesis.next(&mut rng) {
                 at += injection.after;
                 if at >= self.fault_phase {
@@ -99,6 +110,9 @@ impl Scenario {
             has_tenants: false,
             has_extended_readers: false,
             has_subscribers: false,
+            aims: false,
+            varies_requests: false,
+            measures_costs: false,
             net: NetOptions::default(),
             engine: engine::Options::default(),
         }

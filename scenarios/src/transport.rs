@@ -1,7 +1,17 @@
 //! The clients' transport: HTTP over simulated sockets to the nodes of a cluster.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `variants`, `own_connection` | equivalent forms of a request |
+//! | `aim` | cues for clients that aim at races |
+//! | `format`, `without_right` | checks of every response, and of authorization |
+//! | `digest` | responses in the trace hash |
 
+mod aim;
 mod digest;
-mod half_closed;
+mod format;
+mod own_connection;
+mod variants;
 mod without_right;
 
 use std::convert::Infallible;
@@ -15,17 +25,26 @@ use bytes::{Buf, Bytes};
 use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
+use jepsen::checker::availability_during_faults;
 use jepsen::transport::{Fut, Piece, Pieces, Transport, TransportError};
-use jepsen::workload::RunState;
+use jepsen::workload::{Cues, RunState};
+use net::rng::RngStream;
 use net::serve::{self, CallErrorKind, Client};
 use sim::cluster::{Cluster, access::USER};
 use sim::environment::EngineHandle;
+
+use self::format::RESPONSE_FORMAT;
+use self::variants::{Framing, Variant};
+use crate::liveness::{Excuse, Finding};
 
 /// How many redirects a call follows: leaders may change meanwhile.
 const REDIRECTS_MAX: usize = 5;
 
 /// One of so many calls has a connection of its own, whose sending side is closed after the request.
 const HALF_CLOSED_EVERY: u32 = 41;
+
+/// The codes of server errors that need no fault.
+const WITHOUT_FAULT: [&str; 3] = ["upgrade_unfinished", "bucket_busy", "fork_source_changed"];
 
 /// The connections of one client to all nodes.
 pub struct SimTransport {
@@ -37,6 +56,13 @@ pub struct SimTransport {
     granted: Mutex<Option<String>>,
     /// How many calls are left until this stop signal is given.
     calls_left: Option<(AtomicU32, RunState)>,
+    rng: Mutex<RngStream>,
+    /// Whether requests get random options.
+    varies: bool,
+    cues: Option<Cues>,
+    /// Whether server errors are reported, because no history has them.
+    reports_errors: bool,
+    findings: Mutex<Vec<Finding>>,
 }
 
 impl SimTransport {
@@ -50,7 +76,44 @@ impl SimTransport {
             calls: AtomicU32::new(0),
             granted: Mutex::default(),
             calls_left: None,
+            rng: Mutex::new(cluster.random_stream("transport")),
+            varies: false,
+            cues: None,
+            reports_errors: false,
+            findings: Mutex::default(),
         }
+    }
+
+    /// The same with random numbers of its own, which varies the form of requests if asked to, and gives these cues.
+    pub(crate) fn varied(self, number: usize, varies: bool, cues: Option<Cues>) -> Self {
+        let rng = Mutex::new(self.cluster.random_stream(&format!("transport-{number}")));
+        Self {
+            rng,
+            varies,
+            cues,
+            ..self
+        }
+    }
+
+    /// The same for a client whose requests are in no history: a server error that no fault explains is a violation.
+    pub(crate) fn reporting_errors(self) -> Self {
+        Self {
+            reports_errors: true,
+            ..self
+        }
+    }
+
+    /// Records what may be a violation.
+    pub(crate) fn report(&self, finding: Finding) {
+        self.findings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(finding);
+    }
+
+    /// Removes the findings so far.
+    pub(crate) fn take_findings(&self) -> Vec<Finding> {
+        std::mem::take(&mut self.findings.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The same for a client that stops after so many calls.
@@ -104,36 +167,91 @@ impl SimTransport {
     /// One request to the node in its target, and the response.
     async fn exchange(
         &self,
-        request: Request<Bytes>,
+        mut request: Request<Bytes>,
         pause: Duration,
         deadline: Duration,
     ) -> Result<Response<Bytes>, TransportError> {
-        let response = self.send(request, pause, deadline).await?;
+        let mut variant = match self.varies {
+            true => Variant::apply(&mut request, &mut *self.rng()),
+            false => Variant::default(),
+        };
+        if self.calls.fetch_add(1, Ordering::Relaxed) % HALF_CLOSED_EVERY == HALF_CLOSED_EVERY - 1 {
+            variant.framing = Framing::HalfClosed;
+        }
+        let mut response = self.send(request.clone(), variant.framing, pause, deadline).await?;
         digest::record_head(&self.world, response.status(), response.headers());
         digest::record_body(&self.world, response.body());
+        self.check_format(&request, &response);
+        if variant.undo(&mut response).is_err() {
+            self.report_format(&request, response.status(), "a compressed body is valid gzip");
+        }
         Ok(response)
+    }
+
+    fn check_format(&self, request: &Request<Bytes>, response: &Response<Bytes>) {
+        if let Some(rule) = format::broken_rule(request, response, self.cluster.shape().config.access.has_rules()) {
+            self.report_format(request, response.status(), rule);
+        }
+    }
+
+    fn report_format(&self, request: &Request<Bytes>, status: StatusCode, rule: &str) {
+        let now_ns = self.now_ns();
+        self.report(Finding {
+            property: RESPONSE_FORMAT,
+            because: format!(
+                "{} returned {status}, and broke the rule that {rule}",
+                describe(request)
+            ),
+            period: now_ns..now_ns,
+            excuse: Excuse::Never,
+        });
     }
 
     async fn send(
         &self,
         request: Request<Bytes>,
+        framing: Framing,
         pause: Duration,
         deadline: Duration,
     ) -> Result<Response<Bytes>, TransportError> {
-        let is_half_closed = self.calls.fetch_add(1, Ordering::Relaxed) % HALF_CLOSED_EVERY == HALF_CLOSED_EVERY - 1;
-        if pause.is_zero() && is_half_closed {
-            let to = request.uri().authority().map_or(String::new(), ToString::to_string);
-            return half_closed::call(to, request, deadline).await;
+        if pause.is_zero() && matches!(framing, Framing::Http2 | Framing::HalfClosed) {
+            return own_connection::call(request, framing == Framing::Http2, deadline).await;
         }
         let http = self.http().clone();
-        let request = request.map(|body| {
-            if pause.is_zero() {
-                RequestBody::whole(body)
-            } else {
-                RequestBody::in_two(body, self.world.sleep(pause))
-            }
+        let request = request.map(|rest| RequestBody {
+            first: (!pause.is_zero()).then(|| (rest.len() / 2, self.world.sleep(pause))),
+            has_length: framing != Framing::Chunked,
+            rest,
         });
         http.call(request, deadline).await.map_err(transport_error)
+    }
+
+    /// Reports a server error of a node, if this transport does that.
+    fn check_status(&self, node: usize, request: &Request<Bytes>, response: &Response<Bytes>, began_ns: u64) {
+        if !self.reports_errors || !response.status().is_server_error() {
+            return;
+        }
+        let code = format::error_code(response).unwrap_or_default();
+        // The response to HEAD has no code, and an earlier version lacks some routes.
+        let is_upgrade = self.cluster.shape().begins_old && (code.is_empty() || code == "not_implemented");
+        if !is_upgrade && !WITHOUT_FAULT.contains(&code.as_str()) {
+            let body = String::from_utf8_lossy(response.body());
+            self.report(Finding {
+                property: availability_during_faults::NAME,
+                because: format!(
+                    "{} failed without a fault: {} {}",
+                    describe(request),
+                    response.status(),
+                    body.trim_end()
+                ),
+                period: began_ns..self.now_ns(),
+                excuse: Excuse::FaultsOfRequestsTo(node as u32 + 1),
+            });
+        }
+    }
+
+    fn rng(&self) -> MutexGuard<'_, RngStream> {
+        self.rng.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a request is sent with the token of all clients: there are access rules, and it has no token of its own.
@@ -164,13 +282,15 @@ impl Transport for SimTransport {
         deadline: Duration,
     ) -> Fut<'_, Result<Response<Bytes>, TransportError>> {
         Box::pin(async move {
-            let until_ns = self.now_ns() + u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
+            let began_ns = self.now_ns();
+            let until_ns = began_ns + u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
             let adds_token = self.adds_token(&request);
             let mut request = self.addressed(node, request)?;
             if adds_token {
                 self.try_without_right(&request, self.calls.load(Ordering::Relaxed))
                     .await;
             }
+            let write = self.begin_write(&request);
             for hop in 0..REDIRECTS_MAX {
                 let left = Duration::from_nanos(until_ns.saturating_sub(self.now_ns()));
                 let response = self.exchange(request.clone(), pause, left).await;
@@ -184,7 +304,13 @@ impl Transport for SimTransport {
                     Some(leader) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
                         *request.uri_mut() = leader;
                     }
-                    _ => return Ok(response),
+                    _ => {
+                        self.check_status(node, &request, &response, began_ns);
+                        write
+                            .filter(|_| response.status().is_success())
+                            .inspect(|write| self.end_write(write));
+                        return Ok(response);
+                    }
                 }
             }
             Err(TransportError {
@@ -203,10 +329,14 @@ impl Transport for SimTransport {
         Box::pin(async move {
             let request = self.addressed(node, request)?;
             let http = self.http().clone();
-            let answer = http.open(request.map(RequestBody::whole), deadline).await;
+            let answer = http.open(request.clone().map(RequestBody::whole), deadline).await;
             let answer = answer.map_err(transport_error)?;
             digest::record_head(&self.world, answer.status(), answer.headers());
-            let world = self.world.clone();
+            let (head, pieces) = answer.into_parts();
+            if head.status.is_success() {
+                self.check_format(&request, &Response::from_parts(head.clone(), Bytes::new()));
+            }
+            let (answer, world) = (Response::from_parts(head, pieces), self.world.clone());
             Ok(answer.map(|pieces| -> Box<dyn Pieces> { Box::new(SimPieces { pieces, world }) }))
         })
     }
@@ -234,6 +364,10 @@ pub(crate) fn wall_clock_ms(cluster: &Cluster) -> Option<u64> {
     let nodes = (0..cluster.shape().nodes as usize).filter_map(|at| cluster.node(at));
     let latest_ms = nodes.map(|node| node.groups().wall_clock_ms()).max()?;
     Some(latest_ms.saturating_sub(sim::clock::EPOCH_MS))
+}
+
+fn describe(request: &Request<Bytes>) -> String {
+    format!("{} {}", request.method(), request.uri())
 }
 
 fn with_token(mut request: Request<Bytes>, token: &str) -> Request<Bytes> {
@@ -278,18 +412,19 @@ struct RequestBody {
     rest: Bytes,
     /// The length of the first piece, and the pause after it.
     first: Option<(usize, Pause)>,
+    /// If not, it is sent in chunks.
+    has_length: bool,
 }
 
 type Pause = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl RequestBody {
     fn whole(rest: Bytes) -> Self {
-        Self { rest, first: None }
-    }
-
-    fn in_two(rest: Bytes, pause: Pause) -> Self {
-        let first = Some((rest.len() / 2, pause));
-        Self { rest, first }
+        Self {
+            rest,
+            first: None,
+            has_length: true,
+        }
     }
 }
 
@@ -315,6 +450,9 @@ impl Body for RequestBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.rest.len() as u64)
+        match self.has_length {
+            true => SizeHint::with_exact(self.rest.len() as u64),
+            false => SizeHint::default(),
+        }
     }
 }

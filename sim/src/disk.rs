@@ -57,6 +57,9 @@ struct State {
     incarnation: u64,
     /// How many bytes were requested by reads.
     bytes_read: u64,
+    bytes_written: u64,
+    /// Syncs of files.
+    syncs: u64,
     /// Reads that returned a flipped bit.
     flipped: u64,
     /// Syncs that failed.
@@ -87,6 +90,8 @@ impl SimulatedDisk {
             frozen: false,
             incarnation: 0,
             bytes_read: 0,
+            bytes_written: 0,
+            syncs: 0,
             flipped: 0,
             failed_syncs: 0,
             turn: None,
@@ -363,6 +368,16 @@ impl SimulatedDisk {
     /// How many bytes were read, since the disk was new.
     pub fn bytes_read(&self) -> u64 {
         self.shared.lock().bytes_read
+    }
+
+    /// How many bytes were written.
+    pub fn bytes_written(&self) -> u64 {
+        self.shared.lock().bytes_written
+    }
+
+    /// How often a file was synced.
+    pub fn syncs(&self) -> u64 {
+        self.shared.lock().syncs
     }
 
     /// How many reads returned a flipped bit, since the disk was new.

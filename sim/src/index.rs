@@ -90,6 +90,8 @@ struct State {
     /// Bytes written while the disk was full, since the last flush.
     buffered_bytes: usize,
     faults: IndexFaults,
+    /// Lookups and scans so far, plus the rows that scans have returned.
+    reads: u64,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
     incarnation: u64,
     rng: RngStream,
@@ -115,6 +117,7 @@ impl SimulatedIndex {
             batches_flushed: 0,
             buffered_bytes: 0,
             faults: IndexFaults::default(),
+            reads: 0,
             incarnation: 0,
             rng: rng.stream("index"),
             events,
@@ -213,6 +216,11 @@ impl SimulatedIndex {
     /// Ends all faults. Lost data stays so.
     pub fn repair(&self) {
         self.change(|faults| *faults = IndexFaults::default());
+    }
+
+    /// How many lookups and scans there have been, plus the rows that the scans have returned.
+    pub fn reads(&self) -> u64 {
+        self.lock().reads
     }
 
     /// How many batches a crash may take.
@@ -367,7 +375,8 @@ impl Index for Mounted {
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        let state = self.readable()?;
+        let mut state = self.readable()?;
+        state.reads += 1;
         let found = state.rows.get(key).cloned();
         #[cfg(feature = "rocks")]
         let found = state.compared(found, |rocksdb| rocksdb.get(key));
@@ -375,8 +384,9 @@ impl Index for Mounted {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
-        let state = self.readable()?;
+        let mut state = self.readable()?;
         let found = memory::scan(&state.rows, from, to, limit);
+        state.reads += 1 + found.len() as u64;
         #[cfg(feature = "rocks")]
         let found = state.compared(found, |rocksdb| rocksdb.scan(from, to, limit));
         Ok(found)
@@ -390,7 +400,8 @@ impl Index for Mounted {
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
-        let state = self.readable()?;
+        let mut state = self.readable()?;
+        state.reads += 1;
         let found = memory::last(&state.rows, from, to);
         #[cfg(feature = "rocks")]
         let found = state.compared(found, |rocksdb| rocksdb.last(from, to));

@@ -99,6 +99,10 @@ struct State {
     /// How long name lookups take, by host.
     lookup_delays: BTreeMap<HostId, Duration>,
     bottlenecks: Bottlenecks,
+    /// Complete writes to sockets.
+    messages: u64,
+    /// Bytes written to sockets.
+    bytes: u64,
 }
 
 #[derive(Debug)]
@@ -129,6 +133,8 @@ impl Net {
             accept_delays: BTreeMap::new(),
             lookup_delays: BTreeMap::new(),
             bottlenecks: Bottlenecks::default(),
+            messages: 0,
+            bytes: 0,
         };
         let inner = Arc::new(Inner {
             control: control.clone(),
@@ -151,6 +157,12 @@ impl Net {
     /// How many connections there are, half-closed ones included.
     pub fn connection_count(&self) -> usize {
         self.0.state().connections.len()
+    }
+
+    /// How many messages and bytes all hosts have written. The parts of a partial write count as one message.
+    pub fn traffic(&self) -> Option<(u64, u64)> {
+        let state = self.0.state();
+        Some((state.messages, state.bytes))
     }
 
     // ---- faults ----

@@ -7,7 +7,7 @@ use jepsen::client::Client;
 use jepsen::history::Recorder;
 use jepsen::subscriptions::FINISHES_WITHIN;
 use jepsen::transport::Transport;
-use jepsen::workload::{self, RunState, Workload};
+use jepsen::workload::{self, Cue, Cues, RunState, Workload};
 use net::rt::{self, JoinHandle};
 use sim::cluster::{Cluster, Transfers};
 use sim::engine::HostId;
@@ -19,9 +19,9 @@ use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
-use crate::subscribers;
 use crate::tenants::Tenants;
 use crate::transport::SimTransport;
+use crate::{audit, costs, subscribers};
 
 mod convergence;
 mod loss;
@@ -106,6 +106,10 @@ pub(crate) struct Execution {
     pub(crate) has_tenants: bool,
     pub(crate) has_extended_readers: bool,
     pub(crate) has_subscribers: bool,
+    /// `None`: nobody aims at races.
+    pub(crate) cues: Option<Cues>,
+    pub(crate) varies_requests: bool,
+    pub(crate) measures_costs: bool,
     pub(crate) record: SharedRecord,
 }
 
@@ -125,6 +129,12 @@ impl Execution {
         if !self.start(&mut manager).await {
             return;
         }
+        if self.measures_costs {
+            self.measure_costs().await;
+        }
+        if let Some(cues) = self.cues.clone() {
+            self.cluster.aim(move |id| cues.cue(Cue::after_change(id as usize - 1)));
+        }
         let ledger = match self.spawn_ledger().await {
             Ok(ledger) => ledger,
             Err((property, because)) => {
@@ -136,6 +146,7 @@ impl Execution {
         let has_long_records = clients.iter().any(|workload| workload.long_one_in > 0);
         let mut clients = self.spawn_clients(&clients);
         clients.extend(ledger);
+        clients.push(self.spawn_auditor());
         clients.extend(self.has_tenants.then(|| self.spawn_tenants()));
         if self.has_extended_readers {
             clients.push(self.spawn_extended_readers(has_long_records));
@@ -172,8 +183,25 @@ impl Execution {
         Ok(Some(self.spawn_checked("ledger", ledger.run(self.state.clone()))))
     }
 
+    async fn measure_costs(&self) {
+        let (cluster, clock) = (self.cluster.clone(), self.plain_transport());
+        let measuring = self.spawn_checked("costs", async move { costs::measure(&cluster, &clock).await });
+        measuring.await.expect("the host of the clients stays up");
+    }
+
+    fn spawn_auditor(&self) -> JoinHandle<()> {
+        let run = audit::run(
+            self.cluster.clone(),
+            self.register(self.plain_transport()),
+            self.state.clone(),
+        );
+        self.control.spawn_on(self.cluster.clients()[0], "auditor", run)
+    }
+
     fn spawn_tenants(&self) -> JoinHandle<()> {
-        let tenants = Tenants::new(self.cluster.clone(), self.transport());
+        // They count their requests and bytes.
+        let transport = self.register(self.plain_transport().reporting_errors());
+        let tenants = Tenants::new(self.cluster.clone(), transport);
         self.spawn_checked("tenants", tenants.run(self.state.clone()))
     }
 
@@ -211,9 +239,25 @@ impl Execution {
         })
     }
 
-    /// A transport that reconnects with those of all other clients.
+    fn plain_transport(&self) -> SimTransport {
+        SimTransport::new(&self.control, &self.cluster)
+    }
+
+    /// A transport with the variations of the scenario.
+    fn varied_transport(&self) -> SimTransport {
+        let number = lock(&self.record).transports.len();
+        self.plain_transport()
+            .varied(number, self.varies_requests, self.cues.clone())
+    }
+
+    /// The transport of a client that checks its own responses.
     fn transport(&self) -> Arc<SimTransport> {
-        let transport = Arc::new(SimTransport::new(&self.control, &self.cluster));
+        self.register(self.varied_transport().reporting_errors())
+    }
+
+    /// From now on a transport reconnects with those of all other clients, and its findings count.
+    fn register(&self, transport: SimTransport) -> Arc<SimTransport> {
+        let transport = Arc::new(transport);
         lock(&self.record).transports.push(transport.clone());
         transport
     }
@@ -301,13 +345,11 @@ impl Execution {
     }
 
     fn client(&self, id: u32) -> Client {
-        self.client_with(id, SimTransport::new(&self.control, &self.cluster))
+        self.client_with(id, self.varied_transport())
     }
 
     fn client_with(&self, id: u32, transport: SimTransport) -> Client {
-        let transport = Arc::new(transport);
-        lock(&self.record).transports.push(Arc::clone(&transport));
-        let transport: Arc<dyn Transport> = transport;
+        let transport: Arc<dyn Transport> = self.register(transport);
         Client::new(id, transport, self.recorder.clone(), DEADLINE)
     }
 
@@ -318,7 +360,7 @@ impl Execution {
         }
         let state = self.state.with_own_stop();
         lock(&self.record).states.push(state.clone());
-        let transport = SimTransport::new(&self.control, &self.cluster).for_calls(self.calls, &state);
+        let transport = self.varied_transport().for_calls(self.calls, &state);
         (self.client_with(id, transport), state)
     }
 

@@ -12,11 +12,12 @@ use crate::nemesis::faults;
 use crate::scenario::Scenario;
 
 /// The procedures that apply to every cluster with three voters; the last two need an S3 bucket.
-pub(super) fn procedures() -> [Fault; 5] {
+pub(super) fn procedures() -> [Fault; 6] {
     faults([
         "change-timeouts anyone",
         "wipe-first-nodes",
         "recover-stale-node anyone",
+        "start-stranger",
         "other-store anyone",
         "join-with-other-store",
     ])
@@ -26,7 +27,7 @@ pub(super) fn misconfiguration(source: &RngSource) -> Scenario {
     let rng = &mut source.stream("misconfiguration");
     let mut shape = Shape::of([3, 3, 5][rng.random_range(0..3)], 2);
     let mut procedures = Vec::from(procedures());
-    let with_bucket = procedures.split_off(3);
+    let with_bucket = procedures.split_off(4);
     procedures.shuffle(rng);
     procedures.truncate(2);
     // The heartbeats in an S3 bucket would prevent a recovery by themselves.

@@ -2,6 +2,7 @@
 
 use net::rng::RngSource;
 
+use self::variations::varied;
 pub use crate::names::BESIDE_ROCKS;
 use crate::scenario::Scenario;
 
@@ -34,6 +35,7 @@ mod over_sdk;
 mod overload;
 mod placement;
 mod power_loss;
+mod request_costs;
 mod retention;
 mod rolling_restart;
 mod rolling_upgrade;
@@ -48,6 +50,7 @@ mod tailing;
 mod tiering;
 mod unauthorized_requests;
 mod unreliable_network;
+mod variations;
 
 /// The end of the names of scenarios in which nodes use the AWS SDK. They need the feature `sdk`.
 pub const OVER_SDK: &str = "-sdk";
@@ -88,6 +91,7 @@ scenarios! {
     "lock-interleaving" = lock_interleaving::lock_interleaving,
         "tasks are suspended at lock acquisitions, to expose races between them";
     "no-faults" = |_| no_faults::no_faults(), "ten kinds of clients, without faults";
+    "request-costs" = request_costs::request_costs, "the latency, messages, syncs and bytes of each kind of request, in an idle cluster";
     "leader-churn" = |_| leader_churn::leader_churn(), "leaders change while clients write and read";
     "power-loss-one" = |_| power_loss::power_loss_one(),
         "single machines lose power and their unsynced data";
@@ -121,7 +125,7 @@ scenarios! {
         "stream expiry with unbounded clock skew; no expired stream may reappear";
     "retention" = |_| retention::retention_policies(),
         "retention by size and age during leader changes, with bounded clock skew";
-    "journal-compaction" = retention::journal_compaction,
+    "journal-compaction" = |rng| varied(retention::journal_compaction(rng), rng),
         "journal compaction during power losses and Raft snapshot transfers";
     "election-power-loss" = |_| elections::election_power_loss(), "power loss during an election";
     "restart-within-a-lease" = |_| elections::restart_within_a_lease(),
@@ -145,11 +149,11 @@ scenarios! {
         "live readers on a follower must receive appends that arrive in a Raft snapshot";
     "recreation-while-tailing" = |_| tailing::recreation_while_tailing(),
         "streams are deleted and recreated while readers wait at their tails";
-    "extended-reads" = extended_reads::extended_reads,
+    "extended-reads" = |rng| varied(extended_reads::extended_reads(rng), rng),
         "paging, commit times, resumption and /v1/follow, across tiering, Raft snapshots, restores and forced recoveries";
-    "subscriptions" = subscriptions::subscriptions,
+    "subscriptions" = |rng| varied(subscriptions::subscriptions(rng), rng),
         "webhook and pull-wake subscriptions with failing workers, across failovers, membership changes, restores and forced recoveries";
-    "tiering" = tiering::tiering,
+    "tiering" = |rng| varied(tiering::tiering(rng), rng),
         "tiering to an object store that is slow, unavailable or corrupt, while leaders change";
     "stale-leader-upload" = tiering::stale_leader_upload,
         "a leader is suspended during an upload until its successor has uploaded the same data";
@@ -157,7 +161,7 @@ scenarios! {
         "all nodes and disks are lost, and the cluster is restored from the object store";
     "concurrent-restores" = tiering::concurrent_restores,
         "two operators restore a lost cluster concurrently; one must be rejected";
-    "cluster-loss-under-load" = tiering::cluster_loss_under_load,
+    "cluster-loss-under-load" = |rng| varied(tiering::cluster_loss_under_load(rng), rng),
         "all nodes are lost under load, and the cluster is restored to an earlier state";
     #[cfg(feature = "sdk")]
     "tiering-sdk" = |rng| over_sdk::over_sdk("tiering-sdk", tiering::tiering(rng)),
@@ -175,7 +179,7 @@ scenarios! {
         "one minute of moderate load with occasional faults; the default of `bench`";
     "swarm" = swarm::swarm, "nodes, groups, clients, faults and settings, all sampled from the seed";
     "swarm-spread" = swarm::swarm_spread, "the swarm, with more nodes than replicas in every seed";
-    "edge-nodes" = placement::edge_nodes, "all kinds of clients use nodes without replicas, while leaders change and nodes fail";
+    "edge-nodes" = |rng| varied(placement::edge_nodes(rng), rng), "all kinds of clients use nodes without replicas, while leaders change and nodes fail";
     "edge-tailing" = |_| placement::edge_tailing(), "live readers of mostly idle streams on edge nodes must receive every append";
     "replicas-move" = placement::replicas_move,
         "replicas are moved, nodes added and the number of voters changed under load, while nodes fail and rosters are stale";
@@ -195,7 +199,7 @@ scenarios! {
         "invalid admin requests, paused operations, older copies of data directories, and the removal of a lost node";
     "few-large-entries" = |_| members::few_large_entries(),
         "a lost disk is replaced over a slow network while a few log entries hold all data";
-    "lifecycle" = lifecycle::lifecycle,
+    "lifecycle" = |rng| varied(lifecycle::lifecycle(rng), rng),
         "a single node with tiered data is scaled out and in, restored and recovered, with crashes, corruption and operator mistakes";
     "disk-rollback" = disk_rollback::disk_rollback,
         "a node restarts from an older copy of its disk: the loss must be reported, and only one history served";

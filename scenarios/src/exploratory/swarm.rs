@@ -8,9 +8,9 @@ mod clients;
 mod guards;
 mod holds;
 mod nemeses;
+mod one_at_a_time;
 mod placement;
 mod settings;
-mod single_fault;
 
 use std::time::Duration;
 
@@ -25,13 +25,15 @@ use self::clients::{clients, extended_readers, pipelined_producers, special_clie
 use self::guards::guards;
 use self::holds::holds;
 use self::nemeses::{clocks, corrupt_records, disks, links, members, nemeses, procedures, upgrade, years};
+use self::one_at_a_time::one_at_a_time;
 use self::placement::{allows_procedures, placement_faults, spread_shape};
 use self::settings::{scale_snapshots, settings, suspensions, ticks};
-use self::single_fault::single_fault;
 use super::extremes::extremes;
 use super::lifecycle::full_disks;
 use super::slow_network::slow_network_faults;
 use super::tiering::{object_store_faults, sample_reference};
+use super::variations::varied;
+use crate::costs;
 use crate::nemesis::{MeetingFaults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
@@ -114,13 +116,19 @@ fn sample(name: &'static str, source: &RngSource, is_spread: bool) -> Scenario {
     if is_spread {
         placement_faults(&mut scenario, source, has_procedures);
     }
-    single_fault(&mut scenario, source);
     extended_readers(&mut scenario, source);
     subscribers(&mut scenario, source);
     let rng = &mut source.stream("swarm: slow network");
     scenario
         .nemeses
         .extend(rng.random_bool(0.15).then(|| slow_network_faults(rng)));
+    one_at_a_time(&mut scenario, source);
+    // Mostly below the timeout of clients, so that they see the rejection of a request that has no leader.
+    if source.stream("swarm: request deadline").random_bool(0.85) {
+        scenario.shape.config.http.request_deadline = Duration::from_secs(3);
+    }
+    let mut scenario = varied(scenario, source);
+    scenario.measures_costs = costs::apply_to(&scenario);
     scenario
 }
 

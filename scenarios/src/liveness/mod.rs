@@ -1,16 +1,20 @@
-//! Liveness during faults: which requests must succeed and how soon, and whether failed leaders are replaced in time.
+//! Liveness during faults: which requests must succeed and how soon, and whether nodes fail over, catch up and shut down in time.
 //!
-//! A request has a [`Guarantee`] if, while it is in flight, its node is healthy, and each group that it needs has a healthy quorum and a
+//! A request has a guarantee if, while it is in flight, its node is healthy, and each group that it needs has a healthy quorum and a
 //! healthy leader.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `impairments` | which nodes a fault impairs, and for how long |
+//! | `scope` | what each fault can affect |
+//! | `impairments` | which nodes are impaired, and for how long |
 //! | `outages` | when a group has no healthy leader |
+//! | `guarantees` | what a request is entitled to |
 //! | `timing` | the time limits |
 
+mod guarantees;
 mod impairments;
 mod outages;
+mod scope;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -20,26 +24,50 @@ use std::ops::Range;
 use jepsen::checker::availability_during_faults::{self, Guarantee};
 use jepsen::checker::pipelined_append_acceptance;
 use jepsen::context::Context;
-use jepsen::history::{Append, Ending, Event, History, Op, Refusal};
+use jepsen::history::{Ending, Event, History, node_name};
 use jepsen::verdict::{CheckResult, Verdict};
-use jepsen::workload::LONG;
-use net::serve::ClientOptions;
-use node::config::{ColdBackend, WriteRouting};
-use node::stream::{StreamName, group_of};
-use sim::cluster::{Exemption, Health, Shape};
+use net::serve::CallErrorKind;
+use sim::cluster::{Exit, Health, Shape};
 use sim::fault::Fault;
 
-use self::impairments::{Impairments, Kind, NETWORK_SETTLING, caught_up_ns, overlap};
+use self::impairments::{Impairments, Straggler, any_overlaps, overlap};
 use self::outages::Outages;
-pub(crate) use self::timing::Timing;
-use self::timing::{MS, nanos};
-use crate::execution::DEADLINE;
+use self::timing::MS;
+pub(crate) use self::timing::{Timing, nanos};
 
-/// The name of the property that a failed leader is replaced within the documented time.
+/// The property that a failed leader is replaced within the documented time.
 const FAILOVER_TIME: &str = "failover-time";
 
-/// The interval of observations. A node has caught up with an outage only at the second observation after its end.
-const OBSERVATION: u64 = 400 * MS;
+/// The property that a node catches up once the cluster is free of faults.
+const CATCH_UP_LIVENESS: &str = "catch-up-liveness";
+
+/// The property that a node exits within `server.drain` of SIGTERM.
+const SHUTDOWN_TIME: &str = "shutdown-time";
+
+/// The property that a request gets a response within `http.request_deadline`, even without a leader.
+const REQUEST_DEADLINE: &str = "request-deadline";
+
+/// An observation that violates a property unless a fault explains it, which is known only after the run.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding {
+    pub(crate) property: &'static str,
+    pub(crate) because: String,
+    /// The time in which a fault may have caused it, in nanoseconds.
+    pub(crate) period: Range<u64>,
+    pub(crate) excuse: Excuse,
+}
+
+/// Which faults explain a [`Finding`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Excuse {
+    Never,
+    /// Those that can affect some request to the node with this id.
+    FaultsOfRequestsTo(u32),
+    /// The same, or an election, which may be due to balancing.
+    ElectionsOrFaultsOfRequestsTo(u32),
+    /// Any fault or election.
+    AnyFault,
+}
 
 /// The guarantees of a finished run.
 pub(crate) struct Liveness {
@@ -49,20 +77,15 @@ pub(crate) struct Liveness {
     impairments: Impairments,
     /// By group.
     outages: Vec<Outages>,
-    /// The node that serves all clients of a cluster that begins with one.
-    only_node: Option<u32>,
 }
 
 impl Liveness {
     /// Nothing is guaranteed from `until_ns` on.
     pub(crate) fn new(shape: &Shape, timing: Timing, faults: &[(u64, Fault)], health: Health, until_ns: u64) -> Self {
-        let voters = if shape.begins_alone { 1 } else { shape.nodes };
-        let mut impairments = Impairments::of(faults, &health, voters, &timing);
-        impairments.cluster.push(until_ns..u64::MAX);
-        let outages = (0..shape.groups).map(|group| Outages::of(group, voters, &health, &impairments, &timing));
+        let impairments = Impairments::of(faults, &health, shape, &timing, until_ns);
+        let outages = (0..shape.groups).map(|group| Outages::of(group, shape, &health, &impairments, &timing));
         Self {
             outages: outages.collect(),
-            only_node: shape.begins_alone.then_some(1),
             shape: shape.clone(),
             timing,
             health,
@@ -70,15 +93,24 @@ impl Liveness {
         }
     }
 
-    /// The results of `availability-during-faults`, `pipelined-append-acceptance` and `failover-time`.
-    pub(crate) fn check(&self, history: &History, first_fault_ns: u64, context: &Context) -> [CheckResult; 3] {
-        let guarantee = |event: &Event| self.guarantee(event);
+    /// The results of the properties of this module, `availability-during-faults` and `pipelined-append-acceptance`.
+    pub(crate) fn check(&self, history: &History, first_fault_ns: u64, context: &Context) -> [CheckResult; 6] {
+        let guarantee = |event: &Event| self.guarantee(event).unwrap_or(Guarantee::None);
         let available = availability_during_faults::check_in(history, first_fault_ns, context, guarantee);
         let accepted = pipelined_append_acceptance::check(history, |event| self.has_stable_leader(event));
+        let unless = |name, violation: Option<String>| {
+            (
+                name,
+                violation.map_or(Verdict::Holds, |because| Verdict::broken(name, because, [])),
+            )
+        };
         [
-            (FAILOVER_TIME, self.check_failovers()),
+            unless(FAILOVER_TIME, self.late_failover()),
             (availability_during_faults::NAME, available),
             (pipelined_append_acceptance::NAME, accepted),
+            (REQUEST_DEADLINE, self.check_deadlines(history)),
+            unless(CATCH_UP_LIVENESS, self.late_catch_up()),
+            unless(SHUTDOWN_TIME, self.late_shutdown()),
         ]
         .map(|(name, verdict)| CheckResult {
             law: name.into(),
@@ -86,19 +118,21 @@ impl Liveness {
         })
     }
 
-    /// Whether no leader was elected during a request or just before it, and no fault may have lost data.
-    fn has_stable_leader(&self, event: &Event) -> bool {
-        let end_ns = event.returned.map_or(u64::MAX, |at| at.ns);
-        let period = event.invoked.ns.saturating_sub(self.timing.response())..end_ns;
-        let mut elections = self.health.terms.values().filter_map(|term| term.elected);
-        !elections.any(|(_, at_ns)| period.contains(&at_ns))
-            && !self.impairments.cluster.iter().any(|fault| overlap(fault, &period))
-    }
-
-    fn check_failovers(&self) -> Verdict {
-        let mut groups = self.outages.iter().enumerate();
-        let violation = groups.find_map(|(group, outages)| outages.failovers.iter().find_map(|it| it.violation(group)));
-        violation.map_or(Verdict::Holds, |because| Verdict::broken(FAILOVER_TIME, because, []))
+    /// Whether a fault explains a finding.
+    pub(crate) fn excuses(&self, Finding { period, excuse, .. }: &Finding) -> bool {
+        let is_disturbed = |id| {
+            self.check_undisturbed(self.health.receiver(id, period.start), period)
+                .is_err()
+        };
+        match *excuse {
+            Excuse::Never => false,
+            Excuse::FaultsOfRequestsTo(id) => is_disturbed(id),
+            Excuse::ElectionsOrFaultsOfRequestsTo(id) => is_disturbed(id) || self.has_election_near(period),
+            Excuse::AnyFault => {
+                let is_corrupt = self.impairments.corrupt_from_ns.is_some_and(|at_ns| at_ns < period.end);
+                is_corrupt || !self.impairments.is_quiet(period) || is_disturbed(1) || self.has_election_near(period)
+            }
+        }
     }
 
     /// How many failovers had a time limit.
@@ -106,181 +140,86 @@ impl Liveness {
         self.outages.iter().map(|outages| outages.failovers.len() as u64).sum()
     }
 
-    /// The exemption that is specific to spread clusters, if a request has needed one.
-    pub(crate) fn placement_exemption(&self, event: &Event) -> Option<Exemption> {
-        let node = self.node_of(event);
-        if self.shape.begins_spare(node) {
-            return Some(Exemption::RequestToSpareNode);
-        }
-        let period = event.invoked.ns..event.returned?.ns;
-        let is_late = period.end > period.start + self.timing.response();
-        if is_late && self.may_wait_for_count(event, &period) {
-            return Some(Exemption::QuotaCount);
-        }
-        (is_late && self.may_ask_impaired_replica(event, node, &period)).then_some(Exemption::ReadDetour)
+    /// Whether a leader was elected in a period, or just before it.
+    fn has_election(&self, period: &Range<u64>) -> bool {
+        let period = period.start.saturating_sub(self.timing.response())..period.end;
+        let mut elections = self.health.terms.values().filter_map(|term| term.elected);
+        elections.any(|(_, at_ns)| period.contains(&at_ns))
     }
 
-    fn node_of(&self, event: &Event) -> u32 {
-        self.only_node.unwrap_or(event.node as u32 + 1)
+    /// The same, or just after it.
+    fn has_election_near(&self, period: &Range<u64>) -> bool {
+        self.has_election(&(period.start..period.end + self.timing.response()))
     }
 
-    /// What a request is entitled to.
-    pub(crate) fn guarantee(&self, event: &Event) -> Guarantee {
-        let Some(returned) = event.returned else {
-            return Guarantee::None;
+    /// Whether no leader was elected during a request or just before it, and no fault may have lost data.
+    fn has_stable_leader(&self, event: &Event) -> bool {
+        let period = event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns);
+        !self.has_election(&period)
+            && !self
+                .impairments
+                .cluster
+                .iter()
+                .any(|(fault, _)| overlap(fault, &period))
+    }
+
+    fn check_deadlines(&self, history: &History) -> Verdict {
+        let has_timed_out = |event: &&Event| matches!(&event.ending, Ending::Unknown(why) if *why == CallErrorKind::Deadline.to_string());
+        let Some(event) = history
+            .events
+            .iter()
+            .chain(&history.forks)
+            .filter(has_timed_out)
+            .find(|event| self.must_get_response(event))
+        else {
+            return Verdict::Holds;
         };
-        let period = event.invoked.ns..returned.ns;
-        let node = self.node_of(event);
-        if self.shape.begins_spare(node) {
-            // Another node has served it.
-            return Guarantee::None;
-        }
-        // A local read from an offset that the replica lacks waits for the leader. In a spread cluster the replica may be on another node.
-        let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
-        let is_local = is_local && (!self.shape.is_spread() || self.only_node.is_some());
-        let affects = |kind| !is_local || !matches!(kind, Kind::Partitioned | Kind::PeerLinks);
-        let mut impairments = self.impairments.during(period.clone());
-        if impairments.any(|it| it.node == node && affects(it.kind)) || self.may_be_stale_connection(event, node) {
-            return Guarantee::None;
-        }
-        if self.impairments.cluster.iter().any(|fault| overlap(fault, &period)) {
-            return Guarantee::None;
-        }
-        match self.only_group(event) {
-            Some(_) if self.needs_faulty_storage(event, &period) => Guarantee::None,
-            Some(_) if is_local => Guarantee::Response,
-            Some(group) => self.guarantee_in(group, event, node, &period),
-            None if self.is_undisturbed(event, node, &period) => Guarantee::Response,
-            None => Guarantee::None,
-        }
+        let (stream, node, limit) = (
+            &event.stream,
+            node_name(event.node),
+            self.shape.config.http.request_deadline,
+        );
+        let (op, at_ms) = (&event.op, event.invoked.ns / MS);
+        Verdict::broken(
+            REQUEST_DEADLINE,
+            format!("{stream}: at {at_ms} ms, {node} did not respond to {op:?} within {limit:?}"),
+            [],
+        )
     }
 
-    /// The group of a request that needs no other. Creations, deletions, forks, snapshots and buckets may need any.
-    fn only_group(&self, event: &Event) -> Option<&Outages> {
-        let is_plain = match &event.op {
-            Op::Append(_) | Op::Head => true,
-            Op::Read(read) => !read.bootstrap,
-            _ => false,
-        };
-        if !is_plain || event.stream.starts_with("tree-") || event.stream.contains('/') {
-            return None;
-        }
-        let name = StreamName::flat(&event.stream).ok()?;
-        self.outages.get(group_of(&name, self.shape.groups).0 as usize)
+    fn late_failover(&self) -> Option<String> {
+        let mut groups = self.outages.iter().enumerate();
+        groups.find_map(|(group, outages)| outages.failovers.iter().find_map(|it| it.violation(group)))
     }
 
-    fn guarantee_in(&self, group: &Outages, event: &Event, node: u32, period: &Range<u64>) -> Guarantee {
-        if group.periods.iter().any(|outage| self.affects(outage, node, period)) {
-            return Guarantee::None;
-        }
-        let mut from_ns = period.start;
-        for failover in &group.failovers {
-            // Once the followers know that the leader's process has ended, requests wait for the election, unless they are redirected.
-            let waits = matches!(failover.kind, Kind::Stopped | Kind::Crashed)
-                && self.timing.refuses_connections
-                && self.shape.config.http.write_routing == WriteRouting::Forward;
-            let Range { start, end } = failover.period;
-            if !self.affects(&failover.period, node, period) {
-                continue;
-            }
-            if !waits || period.start <= start + self.timing.slack {
-                return Guarantee::None;
-            }
-            from_ns = from_ns.max(end);
-        }
-        let by_ns = from_ns.saturating_add(self.timing.response());
-        let is_small = match &event.op {
-            Op::Read(read) => {
-                let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
-                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG)
-            }
-            Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
-            _ => true,
-        };
-        match (by_ns < period.start + nanos(DEADLINE), from_ns > period.start) {
-            (true, _) if is_small && !self.may_ask_impaired_replica(event, node, period) => {
-                Guarantee::ResponseBy(by_ns)
-            }
-            // The client may time out during the election.
-            (false, true) => Guarantee::None,
-            _ => Guarantee::Response,
-        }
+    fn late_catch_up(&self) -> Option<String> {
+        let Straggler {
+            node,
+            healed_ns,
+            deadline_ns,
+        } = self.impairments.stragglers.first()?;
+        let (healed_ms, deadline_ms) = (healed_ns / MS, deadline_ns / MS);
+        Some(format!(
+            "the fault of n{node} was healed at {healed_ms} ms, but it had not caught up at {deadline_ms} ms"
+        ))
     }
 
-    /// Whether an append may have to count its quota in a group whose replica is on an impaired node. All simulated access rules
-    /// have a quota for these streams.
-    fn may_wait_for_count(&self, event: &Event, period: &Range<u64>) -> bool {
-        matches!(event.op, Op::Append(_))
-            && self.shape.is_spread()
-            && self.shape.config.access.has_rules()
-            && self.impairments.during(period.clone()).next().is_some()
-    }
-
-    /// A node without a replica reads from one in its zone first. One that is slow or silent delays queries until they are hedged.
-    fn may_ask_impaired_replica(&self, event: &Event, node: u32, period: &Range<u64>) -> bool {
-        let zone = self.shape.zone_of(node);
-        let refuses = |kind| matches!(kind, Kind::Stopped | Kind::Crashed) && self.timing.refuses_connections;
-        let mut impaired = self.impairments.during(period.clone());
-        zone.is_some()
-            && self.shape.is_spread()
-            && !matches!(event.op, Op::Append(_))
-            && impaired.any(|it| self.shape.zone_of(it.node) == zone && !refuses(it.kind))
-    }
-
-    /// Whether an outage, which lasts for each node until it has caught up, overlaps a request to this node.
-    fn affects(&self, outage: &Range<u64>, node: u32, period: &Range<u64>) -> bool {
-        outage.start <= period.end
-            && period.start <= caught_up_ns(&self.health, node, outage.end.saturating_add(OBSERVATION))
-    }
-
-    /// Whether no group, clock or object store had a fault. An interrupted request that needs several groups can block others until it is
-    /// cleaned up, so outages have a settling time here.
-    fn is_undisturbed(&self, event: &Event, node: u32, period: &Range<u64>) -> bool {
-        let settled = period.start.saturating_sub(NETWORK_SETTLING)..period.end;
-        let is_available = |group: &Outages| {
-            let mut outages = group.periods.iter().chain(group.failovers.iter().map(|it| &it.period));
-            !outages.any(|outage| overlap(outage, &settled) || self.affects(outage, node, period))
-        };
-        // The deadlines of forks and uploads, and the grace period of objects, depend on the wall clock.
-        let needs_clocks = self.is_tiered() || !matches!(&event.op, Op::Create(_) | Op::Delete | Op::Bucket(_));
-        let clocks = self.impairments.clocks.iter().filter(|_| needs_clocks);
-        let mut others = clocks.chain(&self.impairments.object_store);
-        self.outages.iter().all(is_available) && !others.any(|fault| overlap(fault, period))
-    }
-
-    fn is_tiered(&self) -> bool {
-        self.shape.config.cold.backend == ColdBackend::S3
-    }
-
-    /// Whether the leader may upload the body before it proposes the append. A body is at most twice as long as its record.
-    fn may_be_uploaded(&self, append: &Append) -> bool {
-        let threshold = self.shape.config.cold.reference;
-        self.is_tiered() && (append.len >= LONG || (1..=2 * u64::from(append.len)).contains(&threshold))
-    }
-
-    /// Whether a request may depend on a faulty object store, or on the grace period of objects while clocks are wrong.
-    fn needs_faulty_storage(&self, event: &Event, period: &Range<u64>) -> bool {
-        let is_faulty = |faults: &[Range<u64>]| faults.iter().any(|fault| overlap(fault, period));
-        let needs_store = match (&event.op, &event.ending) {
-            (Op::Head, _) => false,
-            // Appends are rejected once too much data waits to be tiered.
-            (Op::Append(_), Ending::Refused(Refusal::Unavailable { code })) if code == "backpressure" => true,
-            (Op::Append(append), _) => self.may_be_uploaded(append),
-            _ => true,
-        };
-        self.is_tiered()
-            && needs_store
-            && (is_faulty(&self.impairments.object_store) || is_faulty(&self.impairments.clocks))
-    }
-
-    /// Whether a request may have failed on a pooled connection that was lost while it was idle.
-    fn may_be_stale_connection(&self, event: &Event, node: u32) -> bool {
-        if !matches!(&event.ending, Ending::Unknown(why) if why.starts_with("connection error")) {
-            return false;
-        }
-        let is_redirected = self.shape.config.http.write_routing == WriteRouting::Redirect;
-        let idle_ns = nanos(ClientOptions::default().idle_patience);
-        let idle = event.invoked.ns.saturating_sub(idle_ns)..event.invoked.ns;
-        self.impairments.during(idle).any(|it| is_redirected || it.node == node)
+    fn late_shutdown(&self) -> Option<String> {
+        let limit = self.timing.shutdown(self.shape.config.server.drain);
+        let mut shutdowns = self.health.downtimes.iter().filter(|it| it.exit == Exit::Shutdown);
+        let late = shutdowns.find(|it| {
+            let period = it.from_ns..it.from_ns + limit;
+            let own = self
+                .impairments
+                .during(period.clone())
+                .filter(|other| other.node == it.node);
+            it.exited_ns.unwrap_or(it.until_ns) > period.end
+                && own.count() == 1
+                && !any_overlaps(&self.impairments.slow_indexes, &period)
+        })?;
+        let (node, at_ms, limit_ms) = (late.node, late.from_ns / MS, limit / MS);
+        Some(format!(
+            "n{node} began to shut down at {at_ms} ms, and had not exited {limit_ms} ms later"
+        ))
     }
 }

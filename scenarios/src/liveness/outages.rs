@@ -4,9 +4,10 @@
 
 use std::ops::Range;
 
-use sim::cluster::Health;
+use sim::cluster::{Health, Shape};
 
-use super::impairments::{Impairment, Impairments, Kind, overlap};
+use super::impairments::{Impairment, Impairments, overlap};
+use super::scope::Kind;
 use super::timing::{MS, Timing};
 
 /// The replacement of a leader that failed in an otherwise healthy cluster.
@@ -57,30 +58,28 @@ struct Tenure {
     serving_ns: u64,
     /// When a replica first entered a higher term.
     challenged_ns: u64,
-    /// The number of terms until the next tenure.
-    elections: u64,
 }
 
 fn tenures(health: &Health, group: u32) -> Vec<Tenure> {
     let terms_from = |term| health.terms.range((group, term)..=(group, u64::MAX));
     let tenures = terms_from(0).filter_map(|((_, number), term)| {
         let ((leader, elected_ns), serving_ns) = term.elected.zip(term.serving_ns)?;
-        let next = terms_from(number + 1).find_map(|((_, next), term)| Some((*next, term.serving_ns?)));
-        let (next, end_ns) = next.unwrap_or((number + 1, u64::MAX));
+        let end_ns = terms_from(number + 1)
+            .find_map(|(_, term)| term.serving_ns)
+            .unwrap_or(u64::MAX);
         let challenged = terms_from(number + 1).map(|(_, term)| term.began_ns);
         Some(Tenure {
             leader,
             period: elected_ns..end_ns.max(serving_ns),
             serving_ns,
             challenged_ns: challenged.min().unwrap_or(u64::MAX),
-            elections: next - number,
         })
     });
     tenures.collect()
 }
 
 impl Outages {
-    pub(super) fn of(group: u32, voters: u32, health: &Health, impairments: &Impairments, timing: &Timing) -> Self {
+    pub(super) fn of(group: u32, shape: &Shape, health: &Health, impairments: &Impairments, timing: &Timing) -> Self {
         let mut outages = Self {
             failovers: Vec::new(),
             periods: impairments.without_quorum().cloned().collect(),
@@ -91,7 +90,8 @@ impl Outages {
             let causes = tenure.challenged_ns.saturating_sub(timing.leader_change()).max(start)..end;
             let mut add = |period: &Range<u64>| {
                 let is_cause = end < u64::MAX && overlap(period, &causes);
-                let until_ns = if is_cause { end } else { period.end.min(end) };
+                let elected_by_ns = impairments.quiet_for(timing.elections(), period.end);
+                let until_ns = end.min(if is_cause { elected_by_ns } else { period.end });
                 outages.periods.push(period.start.max(start)..until_ns);
             };
             let losses = impairments.without_quorum();
@@ -104,10 +104,10 @@ impl Outages {
                     }
                 } else if end < u64::MAX
                     && overlap(&impairment.period, &causes)
-                    && (!health.voters.is_empty() || may_be_preferred(impairment.node, group, voters, impairments, end))
+                    && may_be_preferred(impairment.node, group, shape, impairments, end)
                 {
                     // Balancing transfers leadership to a node that has responded recently, even if that has failed since.
-                    add(&(impairment.period.start.max(causes.start)..end));
+                    add(&(impairment.period.start.max(causes.start)..impairment.period.end));
                 }
             }
             // A candidate of the previous election deposes the leader when it is reachable again.
@@ -120,14 +120,16 @@ impl Outages {
 }
 
 /// Whether balancing may choose this node to lead the group. Unless groups are spread, the nodes take turns until the members change.
-fn may_be_preferred(node: u32, group: u32, voters: u32, impairments: &Impairments, at_ns: u64) -> bool {
-    node == group % voters + 1 || impairments.during(0..at_ns).any(|it| it.kind == Kind::Replaced)
+fn may_be_preferred(node: u32, group: u32, shape: &Shape, impairments: &Impairments, at_ns: u64) -> bool {
+    let is_ordered = impairments.ordered_from_ns.is_some_and(|ordered_ns| ordered_ns < at_ns);
+    let has_changed = is_ordered || impairments.during(0..at_ns).any(|it| it.kind == Kind::Absent);
+    shape.is_spread() || has_changed || node == group % shape.nodes + 1
 }
 
 /// The failover after this impairment of a leader, if it is the only fault, and lasts until the leader is replaced or the limit is exceeded.
 fn failover(tenure: &Tenure, impairment: &Impairment, all: &Impairments, timing: &Timing) -> Option<Failover> {
     let (kind, failed_ns) = (impairment.kind, impairment.period.start);
-    let limit = timing.failover(kind, tenure.elections)?;
+    let limit = timing.failover(kind)?;
     let checked = failed_ns..tenure.period.end.min(failed_ns + limit);
     let is_same_fault = |other: &Impairment| (other.kind, other.period.start) == (kind, failed_ns);
     let is_only_fault =

@@ -1,14 +1,19 @@
 //! Three nodes and one group, in which n1 leads until a fault at 10 s.
 
-use jepsen::history::Timestamp;
-use sim::cluster::{NodeState, Term};
+use jepsen::history::{Ending, Op, Refusal, Timestamp};
+use sim::cluster::{Downtime, NodeState, Term};
 
+use super::timing::OBSERVATION;
 use super::*;
 use crate::engine::EngineKind;
 use crate::scenario::Scenario;
 
 /// The faults at their times, and when n2 becomes the leader; in milliseconds.
 fn liveness(faults: &[(u64, &str)], replaced_ms: Option<u64>) -> Liveness {
+    with_health(faults, replaced_ms, |_| ())
+}
+
+fn with_health(faults: &[(u64, &str)], replaced_ms: Option<u64>, change: impl FnOnce(&mut Health)) -> Liveness {
     let mut scenario = Scenario::new("any");
     scenario.shape = Shape::of(3, 1);
     let mut health = Health::default();
@@ -24,6 +29,24 @@ fn liveness(faults: &[(u64, &str)], replaced_ms: Option<u64>) -> Liveness {
     health.nodes.extend((1..=3).map(|node| (node, states())));
     let parse = |(at_ms, fault): &(u64, &str)| (at_ms * MS, fault.parse().expect("a fault"));
     let faults: Vec<(u64, Fault)> = faults.iter().map(parse).collect();
+    health.voters.entry(vec![1, 2, 3]).or_default().push(0..80_000 * MS);
+    let restart = faults.iter().find(|(_, fault)| matches!(fault, Fault::Restart(_)));
+    for (from_ns, fault) in &faults {
+        let (exit, whom) = match fault {
+            Fault::Stop(whom) => (Exit::Shutdown, whom),
+            Fault::Crash(whom) => (Exit::Crash, whom),
+            Fault::PowerLoss(whom) => (Exit::PowerLoss, whom),
+            _ => continue,
+        };
+        health.downtimes.extend(whom.ids().iter().map(|node| Downtime {
+            node: *node,
+            exit,
+            from_ns: *from_ns,
+            exited_ns: Some(*from_ns),
+            until_ns: restart.map_or(u64::MAX, |(at_ns, _)| *at_ns),
+        }));
+    }
+    change(&mut health);
     let timing = Timing::of(&scenario, EngineKind::Default);
     Liveness::new(&scenario.shape, timing, &faults, health, 80_000 * MS)
 }
@@ -41,7 +64,7 @@ fn must_succeed(liveness: &Liveness, node: usize, at_ms: u64) -> bool {
         op: Op::Head,
         ending: Ending::Refused(Refusal::NotSent),
     };
-    liveness.guarantee(&head) != Guarantee::None
+    liveness.guarantee(&head).is_ok()
 }
 
 #[test]
@@ -50,8 +73,8 @@ fn a_fault_of_a_follower_excuses_only_its_own_requests_until_it_has_settled() {
     for (node, at_ms, expected) in [
         (1, 11_000, true),
         (2, 11_000, true),
-        (3, 16_000, false),
-        (3, 18_000, true),
+        (3, 15_000, false),
+        (3, 16_000, true),
     ] {
         assert_eq!(must_succeed(&run, node, at_ms), expected, "n{node} at {at_ms} ms");
     }
@@ -68,7 +91,7 @@ fn a_follower_must_not_depose_the_leader() {
 
 #[test]
 fn nothing_is_guaranteed_without_a_healthy_quorum_and_leader() {
-    for fault in ["crash n2,n3", "slow-disk n1 by 20ms", "restart-in-turn"] {
+    for fault in ["crash n2,n3", "slow-disk n1 by 20ms", "lying-sync n3"] {
         let run = liveness(&[(10_000, fault)], None);
         assert!(must_succeed(&run, 2, 9000), "{fault}");
         assert!((1..=3).all(|node| !must_succeed(&run, node, 11_000)), "{fault}");
@@ -76,12 +99,43 @@ fn nothing_is_guaranteed_without_a_healthy_quorum_and_leader() {
 }
 
 #[test]
-fn wrong_clocks_excuse_nothing() {
-    assert!(must_succeed(
-        &liveness(&[(10_000, "clock-jump n1 by 5000ms")], None),
-        1,
-        11_000
-    ));
+fn faults_that_stop_no_node_excuse_nothing() {
+    for fault in [
+        "clock-jump n1 by 5000ms",
+        "add-node",
+        "pause-operation",
+        "transfer-leadership n2",
+        "drain-and-activate n1",
+        "corrupt-record n1",
+        "mute n2",
+    ] {
+        assert!(must_succeed(&liveness(&[(10_000, fault)], None), 1, 11_000), "{fault}");
+    }
+}
+
+#[test]
+fn a_node_that_does_not_catch_up_is_excused_for_a_limited_time() {
+    let run = with_health(&[(10_000, "crash n3"), (12_000, "restart n3")], None, |health| {
+        let states = health.nodes.get_mut(&3).expect("it is observed");
+        states[25..]
+            .iter_mut()
+            .for_each(|(_, state)| *state = NodeState::Lagging);
+    });
+    assert!(!must_succeed(&run, 3, 16_000) && must_succeed(&run, 3, 18_000));
+    assert!(run.late_catch_up().is_some());
+}
+
+#[test]
+fn a_shutdown_ends_soon_after_the_drain() {
+    for (exited_ms, is_late) in [(12_100, false), (14_000, true)] {
+        let exit = |health: &mut Health| health.downtimes[0].exited_ns = Some(exited_ms * MS);
+        assert_eq!(
+            with_health(&[(10_000, "stop n3")], None, exit)
+                .late_shutdown()
+                .is_some(),
+            is_late
+        );
+    }
 }
 
 #[test]
@@ -100,12 +154,12 @@ fn a_leader_is_replaced_in_the_documented_time() {
         ("crash n1", Some(11_100), true),
         ("crash n1", Some(13_000), false),
         ("power-loss n1", Some(14_000), true),
-        ("power-loss n1", Some(15_000), false),
+        ("power-loss n1", Some(17_000), false),
         ("isolate n1", None, false),
     ] {
         let run = liveness(&[(10_000, fault)], replaced_ms);
         assert_eq!(run.failovers(), 1, "{fault}");
-        assert_eq!(run.check_failovers().passes(), is_valid, "{fault} {replaced_ms:?}");
+        assert_eq!(run.late_failover().is_none(), is_valid, "{fault} {replaced_ms:?}");
     }
 }
 

@@ -4,11 +4,30 @@ use std::time::Duration;
 
 use node::config::Raft;
 
-use super::impairments::Kind;
+use super::scope::Kind;
 use crate::engine::EngineKind;
 use crate::scenario::Scenario;
 
 pub(super) const MS: u64 = 1_000_000;
+
+/// The interval of observations.
+pub(super) const OBSERVATION: u64 = 400 * MS;
+
+/// How long peers take to reconnect.
+const RECONNECTION: u64 = 1200 * MS;
+
+/// The longest pause between two retransmissions of TCP. It is at most as long as the packets were blocked.
+const RETRANSMISSION: u64 = 2000 * MS;
+
+/// How long a node takes to abandon a silent connection.
+const SILENCE: u64 = 4000 * MS;
+
+/// How long a stalled disk operation lasts, and a node takes to notice free space.
+const DISK_RECOVERY: u64 = 2000 * MS;
+
+/// How long a node takes to fetch what it has missed, besides [`CATCH_UP_ROUNDS`] times the slack.
+const CATCH_UP: u64 = 2000 * MS;
+const CATCH_UP_ROUNDS: u64 = 8;
 
 /// The most messages, one after the other, in an election and a request. A new leader may need 16 round trips to find the end of a
 /// follower's log, but a message takes half of its longest delay on average.
@@ -23,7 +42,7 @@ const PROCESSING: Duration = Duration::from_millis(150);
 /// The time for a leadership transfer, and for the longest pause between two attempts to reach the leader.
 const RETRIES: Duration = Duration::from_millis(400);
 
-pub(super) fn nanos(time: Duration) -> u64 {
+pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -35,6 +54,10 @@ pub(crate) struct Timing {
     pub(super) refuses_connections: bool,
     /// What the network, the disks and the scheduler may add to an election or a request without any fault.
     pub(super) slack: u64,
+    /// Whether a read may need many round trips for little data.
+    pub(super) has_small_pages: bool,
+    /// Whether the followers of a crashed leader hear of each other's candidacy before their own turn.
+    has_fast_links: bool,
 }
 
 impl Timing {
@@ -53,6 +76,9 @@ impl Timing {
             raft: scenario.shape.config.raft.clone(),
             nodes: scenario.shape.nodes,
             refuses_connections: is_default,
+            has_small_pages: options.small_quanta > 0.0 && scenario.shape.is_spread(),
+            has_fast_links: (message + options.defer_max + options.hold_max) * 8
+                < scenario.shape.config.raft.heartbeat / 5,
             slack: nanos(PROCESSING + message * MESSAGES + options.hold_max * HOLDS),
         }
     }
@@ -62,9 +88,37 @@ impl Timing {
         nanos(RETRIES) + self.slack
     }
 
-    /// How long a group may be without a serving leader after such a failure of its leader, if the replacement takes so many elections.
-    /// `None` if no time is documented. See "When a leader fails" in `docs/operations.md`.
-    pub(super) fn failover(&self, kind: Kind, elections: u64) -> Option<u64> {
+    /// How long after its repair a fault that has lasted so long can still affect a node.
+    pub(super) fn settling(&self, kind: Kind, lasted: u64) -> u64 {
+        RECONNECTION
+            + match kind {
+                Kind::Stopped | Kind::Crashed | Kind::Slow | Kind::Absent => 0,
+                Kind::Degraded => DISK_RECOVERY,
+                // The other engines drop packets instead of sending them again.
+                _ if !self.refuses_connections => SILENCE,
+                Kind::Unreachable | Kind::Partitioned | Kind::PeerLinks => lasted.min(RETRANSMISSION),
+                Kind::Links => RETRANSMISSION,
+            }
+    }
+
+    /// How long a node may take to catch up with groups that have leaders.
+    pub(super) fn catch_up(&self) -> u64 {
+        CATCH_UP + CATCH_UP_ROUNDS * self.slack
+    }
+
+    /// How long a healthy quorum may take to elect a leader, whatever state faults have left it in.
+    pub(super) fn elections(&self) -> u64 {
+        self.leader_change() + 2 * (nanos(self.raft.election_max) + self.slack)
+    }
+
+    /// How long a shutdown may take: the drain, and then the time to flush the index and seal the journal.
+    pub(super) fn shutdown(&self, drain: Duration) -> u64 {
+        nanos(drain + RETRIES) + self.slack
+    }
+
+    /// How long a group may be without a serving leader after such a failure of its leader. `None` if no time is documented. See "When a
+    /// leader fails" in `docs/operations.md`.
+    pub(super) fn failover(&self, kind: Kind) -> Option<u64> {
         let raft = &self.raft;
         let first = match kind {
             // A failed transfer is repeated after a heartbeat interval.
@@ -72,10 +126,12 @@ impl Timing {
             // The followers campaign one after the other.
             Kind::Crashed if self.refuses_connections => raft.election_min + raft.heartbeat / 5 * self.nodes,
             Kind::Crashed | Kind::Unreachable | Kind::Partitioned => raft.election_max * 2,
-            Kind::PeerLinks | Kind::Links | Kind::Slow | Kind::Degraded | Kind::Replaced => return None,
+            Kind::PeerLinks | Kind::Links | Kind::Slow | Kind::Degraded | Kind::Absent => return None,
         };
-        let split_votes = elections.saturating_sub(1) * (nanos(raft.election_max) + self.slack);
-        Some(nanos(first) + self.slack + split_votes)
+        // Followers that time out at random, or cannot take turns, may split the vote.
+        let is_ordered = matches!(kind, Kind::Stopped | Kind::Crashed) && self.refuses_connections;
+        let split_votes = u64::from(!is_ordered) + u64::from(!self.has_fast_links);
+        Some(nanos(first) + self.slack + split_votes * (nanos(raft.election_max) + self.slack))
     }
 
     /// How long after its cause a leader change may happen: a leader without a quorum pauses its heartbeats for this long.

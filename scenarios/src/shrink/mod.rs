@@ -294,6 +294,11 @@ impl Search<'_> {
         any |= self.try_change("the earlier version", |parameters| parameters.earlier_version = false);
         any |= self.try_change("the extended readers", |parameters| parameters.extended_readers = false);
         any |= self.try_change("the subscribers", |parameters| parameters.subscribers = false);
+        any |= self.try_change("the aiming", |parameters| parameters.aims = false);
+        any |= self.try_change("the forms of requests", |parameters| parameters.varies_requests = false);
+        any |= self.try_change("the measurement of costs", |parameters| {
+            parameters.measures_costs = false
+        });
         any |= self.try_change("tiering", |parameters| {
             parameters.tiering = false;
             let is_of_tiering = |key: &str| key.starts_with("cold.") || key.starts_with("s3.");

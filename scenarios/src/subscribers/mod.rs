@@ -64,7 +64,10 @@ pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: R
 
     future::select(pin!(follow_rollbacks(&cluster, &subscribers)), pin!(subscribers.run())).await;
 
-    let history = subscribers.history();
+    let mut history = subscribers.history();
+    if cluster.has_right_clocks() {
+        history = history.with_right_clocks();
+    }
     let mut results = subscriptions::check(&history);
     if !cluster.exempt_if(!cluster.rollbacks().is_empty(), Exemption::SignaturesAfterRollback) {
         results.push(signatures.check(&*transport, &state, deadline).await);

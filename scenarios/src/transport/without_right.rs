@@ -27,7 +27,7 @@ impl SimTransport {
         if let Some(token) = token {
             request = super::with_token(request, token);
         }
-        let asked = format!("{} {}", request.method(), request.uri());
+        let asked = super::describe(&request);
         if let Ok(response) = self.exchange(request, Duration::ZERO, DEADLINE).await
             && ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status())
             && !self

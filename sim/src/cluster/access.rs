@@ -13,11 +13,14 @@ pub const USER: &str = "of the users";
 /// The token of the operator.
 pub const OPERATOR: &str = "of the operator";
 
+/// The token of a monitoring system.
+pub const WATCHER: &str = "of the watcher";
+
 /// The HMAC secret of every node with rules. It is no setting of a scenario, because written parameters mask secrets.
 pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";
 
 /// What others send: no token, one that is not known, and those that permit something else.
-pub const OTHERS: [Option<&str>; 4] = [None, Some("unknown"), Some("of the watcher"), Some("of a stranger")];
+pub const OTHERS: [Option<&str>; 4] = [None, Some("unknown"), Some(WATCHER), Some("of a stranger")];
 
 /// Rules with these tokens, and limits that no run reaches.
 #[must_use]
@@ -46,7 +49,7 @@ pub fn rules() -> String {
         format!("[[bucket]]\nname = \"_default\"\nstreams = 1000000\nstored = \"1TiB\"\n{limits}"),
         token("users", USER, &all, &[]),
         limits.to_owned(),
-        token("watcher", "of the watcher", &[Right::Metrics], &[]),
+        token("watcher", WATCHER, &[Right::Metrics], &[]),
         token("operator", OPERATOR, &[Right::Operate], &[]),
         token("stranger", "of a stranger", &all, &elsewhere),
     ]

@@ -114,6 +114,16 @@ impl Cluster {
         self.0.cold.objects().keys()
     }
 
+    /// What the backup lacks of these entries, which are by group; `None` if it has them, or the cluster has no backup.
+    #[must_use]
+    pub fn backup_gap(&self, entries: &BTreeMap<u32, u64>) -> Option<String> {
+        let cluster = self.state().clusters.id();
+        let entries: Vec<Option<u64>> = (0..self.0.shape.groups)
+            .map(|group| entries.get(&group).copied())
+            .collect();
+        incomplete_backup(cluster.filter(|_| self.has_backup())?, &entries, &self.cold_names())
+    }
+
     /// The names in the object store that the node on this machine was started with.
     pub(super) fn objects_within_reach(&self, machine: &Machine) -> BTreeSet<String> {
         let backend = machine.state().backend;

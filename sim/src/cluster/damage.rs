@@ -6,6 +6,7 @@
 //! Nodes are counted, not records: one that finds a single damaged record stops for good, and all its intact copies go with it.
 
 use std::io;
+use std::time::Duration;
 
 use node::cluster::IDENTITY;
 
@@ -15,7 +16,43 @@ use super::fault::Fault;
 use super::machine::{Machine, STOPPED};
 use crate::engine::{Down, HostId};
 
+/// How long after the repair of its disk a node may still exit: it may have been frozen meanwhile.
+const EXITS_WITHIN: Duration = Duration::from_secs(8);
+
+/// A fault of a disk that may stop its node.
+#[derive(Clone, Copy)]
+pub(super) enum DiskFault {
+    Active,
+    /// It has ended at this time, during or after this incarnation of the node.
+    Repaired {
+        at_ns: u64,
+        incarnation: u64,
+    },
+}
+
 impl Cluster {
+    /// Ends all faults of a disk.
+    pub(crate) fn repair_disk(&self, machine: &Machine) {
+        machine.disk.repair();
+        machine.index.repair();
+        let mut state = machine.state();
+        if matches!(state.disk_fault, Some(DiskFault::Active)) {
+            let (at_ns, incarnation) = (self.engine().now_ns(), state.incarnation);
+            state.disk_fault = Some(DiskFault::Repaired { at_ns, incarnation });
+        }
+    }
+
+    /// Whether the running process has met a fault of its disk that may still stop it.
+    pub(super) fn has_met_disk_fault(&self, machine: &Machine) -> bool {
+        let state = machine.state();
+        state.disk_fault.is_some_and(|fault| match fault {
+            DiskFault::Active => true,
+            DiskFault::Repaired { at_ns, incarnation } => {
+                incarnation == state.incarnation && Duration::from_nanos(self.engine().now_ns() - at_ns) <= EXITS_WITHIN
+            }
+        })
+    }
+
     /// Whether this node may be damaged: it is already, or enough others are intact. If so, it counts as damaged.
     pub(super) fn may_damage(&self, id: u32) -> bool {
         // The number of voters may be lowered to three at any time.
@@ -82,18 +119,20 @@ impl Cluster {
         self.exempt_if(applies, Exemption::MajorityCorruption)
     }
 
-    /// Whether a node has had a reason to end by itself so far: its own disk has failed, or one may have forgotten what it acknowledged.
+    /// Whether a node has a reason to exit: its own disk has failed, or one may have forgotten what it acknowledged.
     pub(super) fn may_end(&self, id: u32) -> bool {
-        let is_reason = |mut fault: Fault| {
-            let concerns_all =
-                matches!(fault, Fault::OlderDisk(_) | Fault::LyingSync(_)) || self.state().may_damage_all;
-            fault.may_stop_node()
-                && (concerns_all || fault.targets_mut().iter().any(|target| target.ids().contains(&id)))
+        let is_undetected = |(_, fault): &(u64, Fault)| matches!(fault, Fault::OlderDisk(_) | Fault::LyingSync(_));
+        let has_lost_data = {
+            let state = self.state();
+            let is_corrupt = state.damaged.contains(&id) && !state.draining.contains(&id);
+            is_corrupt || state.may_damage_all || state.injected_faults.iter().any(is_undetected)
         };
-        let exemption = if self.is_rejoining(id) {
+        let exemption = if self.is_rejoining(id) && !self.state().draining.contains(&id) {
             Exemption::ExitWhileRejoining
-        } else if self.injected_faults().into_iter().any(|(_, fault)| is_reason(fault)) {
+        } else if self.has_met_disk_fault(self.machine(id)) {
             Exemption::ExitAfterDiskFault
+        } else if has_lost_data {
+            Exemption::ExitAfterDataLoss
         } else if self.state().lifecycle.may_exit.contains(&id) {
             Exemption::ExitDuringProcedure
         } else if self.cannot_recall(self.machine(id)) {

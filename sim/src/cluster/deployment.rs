@@ -92,7 +92,8 @@ impl Cluster {
     }
 
     /// Whether groups are backed up to the S3 bucket.
-    pub(super) fn has_backup(&self) -> bool {
+    #[must_use]
+    pub fn has_backup(&self) -> bool {
         self.deployment().backend == ColdBackend::S3 && !self.0.shape.config.cold.record_every.is_zero()
     }
 

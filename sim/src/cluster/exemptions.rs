@@ -54,9 +54,13 @@ exemptions! {
     PlacementWithDeadMember "placement-with-dead-member"
         "While a node that no operator replaces is down, replicas may stay on it, and a move to it may not end.",
     ExitAfterDiskFault "exit-after-disk-fault"
-        "A node may exit at any time after a fault of its own disk, or after any disk has lost acknowledged data undetected.",
+        "A process that has met a fault of its own disk may exit until 8 s after the repair.",
+    ExitAfterDataLoss "exit-after-data-loss"
+        "A node may exit while its disk is corrupt or lost, or after any disk has lost acknowledged data undetected.",
+    SealAfterDiskFault "seal-after-disk-fault"
+        "A journal is not inspected after a shutdown if its disk is full, has failed, or was corrupted.",
     ExitWhileRejoining "exit-while-rejoining"
-        "A node may exit while an operator removes, drains, replaces or rebuilds it.",
+        "A node may exit while an operator removes, replaces or rebuilds it.",
     ExitDuringProcedure "exit-during-procedure"
         "A node may exit if a procedure has removed it, or has given it corrupt data or a wrong configuration.",
     ExitWithoutSpaceToRecall "exit-without-space-to-recall"
@@ -70,9 +74,33 @@ exemptions! {
     ProcedureSkipped "procedure-skipped"
         "A procedure is not carried out if it does not apply to the cluster, or other faults have used up its redundancy.",
     FailureDuringFaults "failure-during-faults"
-        "A request may fail if a fault impairs its node, its leader, a quorum or the object store that it needs, until that has settled.",
+        "A request without a guarantee has failed. The exemptions that begin with `request-` count all such requests by their cause.",
+    RequestToImpairedNode "request-to-impaired-node"
+        "A fault impairs the node that a request was sent to, or has just ended.",
     RequestToSpareNode "request-to-spare-node"
-        "A request for a node that joins later may be served by any other, so it has no guarantee of availability.",
+        "The node is no full member: it is joining or leaving, or its data is lost.",
+    RequestOnStaleConnection "request-on-stale-connection"
+        "A request may fail on a pooled connection that a fault has broken while it was idle.",
+    RequestWithoutQuorum "request-without-quorum"
+        "Faults impair half of the voters of a group.",
+    RequestWithoutLeader "request-without-leader"
+        "A fault impairs the leader of the group, or has caused an election.",
+    RequestDuringFailover "request-during-failover"
+        "A failed leader is being replaced within the documented time.",
+    RequestAcrossGroups "request-across-groups"
+        "The request may need any group, and one of them has or has just had an outage.",
+    RequestNeedsObjectStore "request-needs-object-store"
+        "The request may need the object store, which has a fault.",
+    RequestNeedsClocks "request-needs-clocks"
+        "The request may depend on the deadline of a fork or an upload, or on the grace period of objects, while a clock is wrong.",
+    RequestNeedsRepair "request-needs-repair"
+        "The request may read a corrupt record while a fault impairs the node that has a copy.",
+    RequestDuringMisconfiguration "request-during-misconfiguration"
+        "A member has other Raft timeouts or another object store than the cluster.",
+    RequestAfterDataLoss "request-after-data-loss"
+        "Acknowledged data may have been lost, by a restore, a forced recovery or a disk that has dropped synced writes.",
+    FindingDuringFaults "finding-during-faults"
+        "A node is unready, a status unhealthy, background work overdue or an auxiliary request rejected while a fault explains it.",
     QuotaCount "quota-count"
         "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"

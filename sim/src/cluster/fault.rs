@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 107] = [
+    const ALL: [&str; 108] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -174,6 +174,7 @@ mod tests {
         "change-timeouts n1",
         "other-store n1",
         "join-with-other-store",
+        "start-stranger",
         "wipe-first-nodes",
         "recover-stale-node n1",
         "impede-join",

@@ -6,10 +6,11 @@ use std::ops::Range;
 use node::Node;
 use node::replication::GroupStatus;
 
-use super::Cluster;
+use super::fault::Fault;
 use super::machine::Machine;
 use super::replicas::machine_of;
 use super::watch::leads;
+use super::{Cluster, Downtime};
 
 /// A term of a group. Times are simulated nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,17 @@ pub enum NodeState {
     CaughtUp,
 }
 
+/// A state of a machine that faults or procedures leave it in for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// It is no full member: it is joining, is leaving or has left, or its data is lost.
+    Absent,
+    /// Its disk has stalled or was filled.
+    DiskFault,
+    /// Its Raft timeouts or its object store differ from those of the cluster.
+    Misconfigured,
+}
+
 /// Terms and node states over time.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
@@ -40,15 +52,40 @@ pub struct Health {
     pub terms: BTreeMap<(u32, u64), Term>,
     /// By node id: the time of each observation in simulated nanoseconds, and the state.
     pub nodes: BTreeMap<u32, Vec<(u64, NodeState)>>,
-    /// In a spread cluster: the sets of voters that groups had, by node id, each with the periods in which some replica had applied it.
+    /// The sets of voters that groups had, by node id, each with the periods in which some replica had applied it.
     pub voters: BTreeMap<Vec<u32>, Vec<Range<u64>>>,
+    /// In the order in which they began.
+    pub downtimes: Vec<Downtime>,
+    /// By node id and condition: the periods in which it was observed, each from the observation before.
+    pub conditions: BTreeMap<(u32, Condition), Vec<Range<u64>>>,
+    /// The network faults that the operator has caused, and the repairs, each with its time.
+    pub actions: Vec<(u64, Fault)>,
+    /// By the id of a machine that was spare: from when on which node has received its requests.
+    stand_ins: BTreeMap<u32, Vec<(u64, u32)>>,
     /// The time of the previous observation.
     observed_ns: u64,
     /// The highest applied entry of each group at the previous observation.
     applied: BTreeMap<u32, u64>,
 }
 
+/// Adds the time between two observations.
+fn extend(periods: &mut Vec<Range<u64>>, between: Range<u64>) {
+    match periods.last_mut() {
+        Some(last) if last.end >= between.start => last.end = between.end,
+        _ => periods.push(between),
+    }
+}
+
 impl Health {
+    /// The id of the node that received the requests for a machine at this time.
+    #[must_use]
+    pub fn receiver(&self, id: u32, at_ns: u64) -> u32 {
+        let mut changes = self.stand_ins.get(&id).into_iter().flatten();
+        changes
+            .rfind(|(from_ns, _)| *from_ns <= at_ns)
+            .map_or(id, |(_, to)| *to)
+    }
+
     /// Each set counts from the previous observation on.
     fn record_voters(&mut self, node: &Node, now_ns: u64) {
         let sets = node
@@ -56,14 +93,8 @@ impl Health {
             .ids()
             .flat_map(|group| node.groups().applied_members(group).0);
         for set in sets.filter(|set| !set.is_empty()) {
-            let periods = self
-                .voters
-                .entry(set.into_iter().map(machine_of).collect())
-                .or_default();
-            match periods.last_mut() {
-                Some(last) if last.end >= self.observed_ns => last.end = now_ns,
-                _ => periods.push(self.observed_ns..now_ns),
-            }
+            let periods = self.voters.entry(set.into_iter().map(machine_of).collect());
+            extend(periods.or_default(), self.observed_ns..now_ns);
         }
     }
 }
@@ -93,9 +124,54 @@ impl Cluster {
         }
     }
 
+    pub(super) fn record_action(&self, fault: Fault) {
+        let now_ns = self.engine().now_ns();
+        self.state().health.actions.push((now_ns, fault));
+    }
+
+    /// A request for the machine `id` goes to the node `to`.
+    pub(super) fn record_stand_in(&self, id: u32, to: u32) {
+        let now_ns = self.engine().now_ns();
+        let health = &mut self.state().health;
+        if health.receiver(id, now_ns) != to {
+            health.stand_ins.entry(id).or_default().push((now_ns, to));
+        }
+    }
+
+    fn record_conditions(&self, machine: &Machine, now_ns: u64) {
+        let (id, own, mut state) = (machine.id, machine.state(), self.state());
+        let is_absent = own.is_spare && own.incarnation > 0
+            || own.removed
+            || state.renewed.contains_key(&id)
+            || state.lost_disks.contains(&id)
+            || state.lifecycle.may_exit.contains(&id)
+            || state.rejoining.contains(&id) && !state.draining.contains(&id)
+            || state.damaged.contains(&id) && own.node.is_none();
+        let health = &mut state.health;
+        for (condition, applies) in [
+            (Condition::Absent, is_absent),
+            (
+                Condition::DiskFault,
+                machine.disk.is_frozen() || machine.disk.is_filled(),
+            ),
+            (
+                Condition::Misconfigured,
+                own.other_store.is_some() || own.has_long_timeouts,
+            ),
+        ] {
+            if applies {
+                extend(
+                    health.conditions.entry((id, condition)).or_default(),
+                    health.observed_ns..now_ns,
+                );
+            }
+        }
+    }
+
     /// Records the state of a node at a periodic observation; `None` if it does not run.
     pub(super) fn record_node_state(&self, machine: &Machine, node: Option<&Node>) {
         let now_ns = self.engine().now_ns();
+        self.record_conditions(machine, now_ns);
         let is_stopping = machine.state().is_stopping;
         let health = &mut self.state().health;
         let is_current = |status: &GroupStatus| {
@@ -114,7 +190,7 @@ impl Cluster {
             Some(_) => NodeState::Lagging,
         };
         health.nodes.entry(machine.id).or_default().push((now_ns, state));
-        if let Some(node) = node.filter(|_| self.is_spread()) {
+        if let Some(node) = node {
             health.record_voters(node, now_ns);
         }
     }

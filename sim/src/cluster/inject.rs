@@ -9,6 +9,7 @@ use net::rng::RngStream;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
 
+use super::damage::DiskFault;
 use super::machine::Machine;
 use super::{Cluster, Exemption};
 use crate::cluster::fault::{Fault, Target};
@@ -40,6 +41,7 @@ impl Cluster {
             return fault;
         }
         let damages = fault.damages();
+        let is_disk_fault = fault.may_stop_node() && !damages;
         let hits_zones = matches!(fault, Fault::LoseZone(_));
         for target in fault.targets_mut() {
             let is_role = !matches!(target, Target::Nodes(_));
@@ -55,12 +57,29 @@ impl Cluster {
                 ids.retain(|id| self.may_damage(*id));
             }
             *target = Target::Nodes(ids);
+            if is_disk_fault {
+                self.each(target, |it| it.state().disk_fault = Some(DiskFault::Active));
+            }
         }
         let at_ns = engine.now_ns();
         engine.tell(HostId::WORLD, 0xb10, format_args!("injects: {fault}"));
         self.state().injected_faults.push((at_ns, fault.clone()));
         fault.inject(self);
         fault
+    }
+
+    /// The operator causes a network fault, whose targets are ids.
+    pub(super) fn perform(&self, fault: Fault) {
+        self.record_action(fault.clone());
+        fault.inject(self);
+    }
+
+    /// The operator cuts the link between two nodes.
+    pub(super) fn cut_link(&self, one: u32, other: u32) {
+        for (from, to) in [(one, other), (other, one)] {
+            let (from, to) = (Target::node(from), Target::node(to));
+            self.perform(Fault::OneWay { from, to });
+        }
     }
 
     /// The ids of the nodes that a target means now.
@@ -219,16 +238,18 @@ impl Cluster {
     }
 
     pub(crate) fn repair_network(&self) {
+        self.record_action(Fault::Heal);
         self.links().heal_all();
         self.end_overload();
     }
 
     /// Ends every fault, and starts every node. The order, node by node, is part of what a seed means.
     pub(crate) fn repair_all(&self) {
+        self.record_action(Fault::Mend);
         self.repair_network();
         self.repair_cold();
         for machine in &self.0.machines {
-            machine.repair_disk();
+            self.repair_disk(machine);
             self.repair_clock(machine);
             self.engine().thaw(machine.host);
             self.boot(machine.id);

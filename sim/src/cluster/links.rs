@@ -40,6 +40,11 @@ pub trait Links: Send + Sync {
     /// Reopens every link, and resets its quality.
     fn heal_all(&self);
 
+    /// How many messages and bytes all hosts have written, if that is counted.
+    fn traffic(&self) -> Option<(u64, u64)> {
+        None
+    }
+
     /// Why the engine doesn't support a fault; `None` if it does. Such faults are skipped and counted.
     fn lacks(&self, fault: &Fault) -> Option<&'static str> {
         let _ = fault;
@@ -69,4 +74,5 @@ delegate! { Links for Net {
     fn limit_bandwidth(&self, host: HostId, per_second: u64);
     fn reset_all_of(&self, host: HostId);
     fn heal_all(&self);
+    fn traffic(&self) -> Option<(u64, u64)>;
 } }

@@ -2,6 +2,7 @@
 //! started again after a while, as by an init system; one that a fault took down stays down until it is restarted.
 
 use std::cell::RefMut;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use node::config::ColdBackend;
 use node::{Ending, Node};
 
 use super::Cluster;
+use super::damage::DiskFault;
 use crate::clock::SimulatedClock;
 use crate::cold::SimulatedColdStore;
 use crate::disk::{DiskCopy, PowerLoss, SimulatedDisk};
@@ -49,6 +51,8 @@ pub(super) struct State {
     pub(super) node: Option<Node>,
     /// Whether it is meant to run.
     pub(super) should_run: bool,
+    /// How often it was booted. Only the supervisor of the last boot starts a node.
+    boots: u64,
     /// Whether it was told to stop, and still runs.
     pub(super) is_stopping: bool,
     /// How often it got another address.
@@ -76,6 +80,10 @@ pub(super) struct State {
     pub(super) identity: Option<[u8; 16]>,
     /// The member that the node was at its last start.
     pub(super) member: Option<u64>,
+    /// The highest applied entry of each group when the node was last started.
+    pub(super) applied_at_start: BTreeMap<u32, u64>,
+    /// The last fault of its disk that may stop its node without damaging data.
+    pub(super) disk_fault: Option<DiskFault>,
     /// The last copy of the disk.
     pub(super) copy: Option<(DiskCopy, IndexCopy)>,
 }
@@ -145,12 +153,6 @@ impl Machine {
         true
     }
 
-    /// Ends all faults of the disk.
-    pub(crate) fn repair_disk(&self) {
-        self.disk.repair();
-        self.index.repair();
-    }
-
     /// Whether its node has stopped for good, which a file in its data directory records.
     pub(super) fn is_permanently_stopped(&self) -> bool {
         self.disk.has(STOPPED)
@@ -181,32 +183,37 @@ impl Cluster {
     /// Starts a node, unless it runs.
     pub(crate) fn boot(&self, id: u32) {
         let machine = self.machine(id);
-        {
+        let boot = {
             let mut state = machine.state();
             if state.should_run || state.removed || state.is_spare || state.is_held {
                 return;
             }
             state.should_run = true;
-        }
+            state.boots += 1;
+            state.boots
+        };
         self.0.control.boot(machine.host);
         let cluster = self.clone();
-        let init = async move { cluster.supervise(id).await };
+        let init = async move { cluster.supervise(id, boot).await };
         drop(self.0.control.spawn_on(HostId::WORLD, "init", init));
     }
 
     /// Starts a node again and again, as long as it is meant to run and its machine is up.
-    async fn supervise(&self, id: u32) {
+    async fn supervise(&self, id: u32, boot: u64) {
         let machine = self.machine(id);
         let control = &self.0.control;
         loop {
             let incarnation = {
                 let mut state = machine.state();
-                if !state.should_run {
+                if !state.should_run || state.boots != boot {
                     return;
                 }
                 state.incarnation += 1;
                 state.incarnation
             };
+            self.record_start(id);
+            let applied = self.state().applied_marks.clone();
+            machine.state().applied_at_start = applied;
             control.boot(machine.host);
             control.tell(
                 machine.host,
@@ -240,11 +247,13 @@ impl Cluster {
                         }
                         cluster.note_refill(id, &node);
                         let engine = cluster.engine().clone();
-                        let follow = cluster.follow(id, incarnation, node.clone());
+                        let follow = cluster.clone().follow(id, incarnation, node.clone());
                         drop(engine.spawn_on(host, "watched", follow));
                         let ending = node.fatal().await;
                         if matches!(ending, Ending::StartAgain(_)) {
+                            cluster.record_shutdown(id);
                             node.shutdown(drain).await;
+                            cluster.record_end_of_shutdown(id);
                         }
                         ending
                     }
@@ -290,6 +299,7 @@ impl Cluster {
     }
 
     pub(super) fn kill_machine(&self, machine: &Machine, how: Down) {
+        self.record_kill(machine.id, how);
         let node = {
             let mut state = machine.state();
             (state.should_run, state.is_stopping) = (false, false);
@@ -313,7 +323,8 @@ impl Cluster {
     pub(crate) fn stop(&self, id: u32) {
         let machine = self.machine(id);
         let Some(node) = machine.node() else { return };
-        machine.state().is_stopping = true;
+        let is_first_signal = !std::mem::replace(&mut machine.state().is_stopping, true);
+        self.record_shutdown(id);
         let (cluster, drain, incarnation) = (self.clone(), self.0.shape.config.server.drain, machine.incarnation());
         let shutdown = self
             .0
@@ -323,6 +334,10 @@ impl Cluster {
             let _ = shutdown.await;
             let machine = cluster.machine(id);
             if machine.incarnation() == incarnation && machine.state().should_run {
+                cluster.record_end_of_shutdown(id);
+                if is_first_signal {
+                    cluster.check_seal(machine);
+                }
                 cluster.kill(id, Down::Crash);
             }
         };

@@ -12,18 +12,21 @@
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
 //! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the way to webhook receivers |
 //! | `upgrade.rs` | nodes of an earlier version |
-//! | `levels.rs`, `spans.rs`, `health.rs` | progress, incarnations, leaderships and node states over time |
+//! | `levels.rs`, `spans.rs`, `health.rs`, `downtime.rs` | progress, incarnations, leaderships, node states and downtimes |
+//! | `aim.rs`, `work.rs` | where and when races are likely; messages, syncs and bytes so far |
 //! | `watch.rs`, `durability.rs`, `leases.rs` | invariants and convergence; what is on the disks; what voters have promised |
 //! | `rare.rs`, `exemptions.rs` | counters of rare events, and of skipped checks |
 //! | `operator.rs`, `members.rs` | changes of the cluster's members, and checks of them |
 //! | `damage.rs`, `restore.rs` | damaged disks; restore from backup |
 
 pub mod access;
+mod aim;
 mod at_rest;
 mod chunks;
 mod cold;
 mod damage;
 mod deployment;
+mod downtime;
 mod durability;
 mod exemptions;
 pub mod fault;
@@ -47,6 +50,7 @@ mod subscriptions;
 mod upgrade;
 mod watch;
 mod webhooks;
+mod work;
 
 use std::cell::RefMut;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,8 +74,9 @@ use crate::thread_bound::ThreadBound;
 pub use at_rest::Transfers;
 pub use cold::ColdLevel;
 use deployment::Deployment;
+pub use downtime::{Downtime, Exit};
 pub use exemptions::Exemption;
-pub use health::{Health, NodeState, Term};
+pub use health::{Condition, Health, NodeState, Term};
 pub use levels::Level;
 pub use lifecycle::Rollback;
 use machine::Machine;
@@ -80,6 +85,7 @@ pub use rare::Rare;
 use spans::Spans;
 pub use spans::{Span, SpanKind};
 pub use webhooks::WebhookEndpoint;
+pub use work::Work;
 
 /// Size and settings of a cluster.
 #[derive(Clone, Debug)]
@@ -245,6 +251,8 @@ struct State {
     damaged: BTreeSet<u32>,
     /// Nodes that come back with an empty disk, and are to become members again.
     rejoining: BTreeSet<u32>,
+    /// Those of them that are only drained, and keep serving.
+    draining: BTreeSet<u32>,
     /// Nodes that lost their disks, and were not replaced.
     lost_disks: BTreeSet<u32>,
     /// How many nodes were upgraded without a migration of their index.
@@ -279,6 +287,7 @@ struct State {
     applied_terms: BTreeMap<(u32, u64), u64>,
     corruption: chunks::Corruption,
     lifecycle: lifecycle::Lifecycle,
+    aim: Option<aim::Listener>,
 }
 
 impl Cluster {
@@ -313,13 +322,21 @@ impl Cluster {
     /// `host:port` of a node, by its index from 0. For a spare machine it is that of another node, as behind a load balancer.
     #[must_use]
     pub fn authority(&self, at: usize) -> String {
-        self.machine(self.or_deployed(at as u32 + 1)).authority()
+        let id = self.or_deployed(at as u32 + 1);
+        self.record_stand_in(at as u32 + 1, id);
+        self.machine(id).authority()
     }
 
     /// The node with this index from 0, if it runs.
     #[must_use]
     pub fn node(&self, at: usize) -> Option<Node> {
         self.0.machines[at].node()
+    }
+
+    /// How often the node with this id was started.
+    #[must_use]
+    pub fn incarnation(&self, id: u32) -> u64 {
+        self.machine(id).incarnation()
     }
 
     /// The disk of the machine with this index from 0.

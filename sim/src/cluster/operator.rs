@@ -138,7 +138,9 @@ impl Cluster {
     pub(super) async fn refused(&self, id: u32, error: StartError) -> Ending {
         let is_damage = error.is_damage();
         let failed = Ending::from(error);
-        if !is_damage || !self.state().refilling.contains(&id) {
+        // A single node must be denied.
+        let asks = self.state().refilling.contains(&id) || self.0.shape.nodes == 1;
+        if !is_damage || !asks {
             return failed;
         }
         let (config, disk) = (self.config(id), self.machine(id).disk.mount());
@@ -187,6 +189,7 @@ impl Cluster {
         if self.role_of(id) != NodeRole::Storage || !self.may_leave(id) {
             return;
         }
+        self.state().draining.insert(id);
         let cluster = self.clone();
         self.spawn_operator(async move {
             let node = NodeId(id.into());
@@ -387,6 +390,7 @@ impl Cluster {
     fn note_rejoined(&self, id: u32) {
         let mut state = self.state();
         state.rejoining.remove(&id);
+        state.draining.remove(&id);
         state.damaged.remove(&id);
         state.renewed.remove(&id);
         state.lost_disks.remove(&id);

@@ -118,6 +118,12 @@ impl Cluster {
         self.state().levels.all.clone()
     }
 
+    /// Whether no wall clock has been wrong so far.
+    #[must_use]
+    pub fn has_right_clocks(&self) -> bool {
+        self.clocks().into_iter().flatten().all(|(_, offset_ms)| offset_ms == 0)
+    }
+
     /// How far the wall clock of each machine was off, in milliseconds, by simulated time in nanoseconds. It ran evenly
     /// between two entries.
     #[must_use]
@@ -146,6 +152,7 @@ impl Cluster {
                 statuses
                     .iter()
                     .try_for_each(|status| self.check_flushed(machine.id, status))?;
+                self.check_readiness_after_start(machine, &node, &statuses)?;
             }
             let groups = self.observe_groups(machine.id, incarnation, &node, statuses)?;
             self.state().levels.observe(machine.id, at_ns, &groups);
@@ -201,9 +208,10 @@ impl Cluster {
             self.check_replica(id, node, &status)?;
             let seen = observe(node, &status, at_ns, incarnation);
             let mut state = self.state();
-            state
+            let snapshots = state
                 .snapshots
                 .insert((id, incarnation, status.group.0), status.snapshots);
+            let (has_installed, leader_changes) = (snapshots.unwrap_or(0) < status.snapshots, state.leader_changes);
             if seen.leads {
                 let before = *state.leads.entry(status.group.0).or_insert((seen.term, id));
                 if before.0 < seen.term {
@@ -219,21 +227,29 @@ impl Cluster {
             if let Some(vote) = seen.saved {
                 state.leases.vote(seen.group, seen.node, vote.term, at_ns);
             }
+            let has_new_leader = state.leader_changes > leader_changes;
+            drop(state);
+            if has_installed || has_new_leader {
+                self.announce_change(seen.group, has_installed.then_some(id));
+            }
             all.push(seen);
         }
         Ok(all)
     }
 
     fn mark_applied(&self, groups: &[GroupStatus]) {
-        let mut state = self.state();
         for status in groups {
+            let mut state = self.state();
             let mark = state.applied_marks.get(&status.group.0).copied();
             if let Some(entry) = status.applied.filter(|entry| Some(entry.index) > mark) {
                 state.applied_marks.insert(status.group.0, entry.index);
                 state.applied_terms.insert((status.group.0, entry.index), entry.term);
                 let voters = state.voters.entry(status.group.0).or_default();
-                voters.clear();
-                voters.extend(status.voters.iter().map(|voter| voter.0));
+                if !voters.iter().eq(status.voters.iter().map(|voter| &voter.0)) {
+                    *voters = status.voters.iter().map(|voter| voter.0).collect();
+                    drop(state);
+                    self.announce_change(status.group.0, None);
+                }
             }
         }
     }
@@ -252,6 +268,47 @@ impl Cluster {
             objects_are_reachable(machine.id, group, objects, has_store)?;
             garbage_collection_liveness(machine.id, group, node.groups().has_unscheduled_garbage(GroupId(group)))
         })
+    }
+
+    /// Checks that a node is not ready while a replica lacks what its group had applied when the node started.
+    fn check_readiness_after_start(
+        &self,
+        machine: &Machine,
+        node: &Node,
+        groups: &[GroupStatus],
+    ) -> Result<(), Violation> {
+        let lacks_entries = |status: &GroupStatus| {
+            let mark = machine.state().applied_at_start.get(&status.group.0).copied();
+            // A replica may be moved to a node that is ready already.
+            let is_its_own = || !self.is_spread() || self.voters_of(status.group.0).contains(&machine.id);
+            status.is_local && status.applied.map(|entry| entry.index) < mark && is_its_own()
+        };
+        let is_reachable = |group: &GroupId| {
+            let mut is_out_of_reach = false;
+            self.engine().as_host(machine.host, &mut || {
+                is_out_of_reach = node.service().leaders.is_out_of_reach(*group)
+            });
+            !is_out_of_reach
+        };
+        match groups
+            .iter()
+            .filter(|it| lacks_entries(it))
+            .map(|it| it.group)
+            .find(is_reachable)
+        {
+            Some(group)
+                if self
+                    .unready_reasons(machine.id)
+                    .is_some_and(|reasons| reasons.is_empty()) =>
+            {
+                let because = format!(
+                    "n{} is ready, but has not caught up with group {group} since it started",
+                    machine.id
+                );
+                Err(Violation::new("readiness-accuracy", because))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Keeps the first violation.

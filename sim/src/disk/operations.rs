@@ -84,6 +84,7 @@ impl State {
     pub(super) fn write(&mut self, file: &FileHandle, write: u64, offset: u64, pieces: Vec<Bytes>) -> io::Result<()> {
         let word = offset ^ word_of(pieces.iter().map(|piece| &piece[..]));
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
+        self.bytes_written += bytes as u64;
         let result = self.store.write(file.inode, write, offset, pieces);
         let cut = if result.is_err() { ", but is full" } else { "" };
         if bytes > 0 {
@@ -124,6 +125,7 @@ impl State {
     }
 
     pub(super) fn sync(&mut self, inode: u64, path: &str, upto: u64) -> io::Result<()> {
+        self.syncs += 1;
         if self.faults.lying_sync {
             self.events
                 .record(upto, format_args!("disk does not sync {path}, but reports success"));

@@ -58,6 +58,16 @@ impl Control {
         self.0.state().holds.coverage()
     }
 
+    /// The events of [`net::rt::note`] so far, each with the time of its first occurrence.
+    pub fn notes(&self) -> Vec<(&'static str, u64)> {
+        self.0
+            .state()
+            .notes
+            .iter()
+            .map(|(event, at_ns)| (*event, *at_ns))
+            .collect()
+    }
+
     // ---- hosts ----
 
     /// A new host, running. The first is number 1.

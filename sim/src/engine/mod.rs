@@ -21,6 +21,7 @@ mod halt;
 mod hold_coverage;
 mod holds;
 mod hosts;
+mod quanta;
 mod ready;
 mod runtime;
 pub(crate) mod slots;
@@ -30,6 +31,7 @@ mod suspension;
 mod timer_queue;
 
 use std::cell::RefMut;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::mem;
@@ -84,6 +86,8 @@ pub struct Options {
     /// If tasks are suspended: the longest time for which one is held at a lock site, until an event such as an apply has occurred on
     /// its host. Holds take at most a quarter of a host's time. Zero: there are none.
     pub hold_max: Duration,
+    /// How likely each [`rt::Quantum`] is small throughout the run (0 to 1).
+    pub small_quanta: f64,
     /// Due times are rounded up to multiples of this, unless it is zero: more events then coincide.
     pub tick: Duration,
     /// The most steps of a run.
@@ -102,6 +106,7 @@ impl Default for Options {
             suspend: 0.0,
             stall_max: Duration::ZERO,
             hold_max: Duration::ZERO,
+            small_quanta: 0.0,
             tick: Duration::ZERO,
             steps_max: 50_000_000,
         }
@@ -158,6 +163,8 @@ struct State {
     suspensions: RngStream,
     stacks: Stacks,
     holds: Holds,
+    /// The events of [`rt::note`], each with the time of its first occurrence.
+    notes: BTreeMap<&'static str, u64>,
     /// Stacks of removed tasks, to be dropped when nothing runs.
     removed_stacks: Vec<(HostId, Stack)>,
     tasks: Slots<Task>,
@@ -206,6 +213,7 @@ impl Engine {
             suspensions: rng.stream("suspensions"),
             stacks: Stacks::default(),
             holds: Holds::new(rng.stream("holds")),
+            notes: BTreeMap::new(),
             removed_stacks: Vec::new(),
             tasks: Slots::default(),
             timer_queue: TimerQueue::of_ticks(nanos(options.tick)),

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use net::rt::Quantum;
 use net::rt::engine::{Acquisition, Conn, Engine, Listener, TaskHandle};
 use rand::Rng;
 
@@ -16,7 +17,7 @@ use super::holds::PollLocks;
 use super::ready::{Entry, Handle, TaskRef};
 use super::slots::Key;
 use super::stalls::TakenLocks;
-use super::{Control, HostId, Shared, Task};
+use super::{Control, HostId, Shared, Task, quanta};
 
 /// The network that sockets use.
 pub trait Network: Send + Sync {
@@ -104,6 +105,15 @@ impl Engine for Shared {
             1 => state.branches.next_u64() & 7 == 0,
             _ => true,
         }
+    }
+
+    fn quantum(&self, quantum: &Quantum) -> usize {
+        quanta::size_of(quantum, self.seed, self.options.small_quanta)
+    }
+
+    fn note(&self, event: &'static str) {
+        let now_ns = self.now_ns();
+        self.state().notes.entry(event).or_insert(now_ns);
     }
 
     fn suspends_tasks(&self) -> bool {

@@ -85,6 +85,8 @@ impl Inner {
             } else {
                 let taken = partial_length(rng, self.options.partial, total.min(room));
                 let data = Payload::Data(concat_prefix(pieces, taken));
+                state.messages += u64::from(taken == total);
+                state.bytes += taken as u64;
                 self.send(state, key, side, data, wakes);
                 Poll::Ready(Ok(taken))
             }

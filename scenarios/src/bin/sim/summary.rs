@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jepsen::report::Tally;
+use node::decision_row::DecisionRow;
 use scenarios::names::DESCRIPTIONS;
 use scenarios::{count_of, exemptions};
 use serde::{Deserialize, Serialize};
@@ -74,6 +75,12 @@ pub(crate) struct Summary {
     rare_events: BTreeMap<String, u64>,
     /// In how many seeds each happened.
     rare_seeds: BTreeMap<String, u64>,
+    /// In how many seeds each row of a decision table applied, if in any.
+    decision_rows: BTreeMap<String, u64>,
+    /// The requests during faults, those of them that had to succeed, and the others that had to get a response in time.
+    requests_during_faults: u64,
+    guaranteed_during_faults: u64,
+    timed_during_faults: u64,
     /// Holds at lock sites.
     holds: sim::engine::HoldCoverage,
     /// How often each exemption applied.
@@ -117,6 +124,12 @@ impl Summary {
         for (name, times) in &result.rare_events {
             *self.rare_seeds.entry(name.clone()).or_default() += u64::from(*times > 0);
         }
+        for row in &result.decision_rows {
+            *self.decision_rows.entry(row.clone()).or_default() += 1;
+        }
+        self.requests_during_faults += result.coverage.requests_during_faults;
+        self.guaranteed_during_faults += result.coverage.guaranteed_during_faults;
+        self.timed_during_faults += result.coverage.timed_during_faults;
         self.holds.add(&result.holds);
         for name in result.exemptions.keys() {
             *self.exemption_seeds.entry(name.clone()).or_default() += 1;
@@ -218,6 +231,24 @@ impl Summary {
         let never: Vec<&str> = never.map(|(what, _)| DESCRIPTIONS.current(what)).collect();
         if !never.is_empty() {
             println!("  never    {}", never.join("\n           "));
+        }
+        if !self.decision_rows.is_empty() {
+            let rows = DecisionRow::ALL.iter().map(|row| row.name());
+            let unreached: Vec<&str> = rows.filter(|row| !self.decision_rows.contains_key(*row)).collect();
+            let (reached, all) = (self.decision_rows.len(), DecisionRow::ALL.len());
+            let unreached = if unreached.is_empty() {
+                "none".to_owned()
+            } else {
+                unreached.join(", ")
+            };
+            println!("  rows     {reached} of {all} rows of decision tables reached; not reached: {unreached}");
+        }
+        if let requests @ 1.. = self.requests_during_faults {
+            let [succeed, respond] =
+                [self.guaranteed_during_faults, self.timed_during_faults].map(|count| 100 * count / requests);
+            println!(
+                "  judged   of {requests} requests during faults, {succeed} % had to succeed, and another {respond} % to get a response in time"
+            );
         }
         if !self.holds.is_empty() {
             println!("  holds    {}", self.holds);

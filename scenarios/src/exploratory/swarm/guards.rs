@@ -36,7 +36,7 @@ pub(super) fn guards(
         0..8 => Fault::AdminDrill(Target::Anyone),
         8..18 if scenario.shape.nodes > 1 => Fault::StartOlderCopy(Target::Anyone),
         nth @ 18..24 => degraded_operation::procedures()[nth % 3].clone(),
-        nth @ 24..39 => misconfiguration::procedures()[nth % 5].clone(),
+        nth @ 24..42 => misconfiguration::procedures()[nth % 6].clone(),
         _ => match source.stream("swarm: readiness").random_range(0..12) {
             nth @ 0..2 if scenario.shape.nodes > 1 => load_balancer::procedures()[nth].clone(),
             _ => return false,

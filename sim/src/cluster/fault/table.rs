@@ -27,8 +27,8 @@ const NOTHING: &[Fault] = &[];
 const JOURNAL: &str = "journal";
 
 /// The words of all faults that break something.
-pub const KINDS: [&str; 91] = {
-    let (mut kinds, mut next, mut row) = ([""; 91], 0, 0);
+pub const KINDS: [&str; 92] = {
+    let (mut kinds, mut next, mut row) = ([""; 92], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -417,6 +417,10 @@ faults! { |cluster|
     JoinWithOtherStore = "join-with-other-store", healed by NOTHING, Procedure
         => cluster.queue("join with another store", cluster.clone().join_with_other_store());
 
+    /// A single node with data of its own, or one that has restored a copy of the backup, gets the name and the routes of the cluster.
+    StartStranger = "start-stranger", healed by NOTHING, Procedure
+        => cluster.queue("start a node with another history", cluster.clone().start_stranger());
+
     /// Two nodes start with empty disks, and routes only to each other. They must not bootstrap a second cluster.
     WipeFirstNodes = "wipe-first-nodes", healed by NOTHING, Procedure
         => cluster.queue("wipe the first nodes", cluster.clone().wipe_first_nodes());
@@ -569,7 +573,7 @@ faults! { |cluster|
     Heal = "heal", healed by NOTHING, Repair => cluster.repair_network();
 
     /// All disk faults end. Lost and corrupt data is not restored.
-    MendDisk(whom: Target) = "mend-disk", healed by NOTHING, Repair => cluster.each(whom, |it| it.repair_disk());
+    MendDisk(whom: Target) = "mend-disk", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.repair_disk(it));
 
     /// Clocks are reset to the true time.
     MendClock(whom: Target) = "mend-clock", healed by NOTHING, Repair => cluster.each(whom, |it| cluster.repair_clock(it));

@@ -10,7 +10,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::availability::SPACE_POLL;
-use super::{Cluster, Outcome, POLL, Target, VOTERS};
+use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS};
 use crate::cluster::operator::admin_http::Reply;
 use crate::cluster::operator::model::{Connectivity, Model, Roster};
 use crate::cluster::operator::submission::{ADMIN_GUARDS, NO_NEEDLESS_REJECTION, connectivity, read_roster};
@@ -304,11 +304,11 @@ impl Cluster {
         // connected for some seconds.
         // With a placement the request asks the node for its free space, so the partition follows it.
         if !self.is_spread() {
-            self.cut(&Target::node(id), &self.node_hosts());
+            self.perform(Fault::Isolate(Target::node(id)));
             self.sleep(self.0.shape.config.raft.heartbeat * 3).await;
         }
         let paused = self.submit(self.any_node(id), &activate).await;
-        self.cut(&Target::node(id), &self.node_hosts());
+        self.perform(Fault::Isolate(Target::node(id)));
         let number = match paused {
             Some(number) if self.drill_pause(id, number).await? => number,
             _ => {

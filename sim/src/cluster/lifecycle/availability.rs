@@ -80,7 +80,7 @@ impl Cluster {
                 is_any_full = true;
                 machine.disk.change(|faults| *faults = Default::default());
             } else {
-                machine.repair_disk();
+                self.repair_disk(machine);
             }
         }
         if is_any_full {
@@ -200,7 +200,7 @@ impl Cluster {
     fn cut_except(&self, id: u32, kept: u32) {
         self.note(format_args!("partitions n{id} from all nodes except n{kept}"));
         let others = self.deployed().into_iter().filter(|other| ![id, kept].contains(other));
-        others.for_each(|other| self.links().cut(self.machine(id).host, self.machine(other).host));
+        others.for_each(|other| self.cut_link(id, other));
     }
 
     /// Records a violation unless every group accepts a write through one of these nodes.

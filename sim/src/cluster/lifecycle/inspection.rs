@@ -6,7 +6,8 @@ use futures_util::FutureExt;
 use storage::journal::inspect::{Detail, Report, inspect};
 use storage::journal::{Journal, Options, RecordKind, RecoveredRecord};
 
-use super::{Cluster, Outcome, POLL, Skipped, Target};
+use super::{Cluster, Exemption, Outcome, POLL, Skipped, Target};
+use crate::cluster::machine::Machine;
 use crate::disk::SimulatedDisk;
 
 /// The property that a clean shutdown seals the journal, and that an inspection reports what recovery finds.
@@ -21,26 +22,48 @@ const CORRUPT_COPIES: u32 = 3;
 type Totals = BTreeMap<(u64, u32), (u64, u64)>;
 
 impl Cluster {
-    /// A node is stopped cleanly. Its journal is inspected, and then copies of it that have a flipped bit.
+    fn journal_options(&self, machine: &Machine) -> Option<Options> {
+        Some(Options {
+            identity: machine.state().identity?,
+            segment_bytes: self.0.shape.config.journal.segment,
+            ..Options::default()
+        })
+    }
+
+    /// Inspects the journal after a clean shutdown.
+    pub(in crate::cluster) fn check_seal(&self, machine: &Machine) {
+        let id = machine.id;
+        let is_corrupt = self.is_damaged(id) || self.state().corruption.machines.contains(&id);
+        let is_faulty = is_corrupt || machine.state().disk_fault.is_some() || machine.disk.is_filled();
+        let options = self.journal_options(machine);
+        let Some(options) = options.filter(|_| !self.exempt_if(is_faulty, Exemption::SealAfterDiskFault)) else {
+            return;
+        };
+        let disk = machine.disk.durable_snapshot(&self.engine().rng().fork("inspection"));
+        let checked = check(&disk, &options, true).now_or_never();
+        if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
+            self.report(JOURNAL_INSPECTION, format!("the journal of n{id}: {because}"));
+        }
+    }
+
+    /// A node is stopped cleanly. Copies of its journal that have a flipped bit are inspected.
     pub(crate) async fn inspect_journal(self, target: Target) -> Outcome {
         let id = self.member_for(&target);
         self.quiesce().await;
         let machine = self.machine(id);
-        let options = Options {
-            identity: machine.state().identity.ok_or(Skipped("the node has no journal"))?,
-            segment_bytes: self.0.shape.config.journal.segment,
-            ..Options::default()
-        };
+        let options = self
+            .journal_options(machine)
+            .ok_or(Skipped("the node has no journal"))?;
         self.stop(id);
         while machine.node().is_some() {
             self.state().lifecycle.waiting_for = format!("n{id} has not shut down");
             self.sleep(POLL / 4).await;
         }
-        for copy in 0..=CORRUPT_COPIES {
+        for copy in 1..=CORRUPT_COPIES {
             let rng = self.engine().rng().fork(&format!("inspection {copy}"));
             let disk = machine.disk.durable_snapshot(&rng);
-            let flipped = (copy > 0).then(|| disk.rot_somewhere(FOLDER)).flatten();
-            let checked = check(&disk, &options, copy == 0).now_or_never();
+            let flipped = disk.rot_somewhere(FOLDER);
+            let checked = check(&disk, &options, false).now_or_never();
             if let Err(because) = checked.expect("a snapshot of a disk has no latency") {
                 let flipped = flipped.map_or(String::new(), |(path, at)| {
                     format!(" with a bit flipped at {at} of `{path}`")

@@ -8,7 +8,7 @@ use node::ids::NodeId;
 use node::{Ending, Node};
 use rand::RngExt;
 
-use super::{Cluster, Outcome, Skipped, Target, require};
+use super::{Cluster, Fault, Outcome, Skipped, Target, require};
 use crate::cluster::machine::Machine;
 use crate::disk::DiskCopy;
 use crate::engine::Down;
@@ -102,7 +102,7 @@ impl Cluster {
         self.sleep(MISTAKE_LASTS).await;
         if joining.iter().any(|other| self.has_joined(*other)) {
             self.quiesce().await;
-            self.cut(&Target::node(id), &self.node_hosts());
+            self.perform(Fault::Isolate(Target::node(id)));
             self.lose_directory(id);
             self.boot(id);
             self.sleep(MISTAKE_LASTS).await;

@@ -11,6 +11,7 @@
 //! | `timeouts.rs` | Raft timeouts that differ between nodes |
 //! | `other_store.rs` | nodes with another object store |
 //! | `second_history.rs` | a bootstrap and a forced recovery beside members that they do not know |
+//! | `strangers.rs` | nodes with another history that are given the name and the routes of the cluster |
 //! | `impeded_join.rs` | nodes that join while disks are full, and fail meanwhile |
 //! | `older_copy.rs` | a copy of a directory that predates a restart of its node |
 //! | `admin_drill.rs` | admin requests that must be accepted or rejected; pause, resume, cancel, leadership transfer |
@@ -40,6 +41,7 @@ mod recovery;
 mod second_history;
 mod self_repair;
 mod slow_network;
+mod strangers;
 mod tiering;
 mod timeouts;
 
@@ -120,6 +122,7 @@ impl Cluster {
             let _turn = cluster.0.procedure_turn.lock().await;
             cluster.state().lifecycle.current = name;
             cluster.settle().await;
+            cluster.unsettle().await;
             cluster.note(format_args!("starts a procedure: {name}"));
             match procedure.await {
                 Ok(()) => {

@@ -7,7 +7,7 @@ use node::{Ending, FatalError};
 use rand::RngExt;
 
 use super::mistakes::{DirectoryCopy, EXITS_WITHIN};
-use super::{Cluster, Outcome, Target, require};
+use super::{Cluster, Fault, Outcome, Target, require};
 use crate::engine::Down;
 
 const OLDER_COPY_FENCING: &str = "older-copy-fencing";
@@ -58,7 +58,7 @@ impl Cluster {
     async fn restart_now(&self, id: u32, is_missed: bool) {
         self.kill_somehow(id);
         if is_missed {
-            self.cut(&Target::node(id), &self.node_hosts());
+            self.perform(Fault::Isolate(Target::node(id)));
         }
         self.boot(id);
         while self.machine(id).node().is_none() || !is_missed && !self.is_connected_to(id, &self.deployed()) {

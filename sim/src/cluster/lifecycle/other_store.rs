@@ -15,7 +15,6 @@ use super::probe::{Probe, WRITE_TIMEOUT};
 use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
 use crate::cold::SimulatedColdStore;
 use crate::events::EventSink;
-use crate::invariant::incomplete_backup;
 
 /// How long the status may take to name a node: members may have to verify their own store first.
 const NAMED_WITHIN: Duration = Duration::from_secs(10);
@@ -102,17 +101,24 @@ impl Cluster {
 
     /// An empty store, or a copy of the cluster's.
     async fn other_store(&self) -> SimulatedColdStore {
-        let rng = self
-            .engine()
-            .rng()
-            .fork(&format!("other store {}", self.engine().now_ns()));
-        let store = SimulatedColdStore::new(&rng, EventSink::none());
         if self.chance(0.5) {
-            let (from, to) = (self.0.cold.objects(), store.objects());
-            for name in from.keys() {
-                if let Ok(bytes) = from.get_range(&name, 0..u64::MAX).await {
-                    to.put_if_absent(&name, vec![bytes]).await.expect("the store is new");
-                }
+            self.copy_of_store().await
+        } else {
+            self.empty_store()
+        }
+    }
+
+    fn empty_store(&self) -> SimulatedColdStore {
+        let name = format!("other store {}", self.engine().now_ns());
+        SimulatedColdStore::new(&self.engine().rng().fork(&name), EventSink::none())
+    }
+
+    pub(super) async fn copy_of_store(&self) -> SimulatedColdStore {
+        let store = self.empty_store();
+        let (from, to) = (self.0.cold.objects(), store.objects());
+        for name in from.keys() {
+            if let Ok(bytes) = from.get_range(&name, 0..u64::MAX).await {
+                to.put_if_absent(&name, vec![bytes]).await.expect("the store is new");
             }
         }
         store
@@ -137,12 +143,11 @@ impl Cluster {
         });
         join_all(writes).await;
         self.sleep(POLL).await;
-        let marks: Vec<Option<u64>> = self.state().applied_marks.values().copied().map(Some).collect();
+        let marks = self.state().applied_marks.clone();
         self.sleep(self.0.shape.config.cold.record_every * BACKUP_ROUNDS + BACKUP_SLACK)
             .await;
         let is_healthy = self.status().await.is_some_and(|status| status.is_healthy);
-        let cluster = self.state().clusters.id().unwrap_or_default();
-        if is_healthy && let Some(incomplete) = incomplete_backup(cluster, &marks, &self.cold_names()) {
+        if is_healthy && let Some(incomplete) = self.backup_gap(&marks) {
             self.report(
                 "backup-completeness",
                 format!("the status is healthy, but {incomplete}"),

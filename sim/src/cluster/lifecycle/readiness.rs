@@ -85,7 +85,7 @@ impl Cluster {
         };
         for (a, b) in &cuts {
             self.note(format_args!("cuts the link between n{a} and n{b}"));
-            self.links().cut(self.machine(*a).host, self.machine(*b).host);
+            self.cut_link(*a, *b);
         }
         Ok(cuts)
     }
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// The result of `/readyz/serving`. `None`: the node does not run.
-    fn unready_reasons(&self, id: u32) -> Option<Vec<String>> {
+    pub(in crate::cluster) fn unready_reasons(&self, id: u32) -> Option<Vec<String>> {
         let machine = self.machine(id);
         let (node, mut reasons) = (machine.node()?, Vec::new());
         self.engine()

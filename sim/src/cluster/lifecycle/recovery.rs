@@ -11,9 +11,10 @@ use node::replication::applied_index;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
-use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
+use super::mistakes::EXITS_WITHIN;
+use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS, require};
+use crate::cluster::machine::Machine;
 use crate::engine::Down;
-use crate::invariant::incomplete_backup;
 
 /// How long nodes with corrupt data run before the operator gives them up: long enough to be quarantined.
 const CORRUPT_NODES_RUN: Duration = Duration::from_secs(3);
@@ -85,7 +86,29 @@ impl Cluster {
         self.deployed().into_iter().for_each(|id| self.release(id));
         self.settle().await;
         self.finish_restore();
+        if self.chance(0.5) {
+            self.recover_superseded_member().await;
+        }
         Ok(())
+    }
+
+    /// The operator finds a directory of the cluster from before its restore, and tries to recover from it.
+    async fn recover_superseded_member(&self) {
+        let former = self.state().lifecycle.former_member.take();
+        let Some(former) = former else { return };
+        self.wait_for_backup().await;
+        let config = self.install_on_outsider(&former);
+        if self
+            .recover_on(&self.0.outsider, &config, &Arguments::default())
+            .await
+            .is_ok()
+        {
+            self.report(
+                "single-active-cluster",
+                "a directory from before the restore was recovered".into(),
+            );
+        }
+        self.state().lifecycle.former_member = Some(former);
     }
 
     /// A quorum is lost under load, and this node becomes a cluster by itself. Other directories may survive, too, and
@@ -141,10 +164,21 @@ impl Cluster {
         }
         self.state().applied_marks = kept;
         self.change_deployment(|deployment| deployment.bootstrap_node = survivor);
+        if self.chance(0.2) {
+            self.recover_as_edge(survivor, &config, &arguments).await;
+        }
+        if !arguments.others.is_empty() && self.chance(0.3) {
+            self.machine(survivor).disk.fill(0);
+        }
         self.maybe_lose_power_soon(survivor);
         while let Err(error) = self.prepare_recovery(survivor, &config, &arguments).await {
+            self.machine(survivor).disk.repair();
+            self.start_during_import(survivor, &config).await;
             self.state().lifecycle.waiting_for = error;
             self.sleep(POLL).await;
+        }
+        if self.machine(survivor).disk.is_filled() {
+            self.machine(survivor).disk.repair();
         }
         arguments.others.into_iter().for_each(|id| self.retire(id));
         if self.role_of(survivor) != NodeRole::Storage {
@@ -189,6 +223,36 @@ impl Cluster {
         }
     }
 
+    /// The survivor is configured as an edge node, which cannot have replicas.
+    async fn recover_as_edge(&self, id: u32, config: &Config, arguments: &Arguments) {
+        let mut config = config.clone();
+        config.server.role = NodeRole::Edge;
+        if self.prepare_recovery(id, &config, arguments).await.is_ok() {
+            self.report(
+                "misconfiguration-rejected",
+                format!("the edge node n{id} was recovered"),
+            );
+        }
+    }
+
+    /// If a recovery was interrupted while it copied groups, the operator starts the node instead of repeating it.
+    async fn start_during_import(&self, id: u32, config: &Config) {
+        let machine = self.machine(id);
+        let identity = machine.disk.durable("identity").unwrap_or_default();
+        let is_importing = String::from_utf8_lossy(&identity).contains("importing");
+        if is_importing
+            && self
+                .run_unobserved(machine, config.clone(), EXITS_WITHIN)
+                .await
+                .is_none()
+        {
+            self.report(
+                "restore-completion",
+                format!("n{id} runs although its recovery is unfinished"),
+            );
+        }
+    }
+
     /// The operator takes the other nodes for lost, though they run. Neither a dry run nor the rejected recovery may change anything.
     async fn recover_beside_running_members(&self, id: u32) {
         self.quiesce().await;
@@ -228,7 +292,7 @@ impl Cluster {
     /// All nodes but the survivors are lost. The first may have fallen behind before, and the lost ones may have run with corrupt data.
     async fn lose_quorum(&self, survivor: u32, other_survivors: &BTreeSet<u32>) {
         if self.chance(0.5) {
-            self.cut(&Target::node(survivor), &self.node_hosts());
+            self.perform(Fault::Isolate(Target::node(survivor)));
             let lag = Duration::from_millis(self.rng().random_range(0..3000));
             self.sleep(lag).await;
             self.repair_network();
@@ -269,7 +333,11 @@ impl Cluster {
 
     /// Runs `holdfast recover` on a stopped node.
     async fn prepare_recovery(&self, id: u32, config: &Config, arguments: &Arguments) -> Result<(), String> {
-        let (machine, config) = (self.machine(id), config.clone());
+        self.recover_on(self.machine(id), config, arguments).await
+    }
+
+    async fn recover_on(&self, machine: &Machine, config: &Config, arguments: &Arguments) -> Result<(), String> {
+        let config = config.clone();
         machine.state().incarnation += 1;
         self.engine().boot(machine.host);
         let environment = self.environment(machine, &config);
@@ -294,7 +362,7 @@ impl Cluster {
         };
         let prepare = async move { recovery::prepare(&config, site, request, &mut ()).await };
         let prepared = self.engine().spawn_on(machine.host, "recover", prepare).await;
-        self.kill(id, Down::PowerLoss);
+        self.kill_machine(machine, Down::PowerLoss);
         match prepared {
             Ok(prepared) => prepared.map(drop).map_err(|error| error.to_string()),
             Err(_) => Err("the machine crashed".into()),
@@ -304,9 +372,7 @@ impl Cluster {
     /// Waits until the backup of every group has what is applied now.
     pub(super) async fn wait_for_backup(&self) {
         let marks = self.state().applied_marks.clone();
-        let marks: Vec<Option<u64>> = marks.into_values().map(Some).collect();
-        let cluster = self.state().clusters.id().unwrap_or_default();
-        while let Some(incomplete) = incomplete_backup(cluster, &marks, &self.cold_names()) {
+        while let Some(incomplete) = self.backup_gap(&marks) {
             self.wait_for(incomplete).await;
         }
     }

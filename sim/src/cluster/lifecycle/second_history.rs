@@ -31,7 +31,7 @@ impl Cluster {
         self.sleep(BACKOFF).await;
         if self.chance(0.5) {
             let others = self.deployed().into_iter().filter(|id| ![first, second].contains(id));
-            others.for_each(|other| self.links().cut(self.machine(first).host, self.machine(other).host));
+            others.for_each(|other| self.cut_link(first, other));
         }
         let run = async |id: u32, route: u32| {
             let mut config = self.config(id);

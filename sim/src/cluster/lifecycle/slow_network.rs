@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::availability::QUORUM_LIVENESS;
 use super::probe::{Probe, WRITE_TIMEOUT};
-use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
+use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS, require};
 use crate::engine::Down;
 
 /// The property that a replica catches up at no less than half the bandwidth of its link.
@@ -36,7 +36,8 @@ impl Cluster {
         self.sleep(self.0.shape.config.index.flush_interval * 2).await;
 
         let marks = self.state().applied_marks.clone();
-        self.links().limit_bandwidth(self.machine(id).host, per_second);
+        let whom = Target::node(id);
+        self.perform(Fault::Bottleneck { whom, per_second });
         self.machine(id).state().is_held = false;
         self.boot(id);
         let within = Duration::from_secs(2 * BACKLOG_SECONDS) + self.0.shape.config.raft.election_max * SLACK_ELECTIONS;
@@ -70,10 +71,9 @@ impl Cluster {
     pub(crate) async fn restart_with_slow_dns(self, by: Duration) -> Outcome {
         self.quiesce().await;
         let nodes = self.deployed();
-        for id in &nodes {
-            self.links().delay_lookups(self.machine(*id).host, by);
-            self.kill(*id, Down::Crash);
-        }
+        let whom = Target::Nodes(nodes.clone());
+        self.perform(Fault::SlowDns { whom, by });
+        nodes.iter().for_each(|id| self.kill(*id, Down::Crash));
         nodes.iter().for_each(|id| self.boot(*id));
         // One lookup for the probe of its own address, and one for its peers.
         self.sleep(by * 2).await;

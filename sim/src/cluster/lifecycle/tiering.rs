@@ -31,8 +31,7 @@ impl Cluster {
         require(are_small, "the size limits are too large or too close")?;
         require(!(1..=APPEND).contains(&cold.reference), "appends bypass the journal")?;
         // The time of a group does not go back with its leader's clock.
-        let mut offsets = self.clocks().into_iter().flatten();
-        require(offsets.all(|(_, offset_ms)| offset_ms == 0), "a clock was changed")?;
+        require(self.has_right_clocks(), "a clock was changed")?;
         self.quiesce().await;
         let was_small = self.has_small_journals();
         let aged = cold.hot_age + (cold.hot_age / 2).max(cold.every * 12) + moves_within;

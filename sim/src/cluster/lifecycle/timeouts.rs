@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::probe::Probe;
-use super::{Cluster, Outcome, POLL, Target, VOTERS, require};
+use super::{Cluster, Fault, Outcome, POLL, Target, VOTERS, require};
 use crate::cluster::deployment::LONG_ELECTION;
 use crate::engine::Down;
 
@@ -28,7 +28,7 @@ impl Cluster {
                 // Until then the leader has no responses with the long promise.
                 self.sleep(READ_FOR).await;
             }
-            self.cut(&Target::node(first), &self.node_hosts());
+            self.perform(Fault::Isolate(Target::node(first)));
             others.retain(|id| self.machine(*id).state().has_long_timeouts);
             self.restart_with_timeouts(&others, false).await;
             self.read_on(first).await;

@@ -1,0 +1,113 @@
+//! Background work is done on time: every entry is backed up within a few `cold.record_every`, and data is tiered after `cold.hot_age`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jepsen::transport::Transport;
+use jepsen::workload::RunState;
+use node::Node;
+use node::ids::GroupId;
+use node::stream::{Offset, StreamName, group_of};
+use sim::cluster::Cluster;
+
+use super::Auditor;
+use crate::liveness::{Excuse, nanos};
+
+/// How many intervals a backup may take: a new leader may have to write the state of its group.
+const BACKUP_ROUNDS: u32 = 4;
+
+/// How long uploads and their commits may take.
+const UPLOADS_WITHIN: Duration = Duration::from_secs(3);
+
+/// The last byte of a stream.
+struct LastByte {
+    group: GroupId,
+    incarnation: u64,
+    offset: Offset,
+}
+
+/// The oldest work that was not done at the last check, with the time since which it is known.
+pub(super) struct Backlog {
+    /// Streams that are never deleted or trimmed.
+    logs: Vec<StreamName>,
+    entries: (u64, BTreeMap<u32, u64>),
+    bytes: (u64, Vec<LastByte>),
+}
+
+fn replicas(cluster: &Cluster, group: GroupId) -> impl Iterator<Item = Node> {
+    let nodes = (0..cluster.shape().nodes as usize).filter_map(|at| cluster.node(at));
+    nodes.filter(move |node| group.0 < node.groups().count() && node.groups().is_local(group))
+}
+
+impl Backlog {
+    pub(super) fn new(state: &RunState) -> Self {
+        Self {
+            logs: state.logs().filter_map(|log| StreamName::flat(&log).ok()).collect(),
+            entries: Default::default(),
+            bytes: Default::default(),
+        }
+    }
+
+    pub(super) fn check(&mut self, auditor: &Auditor) {
+        let (cluster, now_ns) = (&auditor.cluster, auditor.transport.now_ns());
+        if !cluster.has_backup() {
+            return;
+        }
+        let cold = &cluster.shape().config.cold;
+        let report_if_late = |property, since_ns: u64, limit: Duration, what: String| {
+            if now_ns - since_ns > nanos(limit) {
+                auditor.report(
+                    property,
+                    format!("after {limit:?} without faults, {what}"),
+                    limit,
+                    Excuse::AnyFault,
+                );
+            }
+        };
+        let limit = cold.record_every * BACKUP_ROUNDS + UPLOADS_WITHIN;
+        match cluster.backup_gap(&self.entries.1) {
+            Some(gap) => report_if_late("backup-completeness", self.entries.0, limit, gap),
+            None => self.entries = (now_ns, cluster.highest_applied()),
+        }
+
+        // The time of a group does not go back with its leader's clock.
+        if !cluster.has_right_clocks() {
+            return;
+        }
+        let limit = cold.hot_age + (cold.hot_age / 2).max(cold.every * 12) + UPLOADS_WITHIN;
+        match self.bytes.1.iter().find(|byte| !byte.is_tiered(cluster)) {
+            Some(LastByte { group, offset, .. }) => {
+                let what = format!("byte {} of a stream in group {group} is not tiered", offset.0);
+                report_if_late("tiering-thresholds", self.bytes.0, limit, what);
+            }
+            None => {
+                self.bytes = (
+                    now_ns,
+                    self.logs.iter().filter_map(|log| LastByte::of(cluster, log)).collect(),
+                )
+            }
+        }
+    }
+}
+
+impl LastByte {
+    fn of(cluster: &Cluster, stream: &StreamName) -> Option<Self> {
+        let group = group_of(stream, cluster.shape().groups);
+        let row = replicas(cluster, group)
+            .next()?
+            .groups()
+            .view(group)
+            .row(stream)
+            .ok()??;
+        Some(Self {
+            group,
+            incarnation: row.incarnation,
+            offset: Offset(row.tail.0.checked_sub(1)?),
+        })
+    }
+
+    fn is_tiered(&self, cluster: &Cluster) -> bool {
+        let mut views = replicas(cluster, self.group).map(|node| node.groups().view(self.group));
+        views.any(|view| view.is_cold(self.incarnation, self.offset).unwrap_or(false))
+    }
+}

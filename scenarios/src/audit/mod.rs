@@ -1,0 +1,99 @@
+//! The auditor: a monitoring system that runs beside the clients of every scenario. It probes and scrapes the nodes in turn, and compares
+//! what they report with what the simulator knows.
+//!
+//! | file | properties |
+//! |---|---|
+//! | `probes` | `readiness-accuracy`, `health-status-accuracy` |
+//! | `metrics` | `metrics-accuracy`, `limits-respected` |
+//! | `backlog` | `backup-completeness`, `tiering-thresholds` |
+
+mod backlog;
+mod metrics;
+mod probes;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use jepsen::transport::Transport;
+use jepsen::workload::RunState;
+use rand::RngExt;
+use sim::cluster::{Cluster, access::WATCHER};
+
+use self::backlog::Backlog;
+use self::metrics::Scrapes;
+use self::probes::NOTICES_WITHIN;
+use crate::liveness::{Excuse, Finding, nanos};
+use crate::transport::SimTransport;
+
+/// The pause between two requests.
+const PAUSE: Duration = Duration::from_millis(600);
+
+/// The timeout of a request.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+struct Auditor {
+    cluster: Cluster,
+    transport: Arc<SimTransport>,
+}
+
+/// A response of a node.
+struct Reply {
+    is_ok: bool,
+    text: String,
+    /// From the request to the response, in nanoseconds.
+    period: Range<u64>,
+}
+
+/// Audits the cluster until the run is stopped. The transport collects the findings.
+pub(crate) async fn run(cluster: Cluster, transport: Arc<SimTransport>, state: RunState) {
+    let mut rng = cluster.random_stream("auditor");
+    let (mut scrapes, mut backlog) = (Scrapes::default(), Backlog::new(&state));
+    let auditor = Auditor { cluster, transport };
+    // Nodes may not have noticed yet that the cluster has started.
+    let settled_ns = auditor.transport.now_ns() + nanos(NOTICES_WITHIN);
+    while !state.is_stopped() {
+        backlog.check(&auditor);
+        let nodes = auditor.cluster.deployed();
+        let id = nodes[rng.random_range(0..nodes.len())];
+        let has_settled = auditor.transport.now_ns() >= settled_ns;
+        match rng.random_range(0..if has_settled { 6 } else { 2 }) {
+            0 | 1 => scrapes.check(&auditor, id).await,
+            2 => auditor.check_status(id).await,
+            route => {
+                auditor
+                    .check_readiness(id, ["serving", "cluster", "local"][route - 3])
+                    .await
+            }
+        };
+        auditor.cluster.sleep(PAUSE).await;
+    }
+}
+
+impl Auditor {
+    /// `None` if there is no response; other checks judge that.
+    async fn get(&self, id: u32, path: &str) -> Option<Reply> {
+        let request = Request::get(path).header("Authorization", format!("Bearer {WATCHER}"));
+        let request = request.body(Bytes::new()).expect("a valid request");
+        let began_ns = self.transport.now_ns();
+        let response = self.transport.call(id as usize - 1, request, TIMEOUT).await.ok()?;
+        Some(Reply {
+            is_ok: response.status().is_success(),
+            text: String::from_utf8_lossy(response.body()).into_owned(),
+            period: began_ns..self.transport.now_ns(),
+        })
+    }
+
+    /// Reports a violation unless a fault within the time `since` explains it.
+    fn report(&self, property: &'static str, because: String, since: Duration, excuse: Excuse) {
+        let now_ns = self.transport.now_ns();
+        self.transport.report(Finding {
+            property,
+            because,
+            period: now_ns.saturating_sub(nanos(since))..now_ns,
+            excuse,
+        });
+    }
+}

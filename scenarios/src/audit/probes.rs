@@ -1,0 +1,69 @@
+//! Readiness probes and the cluster status: neither may raise a false alarm, and the status must not overlook a node that is down.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{Auditor, Reply};
+use crate::liveness::Excuse;
+
+const READINESS_ACCURACY: &str = "readiness-accuracy";
+const HEALTH_STATUS_ACCURACY: &str = "health-status-accuracy";
+
+/// How long a node may take to notice that a fault has ended.
+pub(super) const NOTICES_WITHIN: Duration = Duration::from_secs(3);
+
+/// How long the status may report a disk that has recovered, or a node that has stopped asking to join.
+const REPORTS_FOR: Duration = Duration::from_secs(10);
+
+fn lasted(reply: &Reply) -> Duration {
+    Duration::from_nanos(reply.period.end - reply.period.start)
+}
+
+impl Auditor {
+    pub(super) async fn check_readiness(&self, id: u32, route: &str) -> Option<()> {
+        let reply = self.get(id, &format!("/readyz/{route}")).await?;
+        if !reply.is_ok {
+            let because = format!("n{id} fails /readyz/{route} without a fault: {}", reply.text.trim_end());
+            let excuse = match route {
+                "cluster" => Excuse::ElectionsOrFaultsOfRequestsTo(id),
+                _ => Excuse::FaultsOfRequestsTo(id),
+            };
+            self.report(READINESS_ACCURACY, because, lasted(&reply) + NOTICES_WITHIN, excuse);
+        }
+        Some(())
+    }
+
+    pub(super) async fn check_status(&self, id: u32) -> Option<()> {
+        let cluster = &self.cluster;
+        let (down, was_changing) = (cluster.down(), cluster.unfinished_operation().is_some());
+        let reply = self.get(id, "/cluster/nodes").await.filter(|reply| reply.is_ok)?;
+        let status: Value = serde_json::from_str(&reply.text).unwrap_or_default();
+        let problems = &status["problems"];
+        if status["writes_available"] != true {
+            let because = format!("n{id} reports an outage without a fault: {problems}");
+            self.report(
+                HEALTH_STATUS_ACCURACY,
+                because,
+                lasted(&reply) + NOTICES_WITHIN,
+                Excuse::AnyFault,
+            );
+        }
+        if was_changing || cluster.unfinished_operation().is_some() {
+            return None;
+        }
+        if status["healthy"] != true {
+            let because = format!("n{id} reports problems without a fault: {problems}");
+            self.report(
+                HEALTH_STATUS_ACCURACY,
+                because,
+                lasted(&reply) + REPORTS_FOR,
+                Excuse::AnyFault,
+            );
+        } else if let Some((down, _)) = down.iter().find(|(down, _)| cluster.node(*down as usize - 1).is_none()) {
+            let because = format!("n{id} reports a healthy cluster while n{down} is down");
+            self.report(HEALTH_STATUS_ACCURACY, because, lasted(&reply), Excuse::Never);
+        }
+        Some(())
+    }
+}

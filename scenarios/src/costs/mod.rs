@@ -1,0 +1,212 @@
+//! The property `request-cost`: in an idle cluster, each kind of request stays within a budget of latency, messages, syncs and bytes.
+//!
+//! Requests are sent one at a time, and all work of all hosts is attributed to them. Heartbeats and jitter only add to that, so each part
+//! of the cost is the least of several attempts.
+
+mod budgets;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http::Request;
+use jepsen::transport::Transport;
+use net::serve::Client;
+use node::config::{ColdBackend, WriteRouting};
+use node::ids::GroupId;
+use node::stream::{StreamName, group_of};
+use rand::RngExt;
+use sim::cluster::Cluster;
+use sim::engine::Options;
+use sim::net::NetOptions;
+
+use self::budgets::{Cost, KINDS, Kind, PARTS, RECORDS, Route, SMALL, idle_budget};
+use crate::ledger::Failure;
+use crate::scenario::Scenario;
+use crate::transport::SimTransport;
+
+const REQUEST_COST: &str = "request-cost";
+
+/// The most attempts to stay within a budget.
+const ATTEMPTS: u32 = 12;
+
+/// How long work after a response is attributed to its request: the slower followers have synced by then.
+const AFTERMATH: Duration = Duration::from_millis(2);
+
+/// The pause before an attempt, which exceeds the time for which a leader withholds a commit.
+const PAUSE: Duration = Duration::from_millis(61);
+
+/// For how many heartbeat intervals an idle cluster is measured.
+const IDLE_HEARTBEATS: u32 = 4;
+
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Whether the budgets apply to a scenario: they assume default links and quanta, and no tiering, quotas or redirects.
+pub(crate) fn apply_to(Scenario { shape, net, engine, .. }: &Scenario) -> bool {
+    let (link, config) = (NetOptions::default().link, &shape.config);
+    (net.link.latency, net.link.jitter) == (link.latency, link.jitter)
+        && engine.defer <= Options::default().defer
+        && engine.tick.is_zero()
+        && engine.suspend + engine.small_quanta == 0.0
+        && config.cold.backend == ColdBackend::None
+        && config.http.write_routing == WriteRouting::Forward
+        && !config.access.has_rules()
+        && !shape.begins_old
+        && !shape.begins_alone
+}
+
+struct Meter<'a> {
+    cluster: &'a Cluster,
+    clock: &'a SimTransport,
+    client: Client,
+    /// The requests so far.
+    count: u32,
+}
+
+/// Measures the idle cluster, and every kind of request through a random node.
+///
+/// # Errors
+/// If one exceeds its budget, or fails.
+pub(crate) async fn measure(cluster: &Cluster, clock: &SimTransport) -> Result<(), Failure> {
+    if cluster.work().is_none() {
+        return Ok(());
+    }
+    let mut meter = Meter {
+        cluster,
+        clock,
+        client: Client::default(),
+        count: 0,
+    };
+    let (mut rng, nodes) = (cluster.random_stream("costs"), cluster.deployed());
+    meter.prepare(nodes[0]).await?;
+    meter.measure_idle().await?;
+    for kind in KINDS {
+        meter.measure(kind, nodes[rng.random_range(0..nodes.len())]).await?;
+    }
+    Ok(())
+}
+
+/// The parts of a budget that no attempt has met.
+struct Excess(Vec<(usize, u64)>);
+
+impl Excess {
+    fn new() -> Self {
+        Self((0..PARTS).map(|part| (part, u64::MAX)).collect())
+    }
+
+    /// Takes an attempt, and describes what is still exceeded.
+    fn after(&mut self, cost: Cost, budget: Cost) -> Option<String> {
+        let (cost, budget) = (cost.parts(), budget.parts());
+        self.0.retain_mut(|(part, least)| {
+            *least = cost[*part].0.min(*least);
+            cost[*part].0 > budget[*part].0
+        });
+        let (part, least) = self.0.first()?;
+        let (limit, unit) = budget[*part];
+        Some(format!("at least {least} {unit}, but the budget is {limit}"))
+    }
+}
+
+impl Meter<'_> {
+    async fn send(&self, id: u32, line: &str, headers: &[(&str, &str)], body: usize) -> Result<(), Failure> {
+        let numbered = |text: &str| text.replace('#', &format!("{:05}", self.count));
+        let (method, target) = line.split_once(' ').expect("a method and a target");
+        let uri = format!("http://{}{}", self.cluster.authority(id as usize - 1), numbered(target));
+        let mut request = Request::builder().method(method).uri(uri);
+        if body > 0 {
+            request = request.header("Content-Type", "application/octet-stream");
+        }
+        for (name, value) in headers {
+            request = request.header(*name, numbered(value));
+        }
+        let request = request
+            .body(Bytes::from(vec![b'.'; body]).into())
+            .expect("a valid request");
+        match self.client.call(request, TIMEOUT).await {
+            Ok(response) if response.status().is_success() => Ok(()),
+            failure => Err((
+                "availability-without-faults",
+                format!("`{line}` on n{id} ended with {failure:?}"),
+            )),
+        }
+    }
+
+    async fn prepare(&self, id: u32) -> Result<(), Failure> {
+        self.send(id, "PUT /v1/stream/cost-write", &[], 0).await?;
+        self.send(id, "PUT /v1/stream/cost-lease", &[("Stream-TTL", "3600")], 0)
+            .await?;
+        self.send(id, "PUT /v1/stream/cost-read", &[], 0).await?;
+        for _ in 0..RECORDS {
+            self.send(id, "POST /v1/stream/cost-read", &[], SMALL).await?;
+        }
+        Ok(())
+    }
+
+    /// The cost of an action.
+    async fn cost_of(&self, action: impl Future<Output = Result<(), Failure>>) -> Result<Cost, Failure> {
+        let work = || self.cluster.work().unwrap_or_default();
+        let (before, began_ns) = (work(), self.clock.now_ns());
+        action.await?;
+        let latency_ns = self.clock.now_ns() - began_ns;
+        self.cluster.sleep(AFTERMATH).await;
+        Ok(Cost::between(before, work(), latency_ns))
+    }
+
+    async fn measure_idle(&self) -> Result<(), Failure> {
+        let shape = self.cluster.shape();
+        let time = shape.config.raft.heartbeat * IDLE_HEARTBEATS;
+        let budget = idle_budget(shape.nodes.into(), shape.groups.into(), IDLE_HEARTBEATS.into(), time);
+        let (mut excess, mut exceeded) = (Excess::new(), String::new());
+        for _ in 0..2 * ATTEMPTS {
+            let cost = self.cost_of(self.cluster.sleep(time).map(Ok)).await?;
+            match excess.after(cost, budget) {
+                Some(what) => exceeded = what,
+                None => return Ok(()),
+            }
+        }
+        Err((REQUEST_COST, format!("in {time:?}, an idle cluster takes {exceeded}")))
+    }
+
+    async fn measure(&mut self, kind: &Kind, id: u32) -> Result<(), Failure> {
+        let (mut excess, mut exceeded) = (Excess::new(), String::new());
+        for _ in 0..ATTEMPTS {
+            self.count += 1;
+            // This also opens the connection.
+            self.send(id, kind.after.unwrap_or("GET /healthz"), &[], 0).await?;
+            self.cluster.sleep(PAUSE).await;
+            let route = self.route(kind, id);
+            let cost = self.cost_of(self.send(id, kind.line, kind.headers, kind.body)).await?;
+            match excess.after(cost, kind.budget(route)) {
+                Some(what) => exceeded = format!("{what}; {route:?}"),
+                None => return Ok(()),
+            }
+        }
+        let Kind {
+            line, headers, body, ..
+        } = kind;
+        Err((
+            REQUEST_COST,
+            format!("`{line}` on n{id}, with {headers:?} and {body} bytes, takes {exceeded}"),
+        ))
+    }
+
+    fn route(&self, kind: &Kind, id: u32) -> Route {
+        let (shape, leaders) = (self.cluster.shape(), self.cluster.leaders());
+        let stream = kind.stream.and_then(|stream| StreamName::flat(stream).ok());
+        let groups: Vec<GroupId> = match stream {
+            Some(stream) => vec![group_of(&stream, shape.groups)],
+            None => GroupId::all(shape.groups).collect(),
+        };
+        let has_replica =
+            |at: usize, group: &GroupId| self.cluster.node(at).is_some_and(|it| it.groups().is_local(*group));
+        let replicas = |group: &GroupId| (0..shape.nodes as usize).filter(|at| has_replica(*at, group)).count();
+        Route {
+            replicas: groups.iter().map(replicas).max().unwrap_or(1) as u64,
+            is_forwarded: groups.iter().any(|group| leaders[group.index()] != Some(id)),
+            is_remote: !groups.iter().all(|group| has_replica(id as usize - 1, group)),
+            has_readers: shape.is_spread() && groups.contains(&group_of(&StreamName::roster(), shape.groups)),
+            has_tail_cache: shape.config.cache.tail >= 64 << 10,
+            has_lease: !shape.config.raft.lease.is_zero(),
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! The cost of each kind of request, in clusters of several shapes.
+
+use std::time::Duration;
+
+use jepsen::workload::{appenders, readers};
+use net::rng::RngSource;
+use rand::RngExt;
+use sim::cluster::{Placement, Shape};
+
+use crate::scenario::Scenario;
+
+pub(super) fn request_costs(source: &RngSource) -> Scenario {
+    let rng = &mut source.stream("request costs");
+    let (nodes, voters, edges) = [(1, 0, 0), (3, 0, 0), (3, 0, 0), (5, 0, 0), (5, 3, 1)][rng.random_range(0..5)];
+    let mut shape = Shape::of(nodes, rng.random_range(1..=4));
+    if edges > 0 {
+        shape.placement = Placement {
+            voters,
+            edges,
+            ..shape.placement
+        };
+    }
+    if rng.random_bool(0.2) {
+        shape.config.raft.lease = Duration::ZERO;
+    }
+    Scenario {
+        shape,
+        clients: vec![appenders(2), readers(1)],
+        fault_phase: Duration::from_secs(1),
+        measures_costs: true,
+        ..Scenario::new("request-costs")
+    }
+}

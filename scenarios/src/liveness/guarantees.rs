@@ -1,0 +1,345 @@
+//! What a request is entitled to, or why it is entitled to nothing.
+
+use std::ops::Range;
+
+use jepsen::checker::availability_during_faults::Guarantee;
+use jepsen::history::{Append, Ending, Event, Op, Refusal};
+use jepsen::workload::LONG;
+use net::serve::ClientOptions;
+use node::config::{ColdBackend, WriteRouting};
+use node::stream::{StreamName, group_of};
+use sim::cluster::Exemption;
+
+use super::Liveness;
+use super::impairments::{any_overlaps, overlap};
+use super::outages::Outages;
+use super::scope::Kind;
+use super::timing::{MS, nanos};
+use crate::execution::DEADLINE;
+
+/// How long an interrupted fork or deletion of a bucket can block other requests.
+const CLEANUP: u64 = 5000 * MS;
+
+/// The longest pause between two attempts to repair a record.
+const REPAIR_BACKOFF: u64 = 8000 * MS;
+
+/// How many times as long as an append a creation, deletion or fork may take.
+const STEPS_MAX: u64 = 4;
+
+fn unless(applies: bool, exemption: Exemption) -> Result<(), Exemption> {
+    if applies { Err(exemption) } else { Ok(()) }
+}
+
+fn period_of(event: &Event) -> Range<u64> {
+    event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns)
+}
+
+impl Liveness {
+    /// What a request is entitled to.
+    ///
+    /// # Errors
+    /// Why it is entitled to nothing.
+    pub(crate) fn guarantee(&self, event: &Event) -> Result<Guarantee, Exemption> {
+        let (node, period) = (self.node_of(event), period_of(event));
+        // A local read from an offset that the replica lacks waits for the leader. In a spread cluster the replica may be on another node.
+        let is_local = matches!(&event.op, Op::Read(read) if read.local && read.live.is_none() && read.from == "-1");
+        let is_local =
+            is_local && !self.shape.is_spread() && self.impairments.ordered_from_ns.is_none_or(|at| at > period.end);
+        self.check_node(node, &period, |kind| {
+            !is_local || !matches!(kind, Kind::Partitioned | Kind::PeerLinks)
+        })?;
+        unless(
+            self.may_be_stale_connection(event, node),
+            Exemption::RequestOnStaleConnection,
+        )?;
+        if !matches!(event.op, Op::Head | Op::Append(_)) {
+            self.check_repairs(&period)?;
+        }
+        let Some(group) = self.only_group(event) else {
+            return self.guarantee_across_groups(event, node, &period);
+        };
+        if self.needs_object_store(event) {
+            self.check_object_store(&period)?;
+            self.check_clocks(&period)?;
+        }
+        match is_local {
+            true => Ok(Guarantee::Response),
+            false => self.guarantee_in(group, event, node, &period),
+        }
+    }
+
+    /// Whether a request that may fail must still get a response before its client times out, because its node is bound by
+    /// `http.request_deadline`.
+    pub(crate) fn must_get_response(&self, event: &Event) -> bool {
+        let (node, period) = (self.node_of(event), period_of(event));
+        let has_one_deadline = match &event.op {
+            // The deadline ends with the head of the response, and the body may need other nodes.
+            Op::Read(read) => read.live.is_none() && !read.bootstrap && !self.may_stall_body(&period),
+            Op::Newest | Op::Publish(_) => false,
+            Op::Create(_) | Op::Fork(_) | Op::Append(_) | Op::Delete | Op::Head | Op::Bucket(_) | Op::Trim { .. } => {
+                true
+            }
+        };
+        has_one_deadline
+            && !self.is_redirected()
+            && self.request_deadline() + self.timing.slack < nanos(DEADLINE)
+            && self
+                .check_node(node, &period, |kind| {
+                    !matches!(kind, Kind::Partitioned | Kind::PeerLinks)
+                })
+                .is_ok()
+            && !self.may_be_stale_connection(event, node)
+    }
+
+    fn request_deadline(&self) -> u64 {
+        nanos(self.shape.config.http.request_deadline)
+    }
+
+    fn may_stall_body(&self, period: &Range<u64>) -> bool {
+        let is_elsewhere =
+            self.shape.is_spread() || self.impairments.ordered_from_ns.is_some_and(|at_ns| at_ns < period.end);
+        is_elsewhere || self.is_tiered() || self.check_repairs(period).is_err()
+    }
+
+    /// The exemption that is specific to spread clusters, if a request has needed one.
+    pub(crate) fn placement_exemption(&self, event: &Event) -> Option<Exemption> {
+        let period = event.invoked.ns..event.returned?.ns;
+        let is_late = period.end > period.start + self.timing.response();
+        if is_late && self.may_wait_for_count(event, &period) {
+            return Some(Exemption::QuotaCount);
+        }
+        (is_late && self.may_ask_impaired_replica(event, &period)).then_some(Exemption::ReadDetour)
+    }
+
+    /// Checks that no fault can affect any request to a node.
+    pub(super) fn check_undisturbed(&self, node: u32, period: &Range<u64>) -> Result<(), Exemption> {
+        self.check_node(node, period, |_| true)?;
+        self.check_all_groups(node, period, CLEANUP)?;
+        self.check_repairs(period)?;
+        self.check_object_store(period)?;
+        self.check_clocks(period)
+    }
+
+    fn node_of(&self, event: &Event) -> u32 {
+        self.health.receiver(event.node as u32 + 1, event.invoked.ns)
+    }
+
+    fn is_redirected(&self) -> bool {
+        self.shape.config.http.write_routing == WriteRouting::Redirect
+    }
+
+    fn check_node(&self, node: u32, period: &Range<u64>, affects: impl Fn(Kind) -> bool) -> Result<(), Exemption> {
+        if let Some((_, exemption)) = self.impairments.cluster.iter().find(|(it, _)| overlap(it, period)) {
+            return Err(*exemption);
+        }
+        let own = || self.impairments.during(period.clone()).filter(|it| it.node == node);
+        unless(own().any(|it| it.kind == Kind::Absent), Exemption::RequestToSpareNode)?;
+        let mut muted = self.impairments.clients.iter();
+        let is_muted = muted.any(|(muted, it)| overlap(it, period) && (*muted == node || self.is_redirected()));
+        unless(
+            is_muted || own().any(|it| affects(it.kind)),
+            Exemption::RequestToImpairedNode,
+        )
+    }
+
+    fn check_repairs(&self, period: &Range<u64>) -> Result<(), Exemption> {
+        let Some(from_ns) = self.impairments.corrupt_from_ns.filter(|at_ns| *at_ns < period.end) else {
+            return Ok(());
+        };
+        let attempts = period.start.saturating_sub(REPAIR_BACKOFF).max(from_ns)..period.end;
+        unless(
+            self.impairments.during(attempts).next().is_some(),
+            Exemption::RequestNeedsRepair,
+        )
+    }
+
+    fn check_object_store(&self, period: &Range<u64>) -> Result<(), Exemption> {
+        unless(
+            any_overlaps(&self.impairments.object_store, period),
+            Exemption::RequestNeedsObjectStore,
+        )
+    }
+
+    fn check_clocks(&self, period: &Range<u64>) -> Result<(), Exemption> {
+        unless(
+            any_overlaps(&self.impairments.clocks, period),
+            Exemption::RequestNeedsClocks,
+        )
+    }
+
+    /// Checks that no group has had an outage during a request, or within `settling` before it.
+    fn check_all_groups(&self, node: u32, period: &Range<u64>, settling: u64) -> Result<(), Exemption> {
+        unless(
+            any_overlaps(&self.impairments.quorum_losses, period),
+            Exemption::RequestWithoutQuorum,
+        )?;
+        let settled = period.start.saturating_sub(settling)..period.end;
+        let outages = self.outages.iter();
+        let mut outages =
+            outages.flat_map(|group| group.periods.iter().chain(group.failovers.iter().map(|it| &it.period)));
+        let is_affected = outages.any(|outage| overlap(outage, &settled) || self.affects(outage, node, period));
+        unless(is_affected, Exemption::RequestAcrossGroups)
+    }
+
+    /// The group of a request that needs no other. Forks, snapshots, and requests in named buckets may need any.
+    fn only_group(&self, event: &Event) -> Option<&Outages> {
+        let is_plain = match &event.op {
+            Op::Append(_) | Op::Head => true,
+            Op::Read(read) => !read.bootstrap,
+            _ => false,
+        };
+        if !is_plain || event.stream.starts_with("tree-") || event.stream.contains('/') {
+            return None;
+        }
+        let name = StreamName::flat(&event.stream).ok()?;
+        self.outages.get(group_of(&name, self.shape.groups).0 as usize)
+    }
+
+    fn guarantee_across_groups(&self, event: &Event, node: u32, period: &Range<u64>) -> Result<Guarantee, Exemption> {
+        let is_in_bucket = event.stream.contains('/') || matches!(event.op, Op::Bucket(_));
+        let is_shared = is_in_bucket || event.stream.starts_with("tree-");
+        self.check_all_groups(node, period, if is_shared { CLEANUP } else { 0 })?;
+        self.check_object_store(period)?;
+        // The deadlines of forks and uploads, and the grace period of objects, depend on the wall clock.
+        if self.is_tiered() || !matches!(&event.op, Op::Create(_) | Op::Delete | Op::Bucket(_)) {
+            self.check_clocks(period)?;
+        }
+        let is_small = matches!(event.op, Op::Create(_) | Op::Delete | Op::Fork(_) | Op::Trim { .. });
+        Ok(
+            match is_small && !is_in_bucket && !self.is_tiered() && self.is_steady(period) {
+                true => Guarantee::ResponseBy(period.start + STEPS_MAX * self.timing.slack),
+                false => Guarantee::Response,
+            },
+        )
+    }
+
+    fn guarantee_in(
+        &self,
+        group: &Outages,
+        event: &Event,
+        node: u32,
+        period: &Range<u64>,
+    ) -> Result<Guarantee, Exemption> {
+        unless(
+            any_overlaps(&self.impairments.quorum_losses, period),
+            Exemption::RequestWithoutQuorum,
+        )?;
+        let has_outage = group.periods.iter().any(|outage| self.affects(outage, node, period));
+        unless(has_outage, Exemption::RequestWithoutLeader)?;
+        let mut from_ns = period.start;
+        for failover in group
+            .failovers
+            .iter()
+            .filter(|it| self.affects(&it.period, node, period))
+        {
+            // Once the followers know that the leader's process has ended, requests wait for the election, unless they are redirected.
+            let waits = matches!(failover.kind, Kind::Stopped | Kind::Crashed)
+                && self.timing.refuses_connections
+                && !self.is_redirected();
+            let is_early = period.start <= failover.period.start + self.timing.slack;
+            unless(!waits || is_early, Exemption::RequestDuringFailover)?;
+            from_ns = from_ns.max(failover.period.end);
+        }
+        let limit = if self.is_steady(period) {
+            self.timing.slack
+        } else {
+            self.timing.response()
+        };
+        let by_ns = from_ns.saturating_add(limit);
+        let is_small = match &event.op {
+            Op::Read(read) => {
+                let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
+                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG) && !self.timing.has_small_pages
+            }
+            Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
+            _ => true,
+        };
+        match (
+            by_ns < period.start + nanos(DEADLINE).min(self.request_deadline()),
+            from_ns > period.start,
+        ) {
+            (true, _) if is_small && !self.may_ask_impaired_replica(event, period) => Ok(Guarantee::ResponseBy(by_ns)),
+            // The request may time out during the election.
+            (false, true) => Err(Exemption::RequestDuringFailover),
+            _ => Ok(Guarantee::Response),
+        }
+    }
+
+    /// Whether nothing explains a retry: no node is impaired, no operator has acted, and no group changes its leader.
+    fn is_steady(&self, period: &Range<u64>) -> bool {
+        let is_ordered = self.impairments.ordered_from_ns.is_some_and(|at_ns| at_ns < period.end);
+        !is_ordered && self.impairments.is_quiet(period) && !self.has_election(period)
+    }
+
+    /// Whether an append may have to count its quota in a group whose replica is on an impaired node. All simulated access rules
+    /// have a quota for these streams.
+    fn may_wait_for_count(&self, event: &Event, period: &Range<u64>) -> bool {
+        matches!(event.op, Op::Append(_))
+            && self.shape.is_spread()
+            && self.shape.config.access.has_rules()
+            && self.impairments.during(period.clone()).next().is_some()
+    }
+
+    /// A node without a replica reads from one in its zone first. One that is slow or silent delays queries until they are hedged.
+    fn may_ask_impaired_replica(&self, event: &Event, period: &Range<u64>) -> bool {
+        let zone = self.shape.zone_of(self.node_of(event));
+        let refuses = |kind| matches!(kind, Kind::Stopped | Kind::Crashed) && self.timing.refuses_connections;
+        let mut impaired = self.impairments.during(period.clone());
+        zone.is_some()
+            && self.shape.is_spread()
+            && !matches!(event.op, Op::Append(_))
+            && impaired.any(|it| self.shape.zone_of(it.node) == zone && !refuses(it.kind))
+    }
+
+    /// Whether an outage, which lasts for each node until it has caught up, overlaps a request to this node.
+    fn affects(&self, outage: &Range<u64>, node: u32, period: &Range<u64>) -> bool {
+        outage.start <= period.end
+            && period.start
+                <= self
+                    .impairments
+                    .caught_up_after(&self.health, node, outage.end, &self.timing)
+    }
+
+    /// Whether the cluster has an object store, or may get one.
+    fn is_tiered(&self) -> bool {
+        self.shape.config.cold.backend != ColdBackend::None || self.shape.config.s3.bucket.is_some()
+    }
+
+    /// Whether the leader may upload the body before it proposes the append. A body is at most twice as long as its record.
+    fn may_be_uploaded(&self, append: &Append) -> bool {
+        let threshold = self.shape.config.cold.reference;
+        self.is_tiered() && (append.len >= LONG || (1..=2 * u64::from(append.len)).contains(&threshold))
+    }
+
+    /// Whether a request to one group may depend on the object store, and on the grace period of its objects.
+    fn needs_object_store(&self, event: &Event) -> bool {
+        self.is_tiered()
+            && match (&event.op, &event.ending) {
+                (Op::Head, _) => false,
+                // Appends are rejected once too much data waits to be tiered.
+                (Op::Append(_), Ending::Refused(Refusal::Unavailable { code })) if code == "backpressure" => true,
+                (Op::Append(append), _) => self.may_be_uploaded(append),
+                _ => true,
+            }
+    }
+
+    /// Whether a request may have failed on a pooled connection that was lost while it was idle.
+    fn may_be_stale_connection(&self, event: &Event, node: u32) -> bool {
+        if !matches!(&event.ending, Ending::Unknown(why) if why.starts_with("connection error")) {
+            return false;
+        }
+        let idle_ns = nanos(ClientOptions::default().idle_patience);
+        let idle = event.invoked.ns.saturating_sub(idle_ns)..event.invoked.ns;
+        let muted = self
+            .impairments
+            .clients
+            .iter()
+            .filter(|(_, period)| overlap(period, &idle));
+        let mut nodes = self
+            .impairments
+            .during(idle.clone())
+            .map(|it| it.node)
+            .chain(muted.map(|(node, _)| *node));
+        nodes.any(|it| self.is_redirected() || it == node)
+    }
+}

@@ -1,0 +1,177 @@
+//! What each fault can affect, according to the manual.
+
+use std::time::Duration;
+
+use sim::fault::{Fault, Target};
+
+/// The most that a slow disk adds to an operation without counting as stalled.
+const SLOWDOWN_MAX: Duration = Duration::from_millis(300);
+
+/// How a node is impaired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It shuts down cleanly.
+    Stopped,
+    /// Its process has ended, and its host closes its connections.
+    Crashed,
+    /// It does not respond.
+    Unreachable,
+    /// It reaches clients, but no healthy node.
+    Partitioned,
+    /// Some of its links to other nodes fail.
+    PeerLinks,
+    /// Any of its links may be slow or unreliable.
+    Links,
+    /// It is slower by a fraction of a second, or has just lost its connections.
+    Slow,
+    /// It may stall, reject requests or exit.
+    Degraded,
+    /// It is no full member.
+    Absent,
+}
+
+/// What a fault can affect.
+pub(super) enum Scope<'a> {
+    Nothing,
+    /// The nodes that it stops or takes out of the cluster, when it does. [`Health`](sim::cluster::Health) records that.
+    Downtime,
+    /// The same, and it may transfer the leadership of any group to any voter.
+    Operation,
+    Nodes(&'a Target, Kind),
+    /// The clients of these nodes, but not their peers.
+    Clients(&'a Target),
+    /// No request, but catch-up and other background work.
+    Background,
+    /// Reads that need a repair while the node with the copy is impaired.
+    Records(&'a Target),
+    Clocks,
+    ObjectStore,
+    /// Every request, to the end of the run.
+    RestOfRun,
+}
+
+pub(super) fn scope(fault: &Fault) -> Scope<'_> {
+    // Without the nodes at either end of the faulty links, the rest is connected.
+    fn fewer<'a>(from: &'a Target, to: &'a Target) -> &'a Target {
+        if from.ids().len() < to.ids().len() { from } else { to }
+    }
+    match fault {
+        Fault::Stop(_)
+        | Fault::Crash(_)
+        | Fault::PowerLoss(_)
+        | Fault::LoseZone(_)
+        | Fault::OldIndex(_)
+        | Fault::DieInOperation { .. }
+        | Fault::ChangeAddress(_)
+        | Fault::LoseDisk(_) => Scope::Downtime,
+        Fault::Freeze(whom) | Fault::CutOff(whom) => Scope::Nodes(whom, Kind::Unreachable),
+        Fault::StaleRoster(whom) => Scope::Nodes(whom, Kind::PeerLinks),
+        Fault::Isolate(whom) | Fault::Split(whom) => Scope::Nodes(whom, Kind::Partitioned),
+        Fault::OneWay { from, to } | Fault::Clog { from, to } => Scope::Nodes(fewer(from, to), Kind::PeerLinks),
+        Fault::SlowLink { whom, to: Some(to), .. } => Scope::Nodes(fewer(whom, to), Kind::Links),
+        Fault::ResetConnections(whom) => Scope::Nodes(whom, Kind::Slow),
+        Fault::SlowDisk { whom, by } if *by <= SLOWDOWN_MAX => Scope::Nodes(whom, Kind::Slow),
+        Fault::SlowLink { whom, .. }
+        | Fault::LossyLink { whom, .. }
+        | Fault::NarrowLink { whom, .. }
+        | Fault::Bottleneck { whom, .. }
+        | Fault::SlowAccept { whom, .. }
+        | Fault::SlowDns { whom, .. }
+        | Fault::Overload(whom) => Scope::Nodes(whom, Kind::Links),
+        Fault::Mute(whom) => Scope::Clients(whom),
+        Fault::SlowDisk { whom, .. }
+        | Fault::StallDisk { whom, .. }
+        | Fault::LimitDisk { whom, .. }
+        | Fault::FillDisk { whom, .. }
+        | Fault::FailRead { whom, .. }
+        | Fault::FailWrite { whom, .. }
+        | Fault::FailSync { whom, .. }
+        | Fault::FullDisk(whom)
+        | Fault::FlipBitOnRead(whom) => Scope::Nodes(whom, Kind::Degraded),
+        Fault::SlowIndexFlush { .. } => Scope::Background,
+        Fault::AstrayWrite { whom, .. }
+        | Fault::RotBit(whom)
+        | Fault::CorruptRecord(whom)
+        | Fault::DamageJournal(whom) => Scope::Records(whom),
+        Fault::ClockSkew { .. } | Fault::ClockDrift { .. } | Fault::ClockJump { .. } => Scope::Clocks,
+        Fault::ColdOut | Fault::SlowCold { .. } | Fault::ColdFails { .. } | Fault::ColdLies { .. } => {
+            Scope::ObjectStore
+        }
+        Fault::LyingSync(_) | Fault::OlderDisk(_) => Scope::RestOfRun,
+        Fault::RebuildNode(whom) => Scope::Records(whom),
+        Fault::ReplaceDisk(_)
+        | Fault::LoseIndex(_)
+        | Fault::LeaveAndRejoin(_)
+        | Fault::DrainAndActivate(_)
+        | Fault::RestartInTurn
+        | Fault::TransferLeadership(_)
+        | Fault::AddNode
+        | Fault::MoveReplica(_)
+        | Fault::SetVoters { .. }
+        | Fault::Grow { .. }
+        | Fault::Shrink { .. }
+        | Fault::ReplaceNode { .. }
+        | Fault::Reconfigure
+        | Fault::AddBucket
+        | Fault::Restore { .. }
+        | Fault::ForceRecovery(_)
+        | Fault::Misconfigure(_)
+        | Fault::ChangeTimeouts(_)
+        | Fault::OtherStore(_)
+        | Fault::WipeFirstNodes
+        | Fault::RecoverStaleNode(_)
+        | Fault::ImpedeJoin
+        | Fault::StartOlderCopy(_)
+        | Fault::AdminDrill(_)
+        | Fault::KillWhenHealthy(_)
+        | Fault::StrandLeader
+        | Fault::InterruptRemoval(_)
+        | Fault::AwaitRepair(_)
+        | Fault::StallLeader
+        | Fault::SlowCatchUp { .. }
+        | Fault::RestartWithSlowDns { .. }
+        | Fault::StopMajority
+        | Fault::RouteByReadiness
+        | Fault::EvictWithinBudget(_)
+        | Fault::InspectJournal(_) => Scope::Operation,
+        Fault::CopyDisk(_)
+        | Fault::CancelOperation
+        | Fault::PauseOperation
+        | Fault::JoinWithOtherStore
+        | Fault::StartStranger
+        | Fault::CloneNode(_)
+        | Fault::StartFormerMember
+        | Fault::DenyQuarantine(_)
+        | Fault::ExceedTieringLimits
+        | Fault::Restart(_)
+        | Fault::Thaw(_)
+        | Fault::Heal
+        | Fault::MendDisk(_)
+        | Fault::MendClock(_)
+        | Fault::MendCold
+        | Fault::Mend => Scope::Nothing,
+    }
+}
+
+/// When a fault is healed, on this node or on all. `later` are the faults that follow it.
+pub(super) fn healed_ns(fault: &Fault, at_ns: u64, node: Option<u32>, later: &[(u64, Fault)]) -> u64 {
+    let Some(repair) = fault.healed_by().first() else {
+        return at_ns;
+    };
+    let covers = |target: &Target, node: u32| target.ids().contains(&node);
+    let heals = |other: &Fault| match other {
+        Fault::Mend => true,
+        _ if std::mem::discriminant(other) != std::mem::discriminant(repair) => false,
+        Fault::Restart(whom) | Fault::Thaw(whom) | Fault::MendDisk(whom) | Fault::MendClock(whom) => match node {
+            Some(node) => covers(whom, node),
+            None => {
+                let mut fault = fault.clone();
+                let targets = fault.targets_mut();
+                targets.iter().flat_map(|it| it.ids()).all(|id| covers(whom, *id))
+            }
+        },
+        _ => true,
+    };
+    let repair = later.iter().find(|(_, other)| heals(other));
+    repair.map_or(u64::MAX, |(at_ns, _)| *at_ns)
+}

@@ -1,0 +1,143 @@
+//! The property `response-format`: the rules of `docs/api.md` and `docs/errors.md` that apply to every response.
+
+use bytes::Bytes;
+use http::header::{self, HeaderName};
+use http::{Method, Request, Response, StatusCode};
+use serde_json::Value;
+
+pub(super) const RESPONSE_FORMAT: &str = "response-format";
+
+/// The size from which a JSON response is compressed.
+const COMPRESSED_FROM: usize = 1024;
+
+/// The documents that are the same for every client.
+const PUBLIC_DOCUMENTS: [&str; 2] = ["/openapi.json", "/__ds/jwks.json"];
+
+/// The code in the body of an error.
+pub(super) fn error_code(response: &Response<Bytes>) -> Option<String> {
+    let body: Value = serde_json::from_slice(response.body()).ok()?;
+    let has_message = body["error"]["message"]
+        .as_str()
+        .is_some_and(|message| !message.is_empty());
+    body["error"]["code"]
+        .as_str()
+        .filter(|_| has_message)
+        .map(str::to_owned)
+}
+
+/// Whether a JSON object has a field that is null. A listing's `next_cursor` may be.
+fn has_null_field(body: &[u8]) -> bool {
+    let Ok(Value::Object(fields)) = serde_json::from_slice(body) else {
+        return false;
+    };
+    fields
+        .iter()
+        .any(|(name, value)| value.is_null() && name != "next_cursor")
+}
+
+/// The first rule that a response breaks. `has_rules`: whether the node has access rules.
+pub(super) fn broken_rule(
+    request: &Request<Bytes>,
+    response: &Response<Bytes>,
+    has_rules: bool,
+) -> Option<&'static str> {
+    let text = |name: HeaderName| {
+        response
+            .headers()
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
+    };
+    let sent = |name: HeaderName| request.headers().contains_key(name);
+    let (status, caching) = (response.status(), text(header::CACHE_CONTROL));
+    let is_error = status.as_u16() >= 400 && !request.uri().path().starts_with("/readyz");
+    let is_json = text(header::CONTENT_TYPE).starts_with("application/json");
+    let is_compressed = text(header::CONTENT_ENCODING) == "gzip";
+    // Envelopes have no length in advance; the size of their messages counts.
+    let is_long = text(header::CONTENT_LENGTH)
+        .parse()
+        .is_ok_and(|length: usize| length >= COMPRESSED_FROM);
+    let is_compressible =
+        request.method() == Method::GET && status == StatusCode::OK && is_json && sent(header::ACCEPT_ENCODING);
+    let has_token = has_rules
+        && sent(header::AUTHORIZATION)
+        && !PUBLIC_DOCUMENTS.iter().any(|name| request.uri().path().ends_with(name));
+    let query = request.uri().query().unwrap_or_default();
+    let has = |name: &str| response.headers().contains_key(name);
+    let asks = |parameter: &str| query.split('&').any(|pair| pair.starts_with(parameter));
+    let is_read = request.method() == Method::GET && status == StatusCode::OK && has("stream-next-offset");
+    let may_change = [
+        "since=",
+        "tail=",
+        "consistency=local",
+        "offset=now",
+        "offset=snapshot",
+        "live=sse",
+    ]
+    .into_iter()
+    .any(asks)
+        || ["stream-up-to-date", "stream-ttl", "stream-expires-at"]
+            .into_iter()
+            .any(has);
+    let is_immutable = is_read && asks("offset=") && !may_change && !request.uri().path().contains("/snapshot");
+    let is_subscription = request.uri().path().contains("/__ds/subscriptions/") && !is_compressed;
+    let rules = [
+        (
+            !is_immutable || caching.contains("max-age=60"),
+            "a read that ends before the tail may be cached",
+        ),
+        (
+            !is_read || !asks("live=sse") || text(header::CONTENT_TYPE) == "text/event-stream",
+            "events have their content type",
+        ),
+        (
+            !is_subscription || !has_null_field(response.body()),
+            "a subscription omits absent fields",
+        ),
+        (
+            text(header::X_CONTENT_TYPE_OPTIONS) == "nosniff",
+            "it has `X-Content-Type-Options: nosniff`",
+        ),
+        (
+            text(header::ACCESS_CONTROL_ALLOW_ORIGIN) == "*",
+            "it allows every origin",
+        ),
+        (
+            !sent(header::ORIGIN) || text(header::ACCESS_CONTROL_EXPOSE_HEADERS) == "*",
+            "it exposes its headers to a page",
+        ),
+        (
+            !is_error || is_json && caching == "no-store",
+            "an error is JSON, and is not stored",
+        ),
+        (
+            !is_error || request.method() == Method::HEAD || error_code(response).is_some(),
+            "an error has a code and a message",
+        ),
+        (
+            !is_error || status != StatusCode::SERVICE_UNAVAILABLE || text(header::RETRY_AFTER).parse::<u32>().is_ok(),
+            "503 has `Retry-After`",
+        ),
+        (
+            !has_token || !caching.contains("public"),
+            "the response to a token is private",
+        ),
+        (
+            !is_compressed || sent(header::ACCEPT_ENCODING),
+            "it is compressed only on request",
+        ),
+        (
+            !is_compressed || text(header::VARY).contains("accept-encoding"),
+            "a compressed response varies by `Accept-Encoding`",
+        ),
+        (
+            !is_compressed || !text(header::ETAG).starts_with('"'),
+            "a compressed response has a weak `ETag`",
+        ),
+        (
+            !is_compressible || is_compressed || !is_long,
+            "JSON is compressed from 1 KiB on",
+        ),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, rule)| rule)
+}
