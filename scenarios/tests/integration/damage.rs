@@ -9,6 +9,7 @@ use jepsen::record::{LEN_MIN, Tag};
 use jepsen::verdict::Verdict;
 use jepsen::workload::{appenders, readers};
 use net::rng::RngSource;
+use node::decision_row::DecisionRow;
 use node::ids::GroupId;
 use node::replication::IntegrityStatus;
 use rand::RngExt;
@@ -316,11 +317,21 @@ fn nodes_that_start_together_exchange_entries_that_none_has_applied() {
 /// reads it again.
 #[test]
 fn a_record_that_is_corrupted_during_a_start_is_repaired() {
+    // A power loss may leave Raft nothing to read.
+    assert!(
+        (0xf9e..0xfae).any(corrupt_during_start),
+        "no entry was repaired while Raft started"
+    );
+}
+
+/// Returns whether an entry was repaired while Raft started.
+fn corrupt_during_start(seed: u64) -> bool {
     let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
+    let repairs_during_raft = Arc::new(AtomicU32::new(0));
     let late_cases = Arc::new(AtomicU32::new(0));
     for reads in 1.. {
-        let late = late_cases.clone();
-        DirectedTest::seed(0xf9e).set(never_flushed).run(move |t| async move {
+        let (late, during_raft) = (late_cases.clone(), repairs_during_raft.clone());
+        DirectedTest::seed(seed).set(never_flushed).run(move |t| async move {
             let (log, acked) = filled(&t).await;
             // Not the last batch, whose corruption is indistinguishable from a torn write.
             let records = appends(&t, 2)[..36].to_vec();
@@ -337,6 +348,7 @@ fn a_record_that_is_corrupted_during_a_start_is_repaired() {
             records.iter().for_each(|record| corrupt(&t, 2, record, Part::Body));
             t.pass_ms(4000).await;
             assert!(t.runs(2), "after {reads} reads: it is still starting");
+            during_raft.fetch_add(t.has_reached(DecisionRow::RepairDuringRaftStart).into(), Relaxed);
             assert_all_serve(&t, &log, &acked, &format!("after {reads} reads")).await;
         });
         if late_cases.load(Relaxed) > 0 {
@@ -344,6 +356,7 @@ fn a_record_that_is_corrupted_during_a_start_is_repaired() {
             break;
         }
     }
+    repairs_during_raft.load(Relaxed) > 0
 }
 
 #[test]
@@ -361,6 +374,7 @@ fn the_scrubber_repairs_what_nothing_reads() {
                 assert!(status.found > 0 && status.repaired > 0, "{part:?}: {status:?}");
                 assert_eq!(status.corrupt, 0, "{part:?}");
             }
+            assert!(part != Part::Header || t.has_reached(DecisionRow::RepairHeader));
             // Each node has every byte by itself.
             for node in 0..3 {
                 t.inject(Fault::Isolate(t.at(node)));
@@ -440,6 +454,7 @@ fn a_record_that_is_corrupt_on_all_nodes_is_reported_and_never_served() {
         }
         t.inject(Fault::Restart(Target::Everyone));
         t.pass_ms(8000).await;
+        assert!(t.has_reached(DecisionRow::RepairStartLater));
         let other = t.create("other").await;
         for node in 0..3 {
             let answer = t.read(node, &log).await;
@@ -470,6 +485,12 @@ fn a_single_node_starts_unless_corrupt_bytes_are_needed() {
                 corrupt(&t, 0, &appends(&t, 0)[5], part);
                 t.inject(Fault::Restart(Target::Everyone));
                 t.pass_ms(3000).await;
+                assert_eq!(
+                    t.has_reached(DecisionRow::RepairFailNoPeer),
+                    part == Part::Body || part == Part::Sector,
+                    "{part:?}"
+                );
+                assert_eq!(t.has_reached(DecisionRow::StartupCorruptAlone), !t.runs(0), "{part:?}");
                 if matches!(part, Part::Command | Part::Header) {
                     return assert_all_serve(&t, &log, &acked, &format!("{part:?}")).await;
                 }
@@ -478,6 +499,28 @@ fn a_single_node_starts_unless_corrupt_bytes_are_needed() {
                     !t.runs(0) && words.iter().all(|words| words.contains("corrupt")),
                     "{words:?}"
                 );
+            });
+    }
+}
+
+/// With its peers down, a node does not wait for ever for an entry that it has yet to apply.
+#[test]
+fn a_start_fails_if_no_copy_of_an_unapplied_entry_arrives() {
+    let never_flushed = |shape: &mut Shape| shape.config.index.flush_interval = Duration::from_secs(600);
+    for (part, row) in [
+        (Part::Body, DecisionRow::RepairFailTimeout),
+        (Part::Sector, DecisionRow::RepairFailGap),
+    ] {
+        // A power loss may leave the entry applied.
+        DirectedTest::seed(0x57a8)
+            .set(never_flushed)
+            .reach(&[row], move |t| async move {
+                filled(&t).await;
+                t.inject(Fault::PowerLoss(Target::Everyone));
+                corrupt(&t, 0, &appends(&t, 0)[30], part);
+                t.inject(Fault::Restart(t.at(0)));
+                t.pass_ms(30_000).await;
+                assert!(!t.has_reached(row) || !t.runs(0), "{part:?}: {:?}", t.exit_reasons());
             });
     }
 }
@@ -504,6 +547,7 @@ fn a_forced_recovery_tolerates_corruption() {
         corrupt(&t, 1, &records[30], Part::Body);
         t.inject(Fault::Restart(t.at(1)));
         t.pass_ms(3000).await;
+        assert!(t.has_reached(DecisionRow::RepairStartWithoutCopy));
         assert_eq!(integrity(&t, 1).corrupt, 1);
         assert!(t.read(1, &log).await.is_err());
         t.stores(1, &log).await;

@@ -5,6 +5,8 @@ use std::time::Duration;
 use futures_util::future::join;
 use jepsen::history::{Answer, Append, Ending, Refusal, Stored};
 use net::rt::TcpStream;
+use node::ids::GroupId;
+use node::stream::StreamName;
 use scenarios::directed::DirectedTest;
 use sim::cluster::Shape;
 use sim::fault::{Fault, Target};
@@ -564,5 +566,41 @@ fn an_idle_sole_voter_is_up_to_date() {
         let log = t.create("log").await;
         t.pass_ms(10_000).await;
         assert!(t.claims_up_to_date(0, &log).await);
+    });
+}
+
+/// Each small append lies between two bodies that were uploaded directly. They must not take one `cold.hot_age` each.
+#[test]
+fn data_between_uploaded_appends_is_tiered_together() {
+    let shape = |shape: &mut Shape| {
+        *shape = Shape::of(3, 1).with_cold();
+        shape.config.cold.reference = 1000;
+    };
+    DirectedTest::seed(0x9a9).set(shape).run(|t| async move {
+        let log = t.create("log").await;
+        let mut acked = Vec::new();
+        for _ in 0..6 {
+            acked.push(t.stores(0, &log).await);
+            let long = Append {
+                len: 2000,
+                ..t.record()
+            };
+            assert!(stored(&t.append(0, &log, &long).await).is_some());
+            acked.extend(long.tag);
+        }
+        t.pass_ms(4000).await;
+        let node = t.node(t.leader()).expect("it runs");
+        let view = node.groups().view(GroupId(0));
+        let row = view
+            .row(&StreamName::flat(&log).expect("a name"))
+            .expect("it is readable")
+            .expect("it exists");
+        assert_eq!(
+            view.hot_chunks(row.incarnation, u64::MAX)
+                .expect("it is readable")
+                .len(),
+            0
+        );
+        assert_eq!(t.read(1, &log).await, Ok(acked));
     });
 }

@@ -11,6 +11,7 @@ mod elections;
 mod holds;
 mod key_rotation;
 mod members;
+mod rare_rows;
 mod restart;
 mod silent_replicas;
 mod sweep;
