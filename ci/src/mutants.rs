@@ -1,11 +1,12 @@
-//! Mutation testing of the simulator: measures how many mechanical changes to the product it detects.
+//! Mutation testing: measures how many mechanical changes to the product the simulator detects, and how many all tests do.
 //!
 //! | module | holds |
 //! |---|---|
 //! | `sites`, `operator` | the possible mutants of the sources; the kinds of mutations |
 //! | `sample` | the choice of mutants by seed, without those that do not compile |
-//! | `instrument`, `build` | one simulator that has the whole sample, each mutant behind a switch |
-//! | `judge`, `report` | the runs that kill a mutant; the result |
+//! | `instrument`, `build` | a simulator and tests that have the whole sample, each mutant behind a switch |
+//! | `trial`, `judge` | one run or test; the choice of those for a mutant |
+//! | `report` | the result |
 
 mod build;
 mod instrument;
@@ -14,6 +15,7 @@ mod operator;
 mod report;
 mod sample;
 mod sites;
+mod trial;
 
 use std::fs;
 use std::path::PathBuf;
@@ -22,8 +24,12 @@ use anyhow::Result;
 
 use crate::budget::{Budget, in_parallel};
 use crate::shell::{Shell, root};
-use judge::{Judge, Simulator};
+use judge::{Judge, Verdict};
 use report::Equivalents;
+use trial::{Programs, Trial};
+
+/// How many tests run in parallel for each job. They wait most of the time.
+const TESTS_PER_JOB: usize = 3;
 
 /// The command line.
 #[derive(clap::Args)]
@@ -36,7 +42,13 @@ pub struct Arguments {
     count: usize,
     #[command(flatten)]
     budget: Budget,
-    /// The limit of CPU time for one run, in seconds. A mutant that exceeds it is killed.
+    /// The number of further seeds for a mutant that survives the budget, of the two scenarios that reach it most.
+    #[arg(long, default_value_t = 40)]
+    survivor_seeds: u64,
+    /// The most unit and HTTP tests for a mutant that survives the simulator. With 0, they are not built.
+    #[arg(long, default_value_t = 60)]
+    tests: usize,
+    /// The limit of CPU time for one run or test, in seconds. A mutant that exceeds it is killed.
     #[arg(long, default_value_t = 30)]
     timeout: u64,
     /// The number of parallel runs.
@@ -50,7 +62,7 @@ pub struct Arguments {
     list: bool,
 }
 
-/// Judges a sample of mutants, and prints the detection rate. Resumes an earlier call with the same sources and sample.
+/// Judges a sample of mutants, and prints the detection rates. Resumes an earlier call with the same sources and sample.
 ///
 /// # Errors
 /// If the simulator cannot be built, or fails without a mutant. Survivors are not an error.
@@ -66,22 +78,53 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     }
     let directory = directory(shell, arguments)?;
     fs::create_dir_all(&directory)?;
-    let (program, sample) = build::simulator(shell, &directory, &candidates, arguments.count, &arguments.profile)?;
-    let budget = arguments.budget.runs(shell, &program)?;
-    let simulator = Simulator::new(shell, program, arguments.timeout);
-    let judge = Judge::open(&directory.join("runs.jsonl"), |run, mutant| simulator.run(run, mutant))?;
+    let (simulator, sample) = build::simulator(shell, &directory, &candidates, arguments.count, &arguments.profile)?;
+    let budget = arguments.budget.runs(shell, &simulator)?;
+    let programs = Programs {
+        shell: shell.clone(),
+        simulator,
+        tests: if arguments.tests > 0 {
+            build::tests(shell, &sample)?
+        } else {
+            Vec::new()
+        },
+        timeout_s: arguments.timeout,
+    };
+    let judge = Judge::open(&directory.join("runs.jsonl"), |trial, mutant| {
+        programs.execute(trial, mutant)
+    })?;
+    let print = |number: usize, verdict: &Verdict| shell.print(report::line(sample[number], verdict, &equivalents));
+
     shell.print(format_args!(
         "running the budget of {} runs without a mutant",
         budget.len()
     ));
-    let baseline = judge.baseline(&budget, arguments.jobs)?;
-    let verdicts = in_parallel(sample.len(), arguments.jobs, |number| {
-        let verdict = judge.verdict(number, &baseline)?;
-        shell.print(report::line(sample[number], &verdict, &equivalents));
+    let runs = judge.baseline(budget.into_iter().map(Trial::Run).collect(), arguments.jobs)?;
+    let simulated = in_parallel(sample.len(), arguments.jobs, |number| {
+        let verdict = judge.verdict(number, Verdict::Unreached, runs.reaching(number), true)?;
+        let further = runs.further_runs(number, arguments.survivor_seeds);
+        judge
+            .verdict(number, verdict, further, false)
+            .inspect(|verdict| print(number, verdict))
+    })?;
+
+    let (tests, jobs) = (programs.list_tests()?, arguments.jobs * TESTS_PER_JOB);
+    shell.print(format_args!("running {} tests without a mutant", tests.len()));
+    let tests = judge.baseline(tests, jobs)?;
+    let verdicts = in_parallel(sample.len(), jobs, |number| {
+        let verdict = judge.verdict(
+            number,
+            simulated[number].clone(),
+            tests.closest(number, arguments.tests),
+            true,
+        )?;
+        if verdict != simulated[number] {
+            print(number, &verdict);
+        }
         Ok(verdict)
     })?;
     let results: Vec<_> = sample.into_iter().zip(verdicts).collect();
-    let summary = report::summary(&results, &equivalents);
+    let summary = report::summary(&results, &equivalents, arguments.tests > 0);
     let lines = results
         .iter()
         .map(|(mutant, verdict)| report::line(mutant, verdict, &equivalents) + "\n");

@@ -1,6 +1,6 @@
-//! Builds the simulator with a sample of mutants, in the scratch copy.
+//! Builds the simulator and the tests with a sample of mutants, in the scratch copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,9 @@ use serde::Deserialize;
 
 use super::instrument;
 use super::sample::{self, Compiled, Compiler, Location};
-use super::sites::{DIRECTORIES, Mutant};
+use super::sites::Mutant;
+use super::trial::TestProgram;
+use crate::layers;
 use crate::scratch::Scratch;
 use crate::shell::{Shell, root};
 
@@ -31,6 +33,19 @@ struct Diagnostic {
 struct Span {
     file_name: String,
     line_start: usize,
+}
+
+/// The line of `cargo --message-format=json` for an executable.
+#[derive(Deserialize)]
+struct Artifact {
+    target: Target,
+    executable: PathBuf,
+    manifest_path: PathBuf,
+}
+
+#[derive(Deserialize)]
+struct Target {
+    name: String,
 }
 
 /// Returns the simulator in `directory` and its sample, in the order of the switches. Builds it unless it exists.
@@ -79,6 +94,45 @@ pub(super) fn simulator<'a>(
     Ok((program, sample))
 }
 
+/// Builds the unit tests of the mutated crates, the HTTP tests, and those of the journal.
+///
+/// # Errors
+/// If they do not compile.
+pub(super) fn tests(shell: &Shell, sample: &[&Mutant]) -> Result<Vec<TestProgram>> {
+    let scratch = Scratch::open(shell)?;
+    instrument(&scratch, sample)?;
+    let packages = layers::packages().chain(["storage", "features"].map(String::from));
+    let packages: Vec<String> = packages.map(|package| format!("--package={package}")).collect();
+    let mut words = vec![
+        "cargo",
+        "test",
+        "--quiet",
+        "--no-run",
+        "--profile=dev",
+        "--lib",
+        "--test=http",
+        "--test=integration",
+        "--message-format=json",
+    ];
+    words.extend(packages.iter().map(String::as_str));
+    let output = shell_of(&scratch)
+        .with("CARGO_PROFILE_DEV_DEBUG", "false")
+        .read(&words)?;
+    let artifacts = output
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
+    let program = |Artifact {
+                       target,
+                       executable,
+                       manifest_path,
+                   }| TestProgram {
+        name: target.name,
+        path: executable,
+        directory: manifest_path.with_file_name(""),
+    };
+    Ok(artifacts.map(program).collect())
+}
+
 struct Cargo<'a> {
     scratch: Scratch,
     profile: &'a str,
@@ -86,35 +140,36 @@ struct Cargo<'a> {
     errors: PathBuf,
 }
 
-impl Cargo<'_> {
-    fn instrument(&self, sample: &[&Mutant]) -> Result<()> {
-        self.scratch.reset()?;
-        let mut files: BTreeMap<&str, Vec<(usize, &Mutant)>> = BTreeMap::new();
-        for (number, mutant) in sample.iter().enumerate() {
-            files.entry(&mutant.file).or_default().push((number, mutant));
-        }
-        let read = |file: &str| fs::read_to_string(root().join(file));
-        for (file, mutants) in files {
-            fs::write(self.scratch.tree().join(file), instrument::file(&read(file)?, &mutants))?;
-        }
-        for directory in DIRECTORIES {
-            let (source, _module) = directory.rsplit_once('/').expect("a module of a crate");
-            let file = &format!("{source}/lib.rs");
-            fs::write(
-                self.scratch.tree().join(file),
-                instrument::crate_root(&read(file)?, sample.len()),
-            )?;
-        }
-        Ok(())
+/// Writes the sources with a sample to the scratch copy.
+fn instrument(scratch: &Scratch, sample: &[&Mutant]) -> Result<()> {
+    let mut files: BTreeMap<String, Vec<(usize, &Mutant)>> = BTreeMap::new();
+    for (number, mutant) in sample.iter().enumerate() {
+        files.entry(mutant.file.clone()).or_default().push((number, mutant));
     }
+    let roots: BTreeSet<String> = sample.iter().map(|mutant| mutant.crate_root()).collect();
+    roots.iter().for_each(|file| _ = files.entry(file.clone()).or_default());
+    scratch.reset()?;
+    for (file, mutants) in files {
+        let mut source = instrument::file(&fs::read_to_string(root().join(&file))?, &mutants);
+        if roots.contains(&file) {
+            source = instrument::crate_root(&source, sample.len());
+        }
+        fs::write(scratch.tree().join(file), source)?;
+    }
+    Ok(())
+}
 
+fn shell_of(scratch: &Scratch) -> Shell {
+    scratch
+        .shell
+        .without("RUSTC_WRAPPER")
+        .without("RUSTC_WORKSPACE_WRAPPER")
+}
+
+impl Cargo<'_> {
     fn run(&self, subcommand: &str, sample: &[&Mutant]) -> Result<Compiled> {
-        self.instrument(sample)?;
-        let shell = self
-            .scratch
-            .shell
-            .without("RUSTC_WRAPPER")
-            .without("RUSTC_WORKSPACE_WRAPPER");
+        instrument(&self.scratch, sample)?;
+        let shell = shell_of(&self.scratch);
         shell.print(format_args!("cargo {subcommand} with {} mutants", sample.len()));
         let mut words = vec![
             "cargo",
@@ -138,7 +193,11 @@ impl Cargo<'_> {
 
 impl Compiler for Cargo<'_> {
     fn build(&mut self, sample: &[&Mutant]) -> Result<Compiled> {
-        self.run("build", sample)
+        // That rejects a sample in a fraction of the time.
+        match self.check(sample)? {
+            Ok(()) => self.run("build", sample),
+            errors => Ok(errors),
+        }
     }
 
     fn check(&mut self, sample: &[&Mutant]) -> Result<Compiled> {

@@ -48,6 +48,7 @@ fn render(source: &str, part: Range<usize>, mutants: &mut &[(usize, &Mutant)], t
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::fs;
 
     use super::*;
@@ -93,7 +94,9 @@ fn main() { println!("{:?}", (0..16).map(|n| f(n / 4, n % 4)).collect::<Vec<_>>(
             shell.with("MUTANTS_REACHED", &reached).read(&[&program]).unwrap(),
             expected
         );
-        assert_eq!(fs::read_to_string(reached).unwrap().lines().count(), 13);
+        let reached = fs::read_to_string(reached).unwrap();
+        assert_eq!(BTreeSet::from_iter(reached.lines()).len(), 13);
+        assert!(reached.lines().count() > 13, "further hits are recorded");
         assert_eq!(mutants.len(), 13);
         for (number, mutant) in mutants.iter().enumerate() {
             let output = shell.with("MUTANT", number.to_string()).read(&[&program]).unwrap();

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::judge::Verdict;
 use super::sites::Mutant;
+use super::trial::Trial;
 use crate::shell::root;
 
 /// The file that lists equivalent mutants.
@@ -36,14 +37,13 @@ impl Equivalents {
 /// The verdict and location of a mutant, then its key.
 pub(super) fn line(mutant: &Mutant, verdict: &Verdict, equivalents: &Equivalents) -> String {
     let (word, detail) = match (verdict, equivalents.0.get(&mutant.key)) {
-        (Verdict::Killed { run, property }, None) => ("killed", format!("{run} violates {property}")),
-        (Verdict::Killed { run, property }, Some(_)) => (
-            "killed",
-            format!("{run} violates {property}; remove it from {EQUIVALENTS}"),
-        ),
+        (Verdict::Killed { trial, failure }, None) => ("killed", format!("{trial} {failure}")),
+        (Verdict::Killed { trial, failure }, Some(_)) => {
+            ("killed", format!("{trial} {failure}; remove it from {EQUIVALENTS}"))
+        }
         (_, Some(reason)) => ("equivalent", reason.clone()),
-        (Verdict::Survived { runs }, None) => ("survived", format!("runs that reach it: {runs}")),
-        (Verdict::Unreached, None) => ("unreached", "no run reaches it".to_owned()),
+        (Verdict::Survived { trials }, None) => ("survived", format!("runs and tests that it has passed: {trials}")),
+        (Verdict::Unreached, None) => ("unreached", "nothing reaches it".to_owned()),
     };
     format!(
         "{word:<10} {}:{}: {detail}\n           {}",
@@ -51,24 +51,37 @@ pub(super) fn line(mutant: &Mutant, verdict: &Verdict, equivalents: &Equivalents
     )
 }
 
-/// The totals and the detection rate. Unreached mutants count as missed.
-pub(super) fn summary(results: &[(&Mutant, Verdict)], equivalents: &Equivalents) -> String {
-    let (mut killed, mut survived, mut unreached, mut equivalent) = (0, 0, 0, 0);
+/// The totals and the detection rates. Unreached mutants count as missed. `has_tests`: whether tests were run.
+pub(super) fn summary(results: &[(&Mutant, Verdict)], equivalents: &Equivalents, has_tests: bool) -> String {
+    let (mut by_runs, mut by_tests, mut survived, mut unreached, mut equivalent) = (0, 0, 0, 0, 0);
     for (mutant, verdict) in results {
         match verdict {
-            Verdict::Killed { .. } => killed += 1,
+            Verdict::Killed {
+                trial: Trial::Run(_), ..
+            } => by_runs += 1,
+            Verdict::Killed { .. } => by_tests += 1,
             _ if equivalents.0.contains_key(&mutant.key) => equivalent += 1,
             Verdict::Survived { .. } => survived += 1,
             Verdict::Unreached => unreached += 1,
         }
     }
-    let counted: u32 = killed + survived + unreached;
-    let rate = (100 * killed)
-        .checked_div(counted)
-        .map_or("none".to_owned(), |percent| format!("{percent} %"));
+    let killed: u32 = by_runs + by_tests;
+    let counted = killed + survived + unreached;
+    let rate = |killed: u32| {
+        format!(
+            "{killed} of {counted} ({} %)",
+            (100 * killed).checked_div(counted).unwrap_or(0)
+        )
+    };
+    let with_tests = if has_tests {
+        rate(killed)
+    } else {
+        "not measured".to_owned()
+    };
     format!(
         "{killed} killed, {survived} survived, {unreached} unreached, {equivalent} equivalent; \
-         detection rate: {killed} of {counted} ({rate})"
+         detection rate of the simulator: {}; of all tests: {with_tests}",
+        rate(by_runs)
     )
 }
 
@@ -83,24 +96,30 @@ mod tests {
         let mutants = sites::of_file("a.rs", "fn f() { a(); b(); c(); d(); e(); }").unwrap();
         let listed = "'a.rs f: drop: a();' = 'wrong'\n'a.rs f: drop: e();' = 'only a hint'";
         let equivalents = Equivalents::parse(listed, &mutants).unwrap();
-        let killed = || Verdict::Killed {
-            run: Run {
+        let by = |trial| Verdict::Killed {
+            trial,
+            failure: "fails".into(),
+        };
+        let killed = || {
+            by(Trial::Run(Run {
                 scenario: "swarm".into(),
                 seed: 0,
-            },
-            property: "durability".into(),
+            }))
         };
         let verdicts = [
             killed(),
-            killed(),
-            Verdict::Survived { runs: 1 },
+            by(Trial::Test {
+                program: "http".into(),
+                name: "any".into(),
+            }),
+            Verdict::Survived { trials: 1 },
             Verdict::Unreached,
             Verdict::Unreached,
         ];
         let results: Vec<_> = mutants.iter().zip(verdicts).collect();
         assert_eq!(
-            summary(&results, &equivalents),
-            "2 killed, 1 survived, 1 unreached, 1 equivalent; detection rate: 2 of 4 (50 %)"
+            summary(&results, &equivalents, true),
+            "2 killed, 1 survived, 1 unreached, 1 equivalent; detection rate of the simulator: 1 of 4 (25 %); of all tests: 2 of 4 (50 %)"
         );
         assert!(line(&mutants[0], &killed(), &equivalents).contains("remove it from"));
         assert!(Equivalents::parse(listed, &mutants[1..]).is_err(), "a stale key");

@@ -13,17 +13,17 @@ use syn::visit::{self, Visit};
 use syn::{BinOp, Expr, Lit, Stmt};
 
 use super::operator::Operator;
+use crate::layers::LAYERS;
 use crate::shell::{Shell, root};
 
-/// The code that is mutated.
-pub(super) const DIRECTORIES: [&str; 6] = [
-    "node/policy/src/access",
-    "node/membership/src/cluster",
-    "node/raftstore/src/replication",
-    "node/dataplane/src/service",
-    "node/model/src/stream",
-    "storage/src/journal",
-];
+/// The mutated part of `storage`. The simulator replaces the rest.
+const JOURNAL: &str = "storage/src/journal";
+
+/// The directories that are mutated: the sources of all layers of the server, and the journal.
+fn directories() -> Vec<String> {
+    let layers = LAYERS.iter().chain(&["node"]).map(|layer| format!("{layer}/src"));
+    layers.chain([JOURNAL.to_owned()]).collect()
+}
 
 /// How many characters of the mutated code a key has at most.
 const EXCERPT_MAX: usize = 100;
@@ -46,13 +46,24 @@ pub(super) struct Mutant {
     pub(super) position: usize,
 }
 
+impl Mutant {
+    /// The root file of its crate.
+    pub(super) fn crate_root(&self) -> String {
+        let (package, _) = self.file.split_once("/src/").expect("it is in the sources of a crate");
+        format!("{package}/src/lib.rs")
+    }
+}
+
 /// All mutants of the working copy.
 ///
 /// # Errors
 /// If a file cannot be read or parsed.
 pub(super) fn all(shell: &Shell) -> Result<Vec<Mutant>> {
-    let listed = shell.read(&[&["git", "ls-files", "-co", "--exclude-standard"][..], &DIRECTORIES].concat())?;
-    for directory in DIRECTORIES {
+    let directories = directories();
+    let mut words = vec!["git", "ls-files", "-co", "--exclude-standard"];
+    words.extend(directories.iter().map(String::as_str));
+    let listed = shell.read(&words)?;
+    for directory in &directories {
         ensure!(listed.contains(directory), "{directory} has no files");
     }
     let is_test = |file: &str| {
@@ -213,7 +224,9 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        if let Some((_, guard)) = &arm.guard {
+        if let Some((_, guard)) = &arm.guard
+            && !matches!(&*arm.body, Expr::Macro(body) if is_logging(&body.mac))
+        {
             self.condition(guard, &BRANCH);
         }
         visit::visit_arm(self, arm);
@@ -239,6 +252,9 @@ impl<'ast> Visit<'ast> for Finder<'_> {
             Expr::Binary(syn::ExprBinary { left, op, right, .. }) => match op {
                 BinOp::And(_) if !has_let(code) => self.binary(Operator::AndToOr, code, left, right),
                 BinOp::Or(_) => self.binary(Operator::OrToAnd, code, left, right),
+                // A clock has nanoseconds, so it is never equal to a limit.
+                BinOp::Lt(_) | BinOp::Le(_) | BinOp::Gt(_) | BinOp::Ge(_) if reads_clock(&self.source[bytes(code)]) => {
+                }
                 BinOp::Lt(_) => self.binary(Operator::LessToLessOrEqual, code, left, right),
                 BinOp::Le(_) => self.binary(Operator::LessOrEqualToLess, code, left, right),
                 BinOp::Gt(_) => self.binary(Operator::GreaterToGreaterOrEqual, code, left, right),
@@ -272,6 +288,10 @@ fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
         .any(|attribute| attribute.meta.require_list().is_ok_and(is_test))
 }
 
+fn reads_clock(code: &str) -> bool {
+    code.contains("Instant::now()") || code.contains(".elapsed()")
+}
+
 fn has_let(condition: &Expr) -> bool {
     match condition {
         Expr::Let(_) => true,
@@ -280,10 +300,14 @@ fn has_let(condition: &Expr) -> bool {
     }
 }
 
+fn is_logging(call: &syn::Macro) -> bool {
+    call.path.segments.first().is_some_and(|first| first.ident == "tracing")
+}
+
 fn only_logs(block: &syn::Block) -> bool {
     let logs = |statement: &Stmt| match statement {
         Stmt::Macro(syn::StmtMacro { mac, .. }) | Stmt::Expr(Expr::Macro(syn::ExprMacro { mac, .. }), _) => {
-            mac.path.segments.first().is_some_and(|first| first.ident == "tracing")
+            is_logging(mac)
         }
         _ => false,
     };
@@ -300,6 +324,8 @@ fn is_effect(expression: &Expr) -> bool {
             let is_drop = matches!(&*call.func, Expr::Path(function) if function.path.is_ident("drop"));
             !(is_drop && matches!(call.args.first(), Some(Expr::Path(_))))
         }
+        // It only names a row of a decision table.
+        Expr::MethodCall(call) if call.method == "record" && call.args.is_empty() => false,
         // As a statement, a binary expression is a compound assignment.
         Expr::MethodCall(_) | Expr::Assign(_) | Expr::Binary(_) => true,
         _ => false,
@@ -351,6 +377,9 @@ mod tests {
             "impl T { #[cfg(test)] fn f() { a(); } const A: bool = true; fn fmt() { a(); } }",
             "const fn f() -> bool { a < b }",
             "fn f() { const A: u8 = B + 1; let a: [u8; N + 1] = [0; N + 1]; const { a < b } }",
+            "fn f() { DecisionRow::A.record(); }",
+            "fn f() { match a { A if b => tracing::trace!(\"a\"), _ => {} } }",
+            "fn f() -> bool { a.elapsed() >= b }",
             "fn f() { assert!(a < b); if a < b { tracing::warn!(\"a\"); } }",
         ] {
             assert_eq!(keys(source), [""; 0], "{source}");

@@ -1,23 +1,23 @@
 //! The switches of mutants. Not a module of the task runner: its text is added to each instrumented crate.
 //!
 //! `MUTANT` is the number of the mutant that is switched on. If `MUTANTS_REACHED` names a file, the number of each mutant is appended to
-//! it when its switch is first tested. `compare` and `choose` test it only for operands whose result it would change.
+//! it when its switch is tested for the 1st, 2nd, 4th, 8th time, and so on. `compare` and `choose` test it only for operands whose result
+//! it would change.
 
 use std::io::Write;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 static ACTIVE: LazyLock<Option<usize>> = LazyLock::new(|| std::env::var("MUTANT").ok()?.parse().ok());
-static REACHED: [AtomicBool; COUNT] = [const { AtomicBool::new(false) }; COUNT];
+static HITS: [AtomicU64; COUNT] = [const { AtomicU64::new(0) }; COUNT];
 
 pub(crate) fn is_on(mutant: usize) -> bool {
-    if !REACHED[mutant].load(Ordering::Relaxed) {
-        REACHED[mutant].store(true, Ordering::Relaxed);
-        if let Some(path) = std::env::var_os("MUTANTS_REACHED") {
-            let file = std::fs::OpenOptions::new().append(true).open(path);
-            let written = file.and_then(|mut file| file.write_all(format!("{mutant}\n").as_bytes()));
-            written.expect("the file MUTANTS_REACHED is writable");
-        }
+    if (HITS[mutant].fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
+        && let Some(path) = std::env::var_os("MUTANTS_REACHED")
+    {
+        let file = std::fs::OpenOptions::new().append(true).open(path);
+        let written = file.and_then(|mut file| file.write_all(format!("{mutant}\n").as_bytes()));
+        written.expect("the file MUTANTS_REACHED is writable");
     }
     *ACTIVE == Some(mutant)
 }
