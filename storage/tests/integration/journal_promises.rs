@@ -8,7 +8,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    task::Poll,
+    task::{Poll, Wake},
     time::Duration,
 };
 
@@ -54,6 +54,31 @@ fn appended_records_are_recovered_in_order() {
         .map(|(r, placed)| (r.kind, r.group, r.index, r.term, r.payload.concat(), placed))
         .collect();
     assert_eq!(found, wanted);
+}
+
+#[test]
+fn all_work_wakes_the_commit_loop() {
+    struct Woken(AtomicBool);
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::SeqCst);
+        }
+    }
+    type Work = fn(&Journal);
+    let table: [(&str, Work); 4] = [
+        ("append", |journal| drop(journal.append(vec![entry(0, 1, "x")], drop))),
+        ("checkpoint", Journal::repeat_checkpoint),
+        ("roll", Journal::roll),
+        ("close", Journal::close),
+    ];
+    let (mut driven, _) = open(memory());
+    for (name, work) in table {
+        let woken = Arc::new(Woken(AtomicBool::new(false)));
+        driven.drive_with(&woken.clone().into());
+        assert!(!woken.0.load(Ordering::SeqCst), "idle before {name}");
+        work(&driven.journal);
+        assert!(woken.0.load(Ordering::SeqCst), "{name}");
+    }
 }
 
 #[test]

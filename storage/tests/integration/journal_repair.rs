@@ -168,13 +168,37 @@ fn a_failed_sync_of_a_rewrite_poisons_the_journal() {
 }
 
 #[test]
-fn bytes_beyond_the_durable_records_are_not_rewritten() {
-    let (_disk, mut driven, _) = written();
+fn bytes_are_rewritten_up_to_the_end_of_the_durable_records_of_a_segment() {
+    let (disk, mut driven, _) = written();
     let journal = driven.journal.clone();
-    let rewritten = driven.along(journal.rewrite(vec![(journal.durable(), Bytes::from_static(b"x"))]));
-    assert!(
-        matches!(rewritten, Some(Err(JournalError::Nowhere { .. }))),
-        "{rewritten:?}"
+    journal.roll();
+    driven.drive();
+    let [sealed, current] = &journal.segments()[..] else {
+        panic!("there are two segments");
+    };
+    for (segment, end) in [(sealed.id, sealed.bytes), (current.id, journal.durable().offset)] {
+        let offset = end - 1;
+        let last = disk.with_bytes(&format!("journal/{segment:016x}.seg"), |bytes| bytes[offset as usize]);
+        let mut rewrite = |bytes: &[u8]| {
+            let pieces = vec![(Position { segment, offset }, Bytes::copy_from_slice(bytes))];
+            driven.along(journal.rewrite(pieces)).unwrap()
+        };
+        rewrite(&[last]).unwrap();
+        let beyond = rewrite(&[last, 1]);
+        assert!(matches!(beyond, Err(JournalError::Nowhere { .. })), "{beyond:?}");
+    }
+}
+
+#[test]
+fn a_scrub_reports_a_segment_header_that_it_cannot_correct_once() {
+    let (disk, mut driven, _) = written();
+    invert(&disk, 0, 64);
+    let [found] = scrub(&mut driven, 1)[..] else {
+        panic!("one corruption is found");
+    };
+    assert_eq!(
+        (found.kind, found.extent.from.offset, found.extent.end),
+        (CorruptionKind::SegmentHeader, 0, 64)
     );
 }
 

@@ -154,3 +154,20 @@ fn pages_of_a_failed_sync_are_written_again() {
         assert_eq!(indexes(&after), indexes(&seen), "recovered records are durable");
     }
 }
+
+#[test]
+fn a_read_error_that_does_not_repeat_removes_no_record() {
+    let disk = CrashDisk::new(1);
+    let (mut driven, _) = open(disk.disk());
+    driven.append(vec![entry(0, 1, "earlier")]);
+    driven.drive();
+    let (placed, _) = driven.append(vec![entry(0, 2, "lastword")]);
+    driven.drive();
+    drop(driven);
+    // Nothing follows that proves that the last batch was synced.
+    disk.with_bytes(FIRST, |bytes| bytes[placed[0].extent().end as usize..].fill(0));
+    disk.misread_once(FIRST, placed[0].position.offset);
+    let (driven, seen) = open(disk.disk());
+    assert_eq!(indexes(&seen), [1, 2]);
+    assert!(driven.cut.is_none());
+}

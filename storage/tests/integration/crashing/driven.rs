@@ -81,8 +81,13 @@ pub(crate) fn open(disk: Arc<dyn Disk>) -> (DrivenJournal, Vec<RecoveredRecord>)
 impl DrivenJournal {
     /// Runs the commit loop until it waits.
     pub(crate) fn drive(&mut self) {
+        self.drive_with(Waker::noop());
+    }
+
+    /// The same, with the waker that it waits with.
+    pub(crate) fn drive_with(&mut self, waker: &Waker) {
         if self.ended.is_none()
-            && let Poll::Ready(result) = self.run.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+            && let Poll::Ready(result) = self.run.as_mut().poll(&mut Context::from_waker(waker))
         {
             self.ended = Some(result);
         }

@@ -35,6 +35,8 @@ struct DiskState {
     bytes_read: u64,
     /// The file and the byte that can't be read.
     unreadable: Option<(usize, u64)>,
+    /// The file and the byte that the next read of it gets wrong.
+    misread: Option<(usize, u64)>,
 }
 
 #[derive(Default, Clone)]
@@ -69,6 +71,7 @@ impl CrashDisk {
             operations: 0,
             bytes_read: 0,
             unreadable: None,
+            misread: None,
         })))
     }
 
@@ -94,6 +97,12 @@ impl CrashDisk {
     pub(crate) fn lose_byte(&self, path: &str, offset: u64) {
         let mut state = self.state();
         state.unreadable = Some((state.names[path], offset));
+    }
+
+    /// Inverts this byte of a file in the next read that includes it, but not on the medium.
+    pub(crate) fn misread_once(&self, path: &str, offset: u64) {
+        let mut state = self.state();
+        state.misread = Some((state.names[path], offset));
     }
 
     pub(crate) fn bytes_read(&self) -> u64 {
@@ -324,15 +333,18 @@ impl File for Open {
 
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
         operate(&self.disk.0, move |state| {
-            let is_lost = |(inode, byte)| inode == self.inode && (offset..offset + len as u64).contains(&byte);
-            if state.unreadable.is_some_and(is_lost) {
+            let is_read = |(inode, byte)| inode == self.inode && (offset..offset + len as u64).contains(&byte);
+            if state.unreadable.is_some_and(is_read) {
                 return Err(io::Error::other("a bad sector"));
             }
             let cached = &state.inodes[self.inode].cached;
             let from = cached.len().min(offset as usize);
-            let bytes = Bytes::copy_from_slice(&cached[from..cached.len().min(from + len)]);
+            let mut bytes = cached[from..cached.len().min(from + len)].to_vec();
+            if let Some((_, byte)) = state.misread.take_if(|at| is_read(*at)) {
+                bytes[(byte - offset) as usize] ^= 0xff;
+            }
             state.bytes_read += bytes.len() as u64;
-            Ok(bytes)
+            Ok(bytes.into())
         })
     }
 
