@@ -255,3 +255,34 @@ impl HandshakePolicy for ClusterMembership {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use storage::memory::MemoryDisk;
+
+    use super::*;
+    use crate::cluster::MembershipSettings;
+
+    #[test]
+    fn a_warning_is_logged_unless_it_repeats_the_latest_one_about_its_node() {
+        let settings = MembershipSettings::alone(NodeId(1), "127.0.0.1:0");
+        let opening = ClusterMembership::open(Arc::new(MemoryDisk::new()), settings);
+        let membership = net::rt::block_on(opening).unwrap().unwrap();
+        for (node, warning, is_new) in [
+            (2, "a", true),
+            (2, "a", false),
+            (3, "a", true),
+            (2, "b", true),
+            (2, "a", true),
+            (3, "a", false),
+        ] {
+            assert_eq!(
+                membership.is_new_warning(NodeId(node), warning),
+                is_new,
+                "{node} {warning}"
+            );
+        }
+    }
+}

@@ -25,7 +25,7 @@ use tokio::io::AsyncReadExt;
 
 use super::roster::{AdminRequest, OperationState, Roster};
 use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Joined, MembershipSettings};
-use crate::identity::{RestoredCluster, UniqueId};
+use crate::identity::{Exclusion, RestoredCluster, UniqueId};
 use crate::ids::{GroupId, MemberId, NodeId};
 use crate::peer::{Handler, HandshakePolicy, NotExecuted, PeerOptions, PeerState, Peers, Reply};
 use crate::stream::LOG_FORMAT;
@@ -59,6 +59,8 @@ impl GroupBootstrap for Groups {
 struct FailingDisk {
     disk: MemoryDisk,
     left: Arc<AtomicUsize>,
+    /// A file that it never opens.
+    forbidden: Option<&'static str>,
 }
 
 struct FailingFile {
@@ -87,6 +89,9 @@ impl Disk for FailingDisk {
     }
 
     fn open(&self, path: &str) -> Fut<'_, io::Result<Arc<dyn File>>> {
+        if self.forbidden == Some(path) {
+            return Box::pin(async { Err(io::ErrorKind::PermissionDenied.into()) });
+        }
         self.disk.open(path)
     }
 
@@ -219,6 +224,7 @@ impl Host {
         let disk = FailingDisk {
             disk: self.disk.clone(),
             left: disk_operations_left.clone(),
+            forbidden: None,
         };
         let membership = ClusterMembership::open(Arc::new(disk), self.settings.clone()).await?;
         let ms = Duration::from_millis;
@@ -844,4 +850,55 @@ fn a_restore_is_rejected_in_the_directory_of_a_member_and_beside_a_running_clust
         );
         assert!(empty.groups.0.lock().unwrap().is_empty());
     });
+}
+
+#[test]
+fn a_file_that_cannot_be_opened_is_not_taken_for_a_missing_one() {
+    for name in ["identity", "identity.stopped", super::starts::NAME] {
+        run(async {
+            let [host, ..] = hosts().await;
+            let disk = FailingDisk {
+                disk: host.disk,
+                left: Arc::new(usize::MAX.into()),
+                forbidden: Some(name),
+            };
+            let starting = async {
+                ClusterMembership::open(Arc::new(disk), host.settings)
+                    .await?
+                    .persist()
+                    .await
+            };
+            let error = starting.await.expect_err(name).to_string();
+            assert!(error.contains("permission denied"), "{name}: {error}");
+        });
+    }
+}
+
+#[test]
+fn an_exclusion_disables_the_directory_unless_the_node_was_removed() {
+    let table = [
+        (Exclusion::HasLeft, false),
+        (Exclusion::IsOlderCopy, true),
+        (Exclusion::IsSuperseded, true),
+    ];
+    for (exclusion, is_disabled) in table {
+        for is_joining in [false, true] {
+            run(async {
+                let [host, ..] = hosts().await;
+                let open = || ClusterMembership::open(Arc::new(host.disk.clone()), host.settings.clone());
+                let membership = open().await.unwrap();
+                membership.persist().await.unwrap();
+                membership.exclude(exclusion);
+                if is_joining {
+                    let peers = membership.start_peers(PeerOptions::default(), &RngSource::from_seed(1));
+                    let joined = membership.join_cluster(&peers, &host.groups).await;
+                    assert!(matches!(joined, Err(BootstrapError::Rejected(_))), "{joined:?}");
+                } else {
+                    membership.wait_for_exclusion().await;
+                }
+                let is_stopped = matches!(open().await, Err(IdentityError::Stopped(_)));
+                assert_eq!(is_stopped, is_disabled, "{exclusion:?}, joining: {is_joining}");
+            });
+        }
+    }
 }

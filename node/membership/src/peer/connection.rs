@@ -166,3 +166,49 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Connection<IO> {
         self.silent_checks
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+
+    use super::*;
+    use crate::peer::handshake;
+
+    /// Runs a test on a connection whose socket holds 64 bytes, and on the other end of the socket.
+    fn with_connection(test: impl AsyncFnOnce(Connection<DuplexStream>, DuplexStream)) {
+        let (near, far) = duplex(64);
+        let connection = || Connection::new(handshake::frames(near), Duration::from_secs(60));
+        rt::block_on(async { test(connection(), far).await }).unwrap();
+    }
+
+    #[test]
+    fn each_part_of_a_frame_shows_that_the_peer_is_alive() {
+        with_connection(async |mut connection, mut far| {
+            // What arrives of a frame of 100 bytes, and the silent checks after that.
+            let table: [(&[u8], u32); 5] = [(&[], 1), (&[0, 0, 0, 100, 1], 0), (&[], 1), (&[], 2), (&[1], 0)];
+            for (part, silent_checks) in table {
+                far.write_all(part).await.unwrap();
+                assert_eq!(connection.read(&mut Context::from_waker(Waker::noop())).unwrap(), None);
+                assert_eq!(connection.count_silence(), silent_checks, "{part:?}");
+            }
+        });
+    }
+
+    #[test]
+    fn a_write_shows_that_the_peer_is_alive_only_if_the_socket_was_full() {
+        with_connection(async |mut connection, mut far| {
+            // Bytes that the peer reads, frames of 18 bytes that are sent, and the silent checks after that.
+            for (read, frames, silent_checks) in [(0, 1, 1), (0, 4, 2), (0, 0, 3), (10, 0, 0), (64, 0, 0), (0, 1, 1)] {
+                far.read_exact(&mut vec![0; read]).await.unwrap();
+                for _ in 0..frames {
+                    connection.batch.push(FrameHeader::bare(FrameType::Ping), Vec::new());
+                }
+                connection.write(&mut Context::from_waker(Waker::noop())).unwrap();
+                assert_eq!(connection.count_silence(), silent_checks, "{read} read, {frames} sent");
+                assert_eq!(mem::take(&mut connection.has_drained), silent_checks == 0);
+            }
+        });
+    }
+}

@@ -338,6 +338,8 @@ mod tests {
             ("chat, logs", list.clone()),
             ("chat logs", list),
             ("users/{sub}/", Some(Misspelling::Placeholder)),
+            ("chat/{a", None),
+            ("chat/a}", None),
             ("all/", None),
             ("chat/two words", None),
             ("=users/auth0|1", None),

@@ -782,3 +782,12 @@ fn a_printed_configuration_reads_back_as_the_same() {
         assert_eq!(printed.lines().next(), Some("version = 1"));
     }
 }
+
+#[test]
+fn a_required_setting_that_cannot_be_read_is_not_also_reported_as_missing() {
+    let problems = check("version = 1\n[cluster]\nname = []\nbootstrap_node_id = []\n").unwrap_err();
+    for key in ["cluster.name", "cluster.bootstrap_node_id"] {
+        let count = problems.iter().filter(|problem| problem.key == key).count();
+        assert_eq!(count, 1, "{key}: {problems:?}");
+    }
+}
