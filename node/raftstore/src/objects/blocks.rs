@@ -339,4 +339,22 @@ mod tests {
         })
         .unwrap();
     }
+
+    #[test]
+    fn the_read_ahead_continues_after_cached_blocks_up_to_the_end_of_the_object() {
+        // The first read fetches block 0, and then 1 and 2. The second one fetches 3 and 4.
+        for (len, gets) in [(10 * BLOCK, 3), (2 * BLOCK + 10, 2)] {
+            rt::block_on(async {
+                let (store, key) = (store(&vec![7; len], 4).await, Arc::from("a"));
+                for _ in 0..3 {
+                    store.range(&key, 0..1, ReadAhead::IfSequential).await.expect("bytes");
+                    while !store.state().in_flight.is_empty() {
+                        rt::sleep(Duration::from_millis(1)).await;
+                    }
+                }
+                assert_eq!(store.traffic().now().gets, gets, "{len} bytes");
+            })
+            .unwrap();
+        }
+    }
 }

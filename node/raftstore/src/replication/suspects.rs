@@ -345,3 +345,36 @@ fn note_repaired(counters: &mut IntegrityStatus, extent: Extent) {
         "journal corruption repaired"
     );
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::replication::tests::run;
+
+    #[test]
+    fn attempts_back_off_and_a_read_causes_none_right_after_a_failure() {
+        run(async {
+            let (suspects, extent) = (Suspects::default(), Extent::new(Position { segment: 1, offset: 64 }, 8));
+            let suspect = Suspect::bytes(None, extent);
+            suspects.report(suspect, Finder::Scrub);
+            for pause in [1, 2, 4, 8, 8] {
+                suspects.settle(extent, Outcome::Corrupt);
+                let Tracked { failed_at, due, .. } = suspects.state().tracked[&extent];
+                assert_eq!(due, failed_at.unwrap() + Duration::from_secs(pause));
+            }
+            let set_failed_at = |at| suspects.state().tracked.get_mut(&extent).unwrap().failed_at = at;
+            // Recent, however long the test takes.
+            set_failed_at(Some(Instant::now() + Duration::from_secs(3600)));
+            assert_eq!(suspects.repair(suspect).now_or_never(), Some(false));
+
+            set_failed_at(None);
+            let mut read = std::pin::pin!(suspects.repair(suspect));
+            assert_eq!((&mut read).now_or_never(), None);
+            assert_eq!(suspects.due_or_wait().now_or_never(), Some(Some(suspect)));
+            suspects.settle(extent, Outcome::Intact { repaired: true });
+            assert!(read.await);
+        });
+    }
+}

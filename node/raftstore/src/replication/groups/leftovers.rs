@@ -238,3 +238,54 @@ impl Groups {
         Ok(unused.map(|segment| format!("unreferenced journal segment {segment}")))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::state_machine::apply::tests::with_log;
+    use crate::replication::tests::{LossyIndex, create_for};
+    use crate::stream::Lifetime;
+
+    #[test]
+    fn a_missing_or_obsolete_row_is_found() {
+        type IsMissing = fn(&Key<'_>) -> bool;
+        // The row that is missing, whether the stream is trimmed, and the problem.
+        let table: [(IsMissing, bool, &str); 6] = [
+            (|_| false, false, "none"),
+            (|_| false, true, "trimmed data of stream"),
+            (|key| matches!(key, Key::Stream { .. }), false, "of nonexistent stream"),
+            (|key| matches!(key, Key::Chunk { .. }), false, "live bytes per segment"),
+            (
+                |key| matches!(key, Key::BucketCount { .. }),
+                false,
+                "streams per bucket",
+            ),
+            (
+                |key| matches!(key, Key::Deadline { .. }),
+                false,
+                "without its deadline row",
+            ),
+        ];
+        let commands = [create_for("a", Lifetime::Ttl { ms: 1000 }, b"data")];
+        with_log(LossyIndex::new(), &commands, |machine, entries| {
+            machine.apply(entries).unwrap();
+            for (is_missing, is_trimmed, expected) in table {
+                let mut found = Found::default();
+                let added = machine
+                    .rows_of(0)
+                    .each(&KeyRange::group(GroupId(0)), |key, value| match key {
+                        _ if is_missing(&key) => Ok(()),
+                        Key::Stream { .. } if is_trimmed => {
+                            let mut row = StreamRow::decode(value)?;
+                            row.earliest = row.tail;
+                            found.add(key, &row.encode(), 0)
+                        }
+                        _ => found.add(key, value, 0),
+                    });
+                added.unwrap();
+                let problem = found.problem().unwrap_or("none".into());
+                assert!(problem.contains(expected), "{expected}: {problem}");
+            }
+        });
+    }
+}

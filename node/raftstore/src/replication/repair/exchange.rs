@@ -203,7 +203,14 @@ pub(in crate::replication) async fn read_bytes(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use futures_util::future::{BoxFuture, ready};
+
     use super::*;
+    use crate::ids::MemberId;
+    use crate::peer::{PeerError, PeerErrorKind};
+    use crate::replication::{state_machine::apply::tests::with_log_async, tests::LossyIndex, transport::Transport};
 
     const ENTRY: Item = Item::Entry { term: 2, index: 300 };
     const BYTES: Item = Item::Bytes {
@@ -248,5 +255,64 @@ mod tests {
             take_verified(&wanted, &response, &mut copies);
             assert_eq!(copies, expected.map(|copy| copy.map(Bytes::from)), "{tail:?}");
         }
+    }
+
+    /// One peer for each letter: it answers without a copy (`a`), rejects the request (`r`), or is unreachable (`u`).
+    struct Scripted(&'static str);
+
+    impl Transport for Scripted {
+        fn peers(&self) -> Vec<MemberId> {
+            (0..self.0.len() as u64).map(MemberId).collect()
+        }
+
+        fn call(
+            &self,
+            to: MemberId,
+            _: u8,
+            _: GroupId,
+            _: Vec<Bytes>,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+            let unsent = |kind| Err(PeerError { sent: false, kind });
+            Box::pin(ready(match self.0.as_bytes()[to.0 as usize] {
+                b'a' => Ok(wire::encode(&Lengths::new(), Vec::new()).concat().into()),
+                b'r' => unsent(PeerErrorKind::NotExecuted("rejected".into())),
+                _ => unsent(PeerErrorKind::NoAddress),
+            }))
+        }
+    }
+
+    #[test]
+    fn the_most_promising_response_counts_in_any_order() {
+        let table: [(&[&str], Peers); 3] = [
+            (&["", "r", "rr"], Peers::Unable),
+            (&["u", "ru", "ur"], Peers::Unreachable),
+            (&["a", "au", "ua", "ar", "ra"], Peers::Responded),
+        ];
+        with_log_async(LossyIndex::new(), &[], async |machine, _| {
+            let wanted = Wanted {
+                item: BYTES,
+                position: Position { segment: 1, offset: 64 },
+                len: 4,
+                crc32c: 0,
+            };
+            for (scripts, expected) in table {
+                for script in scripts {
+                    let repairer = Repairer {
+                        machines: Vec::new(),
+                        journal: machine.journal.clone(),
+                        transport: Arc::new(Scripted(script)),
+                        deadline: Duration::ZERO,
+                        suspects: Arc::default(),
+                        scrubbing: tokio::sync::Mutex::default(),
+                    };
+                    assert_eq!(
+                        repairer.fetch(GroupId(0), &[wanted]).await,
+                        (vec![None], expected),
+                        "{script}"
+                    );
+                }
+            }
+        });
     }
 }

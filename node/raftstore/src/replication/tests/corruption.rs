@@ -4,11 +4,14 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 
 use super::one_node::{maintain_until, single_node, single_node_with};
+use super::three_nodes::Three;
 use super::tiering::{store, term};
 use super::*;
 use crate::keys::{Chunk, Key, KeyRange, Location, ObjectLocation};
+use crate::objects::ReadAhead;
 use crate::replication::{
     applier::Applier,
+    read::chunks::OnCorruption,
     snapshot::incoming::IncomingSnapshot,
     state_machine::{apply::tests::with_log_async, position::meta_of},
 };
@@ -64,6 +67,11 @@ fn a_scan_that_fails_or_returns_a_foreign_row_is_an_error() {
         }
         replace(foreign());
         assert_fails(machine.due_streams(None, 1 << 40, 1), "in the deadline range");
+
+        replace(Err(io::Error::other("unreadable")));
+        let mut chunks = machine.rows_of(0).chunks(KeyRange::all_chunks(GROUP, 0), 1);
+        assert_fails(chunks.next().unwrap(), "unreadable");
+        assert!(chunks.next().is_none(), "an error ends the iteration");
     });
 }
 
@@ -205,4 +213,66 @@ fn a_directory_without_a_replica_rejects_requests_for_its_data() {
     let response = run(copies.request(MemberId(0), Message::Repair, GROUP, Vec::new(), Duration::ZERO));
     assert!(response.as_ref().is_err_and(PeerError::is_rejection));
     assert_fails(response, "has no copy of group 0");
+}
+
+#[test]
+fn a_scrub_restores_any_part_of_an_entry() {
+    run(async {
+        let three = Three::start().await;
+        three.store(create("a", b"its body")).await;
+        three.same_everywhere().await;
+        let (node, groups) = (&three.nodes[0], &three.groups[0]);
+        let view = groups.view(GROUP);
+        let index = view.row(&name("a")).unwrap().unwrap().incarnation;
+        view.machine.log.wait_synced(index).await.unwrap();
+        let location = view.machine.log.state().slot(index).unwrap().location;
+        let (from, payload) = (location.extent().from, location.position.offset);
+        let file = node
+            .disk
+            .open(&format!("journal/{:016x}.seg", from.segment))
+            .await
+            .unwrap();
+        let record = async || {
+            file.read_at(from.offset, (location.extent().end - from.offset) as usize)
+                .await
+                .unwrap()
+        };
+        let intact = record().await;
+        // In the header of the record, in the command, and in its body.
+        for (count, offset) in (1..).zip([from.offset, payload, payload + u64::from(location.payload_len) - 1]) {
+            let inverted = !intact[(offset - from.offset) as usize];
+            file.write_at(offset, vec![vec![inverted].into()]).await.unwrap();
+            groups.scrub().await.unwrap();
+            until("it is repaired", || groups.integrity().repaired == count).await;
+            assert_eq!(record().await, intact, "byte {offset}");
+        }
+        three.shutdown().await;
+    });
+}
+
+#[test]
+fn the_corrupt_chunks_of_a_read_are_one_suspect_in_any_order() {
+    for order in [[0, 1], [1, 0]] {
+        let commands = [create("a", b"one"), create("b", b"two")];
+        with_log_async(LossyIndex::new(), &commands, async |machine, entries| {
+            machine.apply(entries).unwrap();
+            let stored = machine.rows_of(0).chunks(KeyRange::all_chunks(GROUP, 0), 8);
+            let chunks: Vec<Chunk> = stored
+                .map(|row| Chunk {
+                    crc32c: 0,
+                    ..row.unwrap().1
+                })
+                .collect();
+            let [Location::Journal(first), Location::Journal(last)] = [chunks[0].location, chunks[1].location] else {
+                panic!("{chunks:?}")
+            };
+            let chunks = order.map(|place| chunks[place].clone());
+            let read = machine.read_chunks_or(OnCorruption::Report, ReadAhead::IfSequential, &chunks);
+            assert!(read.await.is_err());
+            let [suspect] = machine.log.suspects.all()[..] else {
+                panic!("there is one suspect")
+            };
+            assert_eq!((suspect.extent.from, suspect.extent.end), (first, last.offset + 3));
+        });
+    }
 }

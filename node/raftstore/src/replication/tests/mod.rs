@@ -197,6 +197,8 @@ pub(super) struct TestNetwork {
     slow_snapshots: AtomicBool,
     /// Bytes of snapshots that still get through, if limited. Later ones get no answer.
     snapshot_room: Mutex<Option<usize>>,
+    /// For each transfer, a token that its pieces hold while they are in flight, and the most that have held it at once.
+    windows: Mutex<BTreeMap<u64, (Arc<()>, usize)>>,
     /// Whether nodes refuse offers, like early versions.
     no_offers: AtomicBool,
     /// Bytes a second; 0: unlimited.
@@ -211,6 +213,26 @@ impl TestNetwork {
     fn respond_with(&self, message: Message, response: &impl serde::Serialize) {
         let response = wire::encode_answer(response).concat().into();
         self.responses.lock().unwrap().insert(message.kind(), response);
+    }
+
+    /// Counts a piece of a snapshot as in flight until the result is dropped.
+    fn track_piece(&self, payload: &Bytes) -> Option<Arc<()>> {
+        let (piece, _) = wire::decode::<wire::Piece>("piece", payload).ok()?;
+        let mut windows = self.windows.lock().unwrap();
+        let (token, most) = windows.entry(piece.id).or_default();
+        *most = Arc::strong_count(token).max(*most);
+        Some(token.clone())
+    }
+
+    /// The most pieces of one transfer that have been in flight at once.
+    fn widest_window(&self) -> usize {
+        self.windows
+            .lock()
+            .unwrap()
+            .values()
+            .map(|(_, most)| *most)
+            .max()
+            .unwrap_or(0)
     }
 
     fn has_room(&self, len: usize) -> bool {
@@ -280,6 +302,7 @@ impl Transport for TestTransport {
                 });
             }
             let payload = Bytes::from(parts.concat());
+            let _in_flight = (kind == Message::SnapshotPiece).then(|| self.network.track_piece(&payload));
             if kind == Message::SnapshotPiece && !self.network.has_room(payload.len()) {
                 rt::sleep(deadline).await;
                 return Err(PeerError {
@@ -293,7 +316,10 @@ impl Transport for TestTransport {
             };
             let arriving = async {
                 rt::sleep(travel).await;
-                node.respond(kind, group, payload).await
+                match kind {
+                    Message::Repair => repair::exchange::respond(&node.view(group).machine, &payload).await,
+                    _ => node.respond(kind, group, payload).await,
+                }
             };
             match rt::timeout(deadline, arriving).await {
                 Ok(Ok(answer)) => Ok(answer.concat().into()),

@@ -102,10 +102,18 @@ fn a_former_member_reads_remotely_but_keeps_its_data_until_the_roster_drops_it()
 
         set_members(&three, Some(place)).await;
         until("the removal is announced", || !groups.is_local(GROUP)).await;
+        // Each announcement is an occasion to release the replica.
+        let locality = &groups.group(GROUP).locality;
+        let committed = || locality.announced().as_ref().map(|announced| announced.committed);
+        for _ in 0..3 {
+            let before = committed();
+            three.store(append("a", b", more")).await;
+            until("the commit is announced", || committed() > before).await;
+        }
 
         assert!(groups.read_floor(GROUP) >= applied);
         assert_eq!(groups.applied_members(GROUP).1.len(), 2);
-        assert_eq!(content(groups, GROUP, "a").await.unwrap(), b"one");
+        assert!(content(groups, GROUP, "a").await.unwrap().starts_with(b"one"));
         three.shutdown().await;
     });
 }

@@ -17,6 +17,9 @@ const BODY: u64 = 4500;
 /// Bytes of pieces that may be under way when a node ends.
 const UNDER_WAY: u64 = 50_000;
 
+/// Pieces that a sender has in flight before it waits for a response.
+const WINDOW: usize = 4;
+
 fn body(number: u64) -> Vec<u8> {
     format!("{number:>8},").repeat(500).into_bytes()
 }
@@ -59,6 +62,8 @@ async fn receive_half(three: &mut Three, stopped: usize) -> u64 {
     // The progress that a move reports.
     let incoming = groups.status()[0].incoming_bytes;
     assert!((all / 3..all).contains(&incoming), "{incoming} of {all}");
+    // It keeps the transfers of other groups from expiring.
+    assert!(groups.group(GroupId(0)).snapshots.pacing().last_piece.is_some());
     received(groups)
 }
 
@@ -129,6 +134,7 @@ fn after_the_sender_is_lost_the_next_leader_sends_only_the_rest() {
     run(async {
         let (mut three, stopped) = one_stopped_after(0).await;
         receive_half(&mut three, stopped).await;
+        until("the window is full", || three.network.widest_window() >= WINDOW).await;
         let sender = three.leader(GroupId(0)).await;
         three.network.cut.lock().unwrap().push(three.nodes[sender].id);
         *three.network.snapshot_room.lock().unwrap() = None;
@@ -137,6 +143,7 @@ fn after_the_sender_is_lost_the_next_leader_sends_only_the_rest() {
         check_complete(groups).await;
         let all = received(groups);
         assert!(all <= APPENDS * BODY + UNDER_WAY, "{all} in all");
+        assert_eq!(three.network.widest_window(), WINDOW);
         three.network.cut.lock().unwrap().clear();
         three.same_everywhere().await;
         three.shutdown().await;

@@ -1,6 +1,7 @@
 //! Calls on a group whose journal is closed, or whose openraft has stopped.
 
 use openraft::async_runtime::watch::WatchReceiver;
+use storage::journal::{Journal, Options, RecordKind, RecoveredRecord};
 
 use super::one_node::single_node;
 use super::*;
@@ -67,5 +68,29 @@ fn a_proposal_to_a_group_whose_log_has_failed_has_an_unknown_outcome() {
         .await;
         assert!(matches!(propose().await, Err(ProposeError::Unknown(cause)) if cause.contains("journal is closed")));
         groups.shutdown().await;
+    });
+}
+
+#[test]
+fn a_shutdown_records_the_commit_of_the_last_entry() {
+    run(async {
+        let (node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        groups.shutdown().await;
+        let (mut last, mut committed) = (None, None);
+        let mut visit = |record: RecoveredRecord| match record.kind {
+            RecordKind::Entry if record.group == GROUP.0 => last = Some(record.index),
+            RecordKind::Committed if record.group == GROUP.0 => committed = Some(record.index),
+            _ => {}
+        };
+        let options = Options {
+            identity: node.settings.identity,
+            segment_bytes: node.settings.journal.segment,
+            ..Options::default()
+        };
+        Journal::open(Arc::new(node.disk), "journal", options, &mut visit)
+            .await
+            .unwrap();
+        assert_eq!(committed, Some(last.unwrap()));
     });
 }
