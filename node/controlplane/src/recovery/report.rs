@@ -283,6 +283,12 @@ mod tests {
             let report = GroupReport::new(GroupId(0), &[replica(0, own), replica(1, other)], backup.as_ref());
             let (node, index) = (report.node.map(|node| node.0), report.last.map(|last| last.index));
             assert_eq!((report.source, node, index), expected, "{own:?} {other:?} {backup:?}");
+            let details = match report.source {
+                Directory => (Some(1), 2),
+                Backup => (Some(9), 0),
+                Nothing => (None, 0),
+            };
+            assert_eq!((report.as_of_ms, report.unconfirmed), details, "{report:?}");
         }
     }
 

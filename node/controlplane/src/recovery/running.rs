@@ -107,3 +107,66 @@ impl Handler for NotStarted {
         Box::pin(ready(Err(NotExecuted("this node has not started".into()))))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::BoxFuture;
+    use net::conn::Replayed;
+    use storage::memory::MemoryDisk;
+    use tokio::io::AsyncWriteExt;
+
+    use super::*;
+    use crate::cluster::MembershipSettings;
+
+    /// Its handshakes fail.
+    #[derive(Debug)]
+    struct Failing;
+
+    impl Encryption for Failing {
+        fn allows_plain_clients(&self) -> bool {
+            false
+        }
+
+        fn allows_plain_nodes(&self) -> bool {
+            false
+        }
+
+        fn expires_ms(&self) -> Option<u64> {
+            None
+        }
+
+        fn accept(&self, _: Replayed<TcpStream>) -> BoxFuture<'_, io::Result<(TcpStream, Remote)>> {
+            Box::pin(ready(Err(io::Error::other("handshake"))))
+        }
+
+        fn connect<'a>(&'a self, _: &'a str, io: TcpStream) -> BoxFuture<'a, io::Result<TcpStream>> {
+            Box::pin(ready(Ok(io)))
+        }
+    }
+
+    #[test]
+    fn only_an_encrypted_connection_gets_a_tls_handshake() {
+        rt::block_on(async {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let settings = MembershipSettings::alone(NodeId(1), address.clone());
+            let membership = ClusterMembership::open(Arc::new(MemoryDisk::new()), settings)
+                .await
+                .unwrap();
+            let peers = membership.start_peers(PeerOptions::default(), &RngSource::from_seed(1));
+            let table: [(&[u8], _); 3] = [
+                (b"\x16\x03 and the rest of a client hello", Some("handshake")),
+                (b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", None),
+                (crate::peer::MAGIC, None),
+            ];
+            for (first, expected) in table {
+                let mut client = TcpStream::connect(&address).await.unwrap();
+                client.write_all(first).await.unwrap();
+                let (io, _) = listener.accept().await.unwrap();
+                let greeted = greet(io, &peers, Some(&Failing), Duration::from_secs(20)).await;
+                assert_eq!(greeted.err().map(|error| error.to_string()).as_deref(), expected);
+            }
+        })
+        .unwrap();
+    }
+}

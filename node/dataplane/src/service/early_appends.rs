@@ -269,6 +269,7 @@ fn lacks_predecessor(groups: &Groups, group: GroupId, command: &Command) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stream::{LastAccepted, Offset, StreamPosition};
 
     fn numbered<'a>(early: &'a EarlyAppends, id: &str, epoch: u64, seq: u64) -> Numbered<'a> {
         Numbered {
@@ -304,14 +305,34 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_an_append_that_was_not_stored_waits_again() {
+    fn what_follows_an_append_waits_again_only_if_that_was_not_stored() {
         let early = EarlyAppends::new(400);
-        for answer in [Err(ProposeError::NotLeader), Ok(Outcome::Refused(Refusal::EmptyAppend))] {
+        let position = StreamPosition {
+            incarnation: 1,
+            earliest: Offset(0),
+            tail: Offset(1),
+            closed: false,
+            token: None,
+        };
+        let producer = LastAccepted { epoch: 0, seq: 0 };
+        let table = [
+            (Err(ProposeError::NotLeader), true),
+            (Ok(Outcome::Refused(Refusal::EmptyAppend)), true),
+            (
+                Ok(Outcome::Appended {
+                    position,
+                    producer: None,
+                }),
+                false,
+            ),
+            (Ok(Outcome::Duplicate { position, producer }), false),
+        ];
+        for (answer, waits) in table {
             let first = numbered(&early, "p", 0, 0);
             first.handed_over();
             assert!(place(&early, "p", 0, 1).is_none());
             first.answered(&answer);
-            assert!(place(&early, "p", 0, 1).is_some(), "{answer:?}");
+            assert_eq!(place(&early, "p", 0, 1).is_some(), waits, "{answer:?}");
         }
     }
 

@@ -365,6 +365,9 @@ fn an_ordered_move_is_not_undone_until_a_rebalance() {
 #[test]
 fn a_move_whose_target_is_lost_is_undone_and_its_operation_cancelled() {
     let mut model = Model::new(6, 8, 0, 1);
+    let (earlier, _) = model.order(&model.some_move().0).unwrap();
+    model.settle();
+    model.end(earlier, OperationState::Done);
     let ((order, to), before) = (model.some_move(), model.voters(0));
     let (operation, _) = model.order(&order).unwrap();
     model.lose(to, TARGET_TIMEOUT);
@@ -373,6 +376,7 @@ fn a_move_whose_target_is_lost_is_undone_and_its_operation_cancelled() {
     model.lose(to, REPAIR_AFTER);
     model.step();
     assert_eq!(model.roster.operations[&operation].state, OperationState::Cancelled);
+    assert_eq!(model.roster.operations[&earlier].state, OperationState::Done);
     assert_eq!(model.voters(0), before);
 }
 
@@ -488,4 +492,36 @@ fn with_too_few_nodes_the_cluster_does_what_it_can_and_warns() {
     assert!(warnings[0].contains("from 3 to 2"), "{warnings:?}");
     model.settle();
     assert_eq!(model.voters(0), [1, 2]);
+}
+
+#[test]
+fn an_order_is_accepted_if_another_node_can_stand_in_for_an_unreachable_target() {
+    // Node 4 is in the zone of node 1, so it would get the replica.
+    let mut model = Model::new(5, 1, 3, 1);
+    model.lose(4, Duration::ZERO);
+    model.order(&drain(1)).unwrap();
+    model.lose(4, TARGET_TIMEOUT);
+    model.settle();
+    assert_eq!(model.voters(0), [2, 3, 5]);
+}
+
+#[test]
+fn storage_nodes_that_get_no_replica_are_reported() {
+    let (surplus, cramped) = ("some of the 4 storage nodes hold none", "another replica on nodes: 4");
+    // Nodes, the free bytes of the last one, and the shortfalls.
+    let table: [(u64, u64, &[&str]); 3] = [
+        (3, 0, &[]),
+        (4, 50 * GROUP_BYTES, &[surplus]),
+        (4, 0, &[cramped, surplus]),
+    ];
+    for (nodes, free, expected) in table {
+        let mut model = Model::new(nodes, 1, 0, 1);
+        model.set_free(nodes, free);
+        let found = shortfalls(&model.roster, &model.facts);
+        assert_eq!(found.len(), expected.len(), "{found:?}");
+        assert!(
+            found.iter().zip(expected).all(|(text, part)| text.contains(part)),
+            "{found:?}"
+        );
+    }
 }

@@ -18,7 +18,7 @@ use super::leaders::Leaders;
 use crate::cluster::{ClusterMembership, JoinRequest, roster::quorum::has_quorum};
 use crate::config::{ColdBackend, NodeRole};
 use crate::identity::Mark;
-use crate::ids::{GroupId, MemberId};
+use crate::ids::{GroupId, MemberId, NodeId};
 use crate::objects::{Store, StoreError};
 use crate::peer::{Message, NotExecuted};
 use decision::{Poll, Response, Search, Standing};
@@ -60,6 +60,23 @@ struct Progress {
     is_marked: bool,
     /// Since when each member has not responded.
     absent_since: BTreeMap<MemberId, Instant>,
+}
+
+impl Progress {
+    /// The lowest of the `needed` members that has not responded, and has been absent for less than [`ABSENCE_MAX`].
+    fn awaited(
+        &mut self,
+        needed: impl Iterator<Item = MemberId>,
+        has_responded: impl Fn(&MemberId) -> bool,
+        now: Instant,
+    ) -> Option<NodeId> {
+        self.absent_since.retain(|member, _| !has_responded(member));
+        let awaited = needed.filter(|member| !has_responded(member)).filter_map(|member| {
+            let since = *self.absent_since.entry(member).or_insert(now);
+            (now.saturating_duration_since(since) < ABSENCE_MAX).then_some(member.node())
+        });
+        awaited.min()
+    }
 }
 
 impl StoreCheck {
@@ -179,17 +196,9 @@ impl StoreCheck {
         // The mark may have been deleted.
         progress.is_marked &= responses.values().all(|it| it.search != Search::Missing);
 
-        progress
-            .absent_since
-            .retain(|member, _| !responses.contains_key(member));
-        let absent = others
-            .iter()
-            .filter(|(member, store)| !responses.contains_key(member) && !store.is_bucket());
-        let awaited = absent.filter_map(|(member, _)| {
-            let since = progress.absent_since.entry(*member).or_insert_with(Instant::now);
-            (since.elapsed() < ABSENCE_MAX).then_some(member.node())
-        });
-        let awaited = awaited.min();
+        let needed = others.iter().filter(|(_, store)| !store.is_bucket());
+        let has_responded = |member: &MemberId| responses.contains_key(member);
+        let awaited = progress.awaited(needed.map(|(member, _)| *member), has_responded, Instant::now());
         let can_tell = responses.iter().filter(|(_, it)| it.search != Search::Unknown);
         let can_tell = can_tell.map(|(member, _)| *member).collect();
         let groups = &self.leaders.groups;
@@ -302,4 +311,31 @@ impl StoreCheck {
 
 fn poll_of(responses: BTreeMap<MemberId, Response>) -> Poll {
     Poll(responses.into_iter().map(|(member, it)| (member.node(), it)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_absence_of_a_member_is_awaited_for_a_limited_time() {
+        // The second of a round, which of members 2 and 3 respond, and the one that is awaited.
+        let table: [(u64, &[u64], Option<u64>); 6] = [
+            (0, &[3], Some(2)),
+            (9, &[], Some(2)),
+            (10, &[], Some(3)),
+            (19, &[], None),
+            (20, &[2], None),
+            (21, &[3], Some(2)),
+        ];
+        let mut progress = Progress::default();
+        for (second, responding, expected) in table {
+            let (needed, now) = (
+                [2, 3].map(MemberId),
+                Instant::from_nanos(0) + Duration::from_secs(second),
+            );
+            let awaited = progress.awaited(needed.into_iter(), |member| responding.contains(&member.0), now);
+            assert_eq!(awaited, expected.map(NodeId), "second {second}");
+        }
+    }
 }
