@@ -153,6 +153,23 @@ fn a_bounded_read_of_text_ends_between_characters() {
 }
 
 #[test]
+fn a_read_that_is_shorter_than_a_character_needs_no_bytes_before_its_offset() {
+    with_server(async |server: &Server| {
+        server.call("PUT", "source", &TEXT, b"abcd").await;
+        server
+            .call("PUT", "fork", &[("stream-forked-from", "/v1/stream/source")], b"")
+            .await;
+        server.append("fork", b"efgh").await;
+        for (count, expected) in [(1, "f"), (2, "fg")] {
+            let read = server
+                .call("GET", &format!("fork?offset={:020}&max_bytes={count}", 5), &[], b"")
+                .await;
+            assert_eq!(read.body(), expected);
+        }
+    });
+}
+
+#[test]
 fn deleting_a_stream_aborts_its_reads() {
     with_config(
         |config| config.cache.tail = 0,

@@ -3,9 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use net::rt;
-use node::server::Environment;
-use node_testkit::time::ManualClock;
+use node::{
+    server::Environment,
+    stream::{StreamName, group_of},
+};
+use node_testkit::time::{self, ManualClock};
 
+use crate::follow::client::Follower;
 use crate::server::{Server, TEXT, code, environment, header, with_environment};
 
 /// 2026-07-01T00:00:00Z.
@@ -87,6 +91,27 @@ fn a_live_reader_renews_the_ttl() {
             let (read, closed) = futures_util::future::join(reads, passes).await;
             assert_eq!((read.status().as_u16(), closed.status().as_u16()), (200, 204), "{live}");
             assert!(String::from_utf8_lossy(read.body()).contains("end"), "{live}");
+        }
+    });
+}
+
+#[test]
+fn a_follower_renews_the_ttl_when_it_connects() {
+    with_clock(async |server: &Server, clock: &ManualClock| {
+        // So long that no periodic renewal is due during the test.
+        server.call("PUT", "s", &[TEXT[0], ("stream-ttl", "1000")], b"").await;
+        let (groups, name) = (server.node.groups(), StreamName::flat("s").unwrap());
+        let view = groups.view(group_of(&name, groups.count()));
+        for (now_ms, consistency) in [(BEGIN_MS + 900_000, ""), (BEGIN_MS + 1_800_000, "&consistency=local")] {
+            clock.set(now_ms);
+            Follower::open(server, &format!("stream=s&offset=now{consistency}"))
+                .await
+                .event()
+                .await;
+            time::until("the TTL is renewed", async || {
+                view.row(&name).unwrap().unwrap().last_used_ms == now_ms
+            })
+            .await;
         }
     });
 }

@@ -1,4 +1,4 @@
-//! Operations and join requests that are rejected because of the versions, settings or storage of nodes.
+//! Operations and join requests that are rejected because of the versions, settings or storage of nodes; updates of the roster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,8 +17,9 @@ use node_testkit::time::until;
 
 use crate::{
     doubles::FaultyStore,
+    ports::free_port,
     recovery::use_bucket,
-    server::{Server, code, environment, with_server, within},
+    server::{Server, code, environment, single_node, with_server, within},
     three_nodes::{configs, end, three, until_status},
 };
 
@@ -144,5 +145,37 @@ fn a_replacement_without_the_settings_or_the_object_store_of_the_cluster_is_reje
         .await;
         servers.push(joining);
         end(servers).await;
+    });
+}
+
+#[test]
+fn a_node_records_its_new_address_in_the_roster() {
+    within(async {
+        let (mut config, node, name) = (single_node(), environment(), StreamName::roster());
+        for is_first in [true, false] {
+            config.server.listen = format!("127.0.0.1:{}", free_port());
+            let server = Server::start(config.clone(), node.clone()).await;
+            if is_first {
+                // The first operation creates the roster.
+                until("the order is accepted", async || {
+                    server.node.order(TRANSFER).await.is_ok()
+                })
+                .await;
+            }
+            let groups = server.node.groups();
+            let view = groups.view(node::stream::group_of(&name, groups.count()));
+            until("the roster has the address", async || {
+                let Some(row) = view.row(&name).unwrap() else {
+                    return false;
+                };
+                let roster = view
+                    .read(row.incarnation, row.earliest, row.tail)
+                    .await
+                    .unwrap_or_default();
+                String::from_utf8_lossy(&roster.concat()).contains(&config.server.listen)
+            })
+            .await;
+            end(vec![server]).await;
+        }
     });
 }

@@ -7,17 +7,19 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use net::{clock::SystemClock, rng::RngSource, rt::TcpListener};
 use node::{
     backup::{
         BackupFiles, file_prefix,
-        restore::{self, RestoringBootstrap},
+        restore::{self, Progress, RestoreError, RestoringBootstrap, Scratch},
     },
     cluster::{ClusterMembership, GroupBootstrap, MembershipSettings},
     config::{ColdBackend, Config, NodeRole},
     identity::{Restore, UniqueId},
     ids::GroupId,
     keys::KeyRange,
+    objects::heartbeat_prefix,
     operations::RosterError,
     recovery::{self, Directory, RecoveryError, Report, Request, Site},
     server::Environment,
@@ -299,5 +301,73 @@ fn a_backup_file_whose_key_is_taken_is_written_again() {
         write(server).await;
         until_backed_up(server, &store, 0).await;
         assert!(!store.takes_backup_key.load(Ordering::SeqCst));
+    });
+}
+
+#[test]
+fn a_backup_is_verified_in_an_empty_directory() {
+    let (store, mut config) = (Arc::new(FaultyStore::default()), single_node());
+    use_bucket(&mut config);
+    let node = Environment {
+        cold: Some(store.clone()),
+        ..environment()
+    };
+    with_environment(node, use_bucket, async |server| {
+        write(server).await;
+        until_backed_up(server, &store, 0).await;
+    });
+    let Environment { disk, index, clock, .. } = environment();
+    let scratch = Scratch { disk, index, clock };
+    let verified = within(Box::pin(restore::verify(&config, scratch, store, None, true, &mut ()))).unwrap();
+    assert!(
+        verified.problems.is_empty() && verified.checked.streams > 0,
+        "{verified:?}"
+    );
+}
+
+#[test]
+fn a_cluster_sends_heartbeats_and_a_restore_waits_for_three_intervals_without_one() {
+    /// Puts a heartbeat as soon as the restore waits for one.
+    struct Running {
+        store: Arc<dyn ColdStore>,
+        heartbeat: String,
+        wait_seconds: u64,
+    }
+    impl Progress for Running {
+        fn step(&mut self, _: &str, _: u64, of: u64) {
+            self.wait_seconds = of;
+            self.store
+                .put_if_absent(&self.heartbeat, Vec::new())
+                .now_or_never()
+                .unwrap()
+                .unwrap();
+        }
+    }
+    within(async {
+        let (node, mut config) = (environment(), single_node());
+        use_bucket(&mut config);
+        config.cold.record_every = Duration::from_millis(350);
+        let store = node.cold.clone().unwrap();
+        let server = Server::start(config.clone(), node).await;
+        write(&server).await;
+        let prefix = heartbeat_prefix(server.node.status().membership.cluster.unwrap().0);
+        let mut seen = BTreeSet::new();
+        until("there were two heartbeats", async || {
+            seen.extend(store.list(&prefix, None, 10).await.unwrap());
+            seen.len() >= 2
+        })
+        .await;
+        end(vec![server]).await;
+
+        // It sorts before the others, as that of a restored cluster may.
+        let mut running = Running {
+            store: store.clone(),
+            heartbeat: format!("{prefix}0"),
+            wait_seconds: 0,
+        };
+        let restoring = restore::prepare(&config, environment().disk, store, 0, None, &mut running);
+        let error = Box::pin(restoring).await.expect_err("the cluster runs");
+        assert!(matches!(error, RestoreError::StillRunning { .. }), "{error}");
+        assert_eq!(running.wait_seconds, 1);
     });
 }

@@ -121,6 +121,33 @@ fn every_stream_and_prefix_is_a_waiter() {
 }
 
 #[test]
+fn a_long_message_is_sent_in_bounded_frames() {
+    let small = |config: &mut Config| config.cache.read_piece = 4096;
+    with_config(small, async |server: &Server| {
+        put(
+            server,
+            "s/a",
+            &JSON,
+            format!("\"{}end\"", "x".repeat(600_000)).as_bytes(),
+        )
+        .await;
+        for envelope in [false, true] {
+            let mut connection = server.connect().await;
+            let request =
+                format!("GET /v1/follow?stream=s/a&offset=-1&envelope={envelope} HTTP/1.1\r\nHost: x\r\n\r\n");
+            connection.write_all(request.as_bytes()).await.expect("sent");
+            let mut received = String::new();
+            while !received.contains("end\"") {
+                received += &read_until_silence(&mut connection, Duration::from_millis(20)).await;
+            }
+            // With HTTP/1.1, each frame of the body is one chunk.
+            let longest = received.split("\r\n").map(str::len).max();
+            assert!(longest < Some(200_000), "envelope={envelope}: {longest:?}");
+        }
+    });
+}
+
+#[test]
 fn stalled_and_half_closed_clients_are_released() {
     let impatient = |config: &mut Config| {
         config.http.stall_timeout = Duration::from_millis(200);
