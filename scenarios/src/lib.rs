@@ -9,6 +9,7 @@
 //! | [`run`], [`page`] | the result of a run, as text and as a page for a browser |
 //! | [`coverage`], `rare_events` | what a run must have met to prove anything; rare events by name |
 //! | `liveness` | which requests must succeed during faults, and how soon a failed leader is replaced |
+//! | `finding` | observations that are violations unless a fault explains them |
 //! | `audit` | a monitoring system that checks probes, the status, metrics and background work in every run |
 //! | `costs` | budgets of latency, messages, syncs and bytes for each kind of request |
 //! | `one_history` | the property that no two nodes serve different histories |
@@ -37,6 +38,7 @@ pub mod exemptions;
 pub mod exploratory;
 pub mod explore;
 mod extended_reads;
+mod finding;
 mod ledger;
 mod liveness;
 pub mod names;

@@ -35,7 +35,7 @@ use sim::environment::EngineHandle;
 
 use self::format::RESPONSE_FORMAT;
 use self::variants::{Framing, Variant};
-use crate::liveness::{Excuse, Finding};
+use crate::finding::{Excuse, Finding};
 
 /// How many redirects a call follows: leaders may change meanwhile.
 const REDIRECTS_MAX: usize = 5;

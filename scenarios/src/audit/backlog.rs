@@ -11,7 +11,7 @@ use node::stream::{Offset, StreamName, group_of};
 use sim::cluster::Cluster;
 
 use super::Auditor;
-use crate::liveness::{Excuse, nanos};
+use crate::finding::{Excuse, nanos};
 
 /// How many intervals a backup may take: a new leader may have to write the state of its group.
 const BACKUP_ROUNDS: u32 = 4;

@@ -7,7 +7,7 @@ use node::Node;
 use node::replication::EntryId;
 
 use super::Auditor;
-use crate::liveness::Excuse;
+use crate::finding::Excuse;
 
 const METRICS_ACCURACY: &str = "metrics-accuracy";
 const LIMITS_RESPECTED: &str = "limits-respected";

@@ -25,7 +25,7 @@ use sim::cluster::{Cluster, access::WATCHER};
 use self::backlog::Backlog;
 use self::metrics::Scrapes;
 use self::probes::NOTICES_WITHIN;
-use crate::liveness::{Excuse, Finding, nanos};
+use crate::finding::{Excuse, Finding, nanos};
 use crate::transport::SimTransport;
 
 /// The pause between two requests.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Auditor, Reply};
-use crate::liveness::Excuse;
+use crate::finding::Excuse;
 
 const READINESS_ACCURACY: &str = "readiness-accuracy";
 const HEALTH_STATUS_ACCURACY: &str = "health-status-accuracy";

@@ -12,17 +12,13 @@ use futures_util::FutureExt;
 use http::Request;
 use jepsen::transport::Transport;
 use net::serve::Client;
-use node::config::{ColdBackend, WriteRouting};
 use node::ids::GroupId;
 use node::stream::{StreamName, group_of};
 use rand::RngExt;
 use sim::cluster::Cluster;
-use sim::engine::Options;
-use sim::net::NetOptions;
 
 use self::budgets::{Cost, KINDS, Kind, PARTS, RECORDS, Route, SMALL, idle_budget};
 use crate::ledger::Failure;
-use crate::scenario::Scenario;
 use crate::transport::SimTransport;
 
 const REQUEST_COST: &str = "request-cost";
@@ -40,20 +36,6 @@ const PAUSE: Duration = Duration::from_millis(61);
 const IDLE_HEARTBEATS: u32 = 4;
 
 const TIMEOUT: Duration = Duration::from_secs(4);
-
-/// Whether the budgets apply to a scenario: they assume default links and quanta, and no tiering, quotas or redirects.
-pub(crate) fn apply_to(Scenario { shape, net, engine, .. }: &Scenario) -> bool {
-    let (link, config) = (NetOptions::default().link, &shape.config);
-    (net.link.latency, net.link.jitter) == (link.latency, link.jitter)
-        && engine.defer <= Options::default().defer
-        && engine.tick.is_zero()
-        && engine.suspend + engine.small_quanta == 0.0
-        && config.cold.backend == ColdBackend::None
-        && config.http.write_routing == WriteRouting::Forward
-        && !config.access.has_rules()
-        && !shape.begins_old
-        && !shape.begins_alone
-}
 
 struct Meter<'a> {
     cluster: &'a Cluster,

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use jepsen::workload::{appenders, readers};
 use net::rng::RngSource;
+use node::config::{ColdBackend, WriteRouting};
 use rand::RngExt;
 use sim::cluster::{Placement, Shape};
+use sim::engine::Options;
+use sim::net::NetOptions;
 
 use crate::scenario::Scenario;
 
@@ -30,4 +33,18 @@ pub(super) fn request_costs(source: &RngSource) -> Scenario {
         measures_costs: true,
         ..Scenario::new("request-costs")
     }
+}
+
+/// Whether the budgets apply to a scenario: they assume default links and quanta, and no tiering, quotas or redirects.
+pub(super) fn budgets_apply_to(Scenario { shape, net, engine, .. }: &Scenario) -> bool {
+    let (link, config) = (NetOptions::default().link, &shape.config);
+    (net.link.latency, net.link.jitter) == (link.latency, link.jitter)
+        && engine.defer <= Options::default().defer
+        && engine.tick.is_zero()
+        && engine.suspend + engine.small_quanta == 0.0
+        && config.cold.backend == ColdBackend::None
+        && config.http.write_routing == WriteRouting::Forward
+        && !config.access.has_rules()
+        && !shape.begins_old
+        && !shape.begins_alone
 }

@@ -30,10 +30,10 @@ use self::placement::{allows_procedures, placement_faults, spread_shape};
 use self::settings::{scale_snapshots, settings, suspensions, ticks};
 use super::extremes::extremes;
 use super::lifecycle::full_disks;
+use super::request_costs::budgets_apply_to;
 use super::slow_network::slow_network_faults;
 use super::tiering::{object_store_faults, sample_reference};
 use super::variations::varied;
-use crate::costs;
 use crate::nemesis::{MeetingFaults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
@@ -128,7 +128,7 @@ fn sample(name: &'static str, source: &RngSource, is_spread: bool) -> Scenario {
         scenario.shape.config.http.request_deadline = Duration::from_secs(3);
     }
     let mut scenario = varied(scenario, source);
-    scenario.measures_costs = costs::apply_to(&scenario);
+    scenario.measures_costs = budgets_apply_to(&scenario);
     scenario
 }
 

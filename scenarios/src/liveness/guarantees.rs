@@ -14,8 +14,9 @@ use super::Liveness;
 use super::impairments::{any_overlaps, overlap};
 use super::outages::Outages;
 use super::scope::Kind;
-use super::timing::{MS, nanos};
+use super::timing::MS;
 use crate::execution::DEADLINE;
+use crate::finding::nanos;
 
 /// How long an interrupted fork or deletion of a bucket can block other requests.
 const CLEANUP: u64 = 5000 * MS;

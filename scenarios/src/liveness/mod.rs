@@ -33,7 +33,8 @@ use sim::fault::Fault;
 use self::impairments::{Impairments, Straggler, any_overlaps, overlap};
 use self::outages::Outages;
 use self::timing::MS;
-pub(crate) use self::timing::{Timing, nanos};
+pub(crate) use self::timing::Timing;
+use crate::finding::{Excuse, Finding};
 
 /// The property that a failed leader is replaced within the documented time.
 const FAILOVER_TIME: &str = "failover-time";
@@ -46,28 +47,6 @@ const SHUTDOWN_TIME: &str = "shutdown-time";
 
 /// The property that a request gets a response within `http.request_deadline`, even without a leader.
 const REQUEST_DEADLINE: &str = "request-deadline";
-
-/// An observation that violates a property unless a fault explains it, which is known only after the run.
-#[derive(Clone, Debug)]
-pub(crate) struct Finding {
-    pub(crate) property: &'static str,
-    pub(crate) because: String,
-    /// The time in which a fault may have caused it, in nanoseconds.
-    pub(crate) period: Range<u64>,
-    pub(crate) excuse: Excuse,
-}
-
-/// Which faults explain a [`Finding`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Excuse {
-    Never,
-    /// Those that can affect some request to the node with this id.
-    FaultsOfRequestsTo(u32),
-    /// The same, or an election, which may be due to balancing.
-    ElectionsOrFaultsOfRequestsTo(u32),
-    /// Any fault or election.
-    AnyFault,
-}
 
 /// The guarantees of a finished run.
 pub(crate) struct Liveness {

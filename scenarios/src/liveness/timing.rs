@@ -6,6 +6,7 @@ use node::config::Raft;
 
 use super::scope::Kind;
 use crate::engine::EngineKind;
+use crate::finding::nanos;
 use crate::scenario::Scenario;
 
 pub(super) const MS: u64 = 1_000_000;
@@ -41,10 +42,6 @@ const PROCESSING: Duration = Duration::from_millis(150);
 
 /// The time for a leadership transfer, and for the longest pause between two attempts to reach the leader.
 const RETRIES: Duration = Duration::from_millis(400);
-
-pub(crate) fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
-}
 
 /// The time limits of a run.
 pub(crate) struct Timing {

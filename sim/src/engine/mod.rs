@@ -29,6 +29,7 @@ mod stalls;
 pub(crate) mod step;
 mod suspension;
 mod timer_queue;
+pub(crate) mod word;
 
 use std::cell::RefMut;
 use std::collections::BTreeMap;

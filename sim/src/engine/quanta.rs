@@ -2,7 +2,7 @@
 
 use net::rt::Quantum;
 
-use crate::events::word_of;
+use super::word::word_of;
 
 /// A small quantum is less than this many times its minimum.
 const SPREAD: usize = 4;
