@@ -14,15 +14,19 @@ pub(super) fn size_of(quantum: &Quantum, seed: u64, chance: f64) -> usize {
     if chance == 0.0 {
         return max;
     }
-    let word = word_of([
-        quantum.file().as_bytes(),
-        &(max as u64).to_le_bytes(),
-        &seed.to_le_bytes(),
-    ]);
+    let key = word_of([quantum.file().as_bytes(), &(max as u64).to_le_bytes()]);
+    let word = mixed(key ^ mixed(seed));
     match f64::from(word as u16) < chance * 65_536.0 {
         true => max.min(min + (word >> 32) as usize % (min * (SPREAD - 1))),
         false => max,
     }
+}
+
+/// The finalizer of `SplitMix64`: every bit of the result depends on every bit of the input.
+fn mixed(mut word: u64) -> u64 {
+    word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    word ^ (word >> 31)
 }
 
 #[cfg(test)]
