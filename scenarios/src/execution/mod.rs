@@ -106,7 +106,7 @@ pub(crate) struct Execution {
     pub(crate) has_tenants: bool,
     pub(crate) has_extended_readers: bool,
     pub(crate) has_subscribers: bool,
-    /// `None`: nobody aims at races.
+    /// `None`: clients do not aim at races.
     pub(crate) cues: Option<Cues>,
     pub(crate) varies_requests: bool,
     pub(crate) measures_costs: bool,

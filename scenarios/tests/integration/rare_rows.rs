@@ -1,4 +1,4 @@
-//! Directed tests of rows of decision tables that sweeps seldom reach. The procedures check their own outcomes.
+//! Directed tests of rows of decision tables that sweeps rarely reach. The procedures check their own outcomes.
 
 use node::decision_row::DecisionRow::{self, *};
 use scenarios::directed::DirectedTest;
