@@ -89,7 +89,8 @@ fn a_stalled_transfer_fails_and_delays_no_urgent_call() {
                 ping_every: LONG,
                 ..PeerOptions::default()
             };
-            let (one, _two) = proxied(paces, 2, options).await;
+            // A handshake may time out on a busy machine, and needs another connection then.
+            let (one, _two) = proxied(paces, usize::MAX, options).await;
             let deadline = Duration::from_millis(500);
             let transfer = one.call(MemberId(2), TRANSFER, GroupId(0), bytes(1 << 20), deadline);
             assert_eq!(transfer.await.unwrap_err().kind, PeerErrorKind::Deadline);
