@@ -331,11 +331,12 @@ impl Cluster {
             .control
             .spawn_on(machine.host, "sigterm", async move { node.shutdown(drain).await });
         let end = async move {
-            let _ = shutdown.await;
+            // It fails if the node is killed meanwhile.
+            let has_completed = shutdown.await.is_ok();
             let machine = cluster.machine(id);
             if machine.incarnation() == incarnation && machine.state().should_run {
                 cluster.record_end_of_shutdown(id);
-                if is_first_signal {
+                if is_first_signal && has_completed {
                     cluster.check_seal(machine);
                 }
                 cluster.kill(id, Down::Crash);
