@@ -21,9 +21,6 @@ use crate::finding::nanos;
 /// How long an interrupted fork or deletion of a bucket can block other requests.
 const CLEANUP: u64 = 5000 * MS;
 
-/// How long after the return of an unreachable node single requests may be slow.
-const AFTERMATH: u64 = 5000 * MS;
-
 /// The longest pause between two attempts to repair a record.
 const REPAIR_BACKOFF: u64 = 8000 * MS;
 
@@ -262,21 +259,11 @@ impl Liveness {
             by_ns < period.start + nanos(DEADLINE).min(self.request_deadline()),
             from_ns > period.start,
         ) {
-            (true, _) if is_small && !self.may_ask_impaired_replica(event, period) && !self.is_aftermath(period) => {
-                Ok(Guarantee::ResponseBy(by_ns))
-            }
+            (true, _) if is_small && !self.may_ask_impaired_replica(event, period) => Ok(Guarantee::ResponseBy(by_ns)),
             // The request may time out during the election.
             (false, true) => Err(Exemption::RequestDuringFailover),
             _ => Ok(Guarantee::Response),
         }
-    }
-
-    /// Whether a node that was unreachable has returned within [`AFTERMATH`]. Requests must succeed then, but have no time limit.
-    fn is_aftermath(&self, period: &Range<u64>) -> bool {
-        let mut recent = self
-            .impairments
-            .during(period.start.saturating_sub(AFTERMATH)..period.start);
-        recent.any(|it| it.healed_ns <= period.start && matches!(it.kind, Kind::Unreachable | Kind::Partitioned))
     }
 
     /// Whether nothing explains a retry: no node is impaired, no operator has acted, and no group changes its leader.

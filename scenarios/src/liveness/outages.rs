@@ -137,16 +137,10 @@ fn failover(tenure: &Tenure, impairment: &Impairment, all: &Impairments, timing:
     // A node that was stopped may shut down without a transfer if its successor is stopped with it.
     let is_alone = kind != Kind::Stopped || all.during(checked.clone()).count() == 1;
     let was_serving = (tenure.serving_ns..tenure.challenged_ns).contains(&failed_ns);
-    // A leader that has lost its quorum pauses its heartbeats, so its followers may all be overdue, and campaign at once.
-    let mut earlier = all.during(failed_ns.saturating_sub(timing.leader_change()).max(tenure.serving_ns)..failed_ns);
-    let may_have_paused =
-        earlier.any(|it| it.node == tenure.leader && (tenure.serving_ns..failed_ns).contains(&it.period.start));
-    (is_only_fault && is_alone && was_serving && !may_have_paused && checked.end < impairment.healed_ns).then_some(
-        Failover {
-            leader: tenure.leader,
-            kind,
-            period: failed_ns..tenure.period.end,
-            limit,
-        },
-    )
+    (is_only_fault && is_alone && was_serving && checked.end < impairment.healed_ns).then_some(Failover {
+        leader: tenure.leader,
+        kind,
+        period: failed_ns..tenure.period.end,
+        limit,
+    })
 }

@@ -126,15 +126,6 @@ fn a_node_that_does_not_catch_up_is_excused_for_a_limited_time() {
 }
 
 #[test]
-fn a_failover_has_no_limit_if_the_leader_was_isolated_shortly_before() {
-    for (crash_ms, is_late) in [(16_000, false), (30_000, true)] {
-        let faults = [(10_000, "isolate n1"), (11_300, "heal"), (crash_ms, "crash n1")];
-        let run = liveness(&faults, Some(crash_ms + 2000));
-        assert_eq!(run.late_failover().is_some(), is_late, "{crash_ms}");
-    }
-}
-
-#[test]
 fn a_shutdown_ends_soon_after_the_drain() {
     for (exited_ms, is_late) in [(12_100, false), (14_000, true)] {
         let exit = |health: &mut Health| health.downtimes[0].exited_ns = Some(exited_ms * MS);

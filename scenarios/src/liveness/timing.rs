@@ -131,7 +131,7 @@ impl Timing {
         Some(nanos(first) + self.slack + split_votes * (nanos(raft.election_max) + self.slack))
     }
 
-    /// How long after its cause a leader change may happen: a leader without a quorum pauses its heartbeats for this long.
+    /// How long after its cause a leader change may happen: the followers' timeouts, and one split vote.
     pub(super) fn leader_change(&self) -> u64 {
         nanos(self.raft.election_max * 3)
     }

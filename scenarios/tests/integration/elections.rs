@@ -62,6 +62,26 @@ fn a_broken_connection_changes_no_leader() {
     });
 }
 
+/// The partition outlasts the leader's lease, and TCP delivers what it has delayed before the followers time out.
+#[test]
+fn a_leader_continues_after_a_short_partition() {
+    for seed in 0..5 {
+        DirectedTest::seed(0xb11b + seed).run(|t| async move {
+            let log = t.create("log").await;
+            t.pass_ms(8000).await;
+            let (led, leader) = (t.led(), t.leader());
+            t.inject(Fault::Isolate(t.at(leader)));
+            t.pass_ms(1300).await;
+            t.inject(Fault::Heal);
+            for _ in 0..60 {
+                t.pass_ms(100).await;
+                assert_eq!(t.led(), led);
+            }
+            t.stores(leader, &log).await;
+        });
+    }
+}
+
 /// Heartbeats need no disk, but the others take over all the same. The node may lead again once its disk works.
 #[test]
 fn a_leader_with_a_stalled_disk_hands_over_its_groups_and_may_lead_again() {

@@ -110,6 +110,8 @@ pub(crate) struct Group {
     pub(crate) timeouts: Timeouts,
     /// When a leader, or a candidate that got this node's vote, was last heard.
     pub(crate) last_heard: LatestInstant,
+    /// Whether this node leads without a quorum, and sends no heartbeats for now.
+    pub(crate) pauses_heartbeats: AtomicBool,
     /// When this replica last had a live or a local reader.
     pub(crate) last_read: LatestInstant,
     /// The member that is to lead if it can; `u64::MAX` for none.
@@ -200,6 +202,7 @@ impl Group {
             votes_from: rt::Instant::now() + silence,
             timeouts: Timeouts::new(raft_settings),
             last_heard: LatestInstant::new(),
+            pauses_heartbeats: AtomicBool::new(false),
             last_read: LatestInstant::new(),
             preferred_leader: AtomicU64::new(u64::MAX),
             log_end_before: AtomicU64::new(u64::MAX),
@@ -350,9 +353,8 @@ fn config(settings: &Settings) -> Config {
         // `leadership::election` has its own timers.
         enable_elect: false,
         enable_pre_vote: Some(true),
-        // A leader without a quorum pauses its heartbeats, or the followers that it still reaches would never vote for another.
-        // The pause outlasts their election timers, which take up to twice `raft.election_max`.
-        quorum_loss_probe_interval: Some(3 * ms(raft.election_max)),
+        // openraft would pause heartbeats as soon as the lease expires, after one lost heartbeat. See `leadership::heartbeat`.
+        quorum_loss_probe_interval: None,
         // A leader that lost its unsynced tail would write other entries under the same log ids.
         enable_leader_restore: Some(false),
         // A follower loses its last acknowledged batch if that is corrupted during a power loss. Otherwise the leader would never send

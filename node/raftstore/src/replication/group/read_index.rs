@@ -4,6 +4,7 @@
 //! that began before a read proves nothing for it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use net::rt::{self, Instant, MutexGuard};
@@ -108,7 +109,8 @@ impl Group {
     }
 
     async fn confirm_with_lease(&self, lease: Duration) -> Result<u64, ReadIndexError> {
-        let option = LinearizerOption::new(Some(lease), true).with_wait_timeout(Duration::from_secs(2));
+        let may_send_heartbeats = !self.pauses_heartbeats.load(Ordering::Relaxed);
+        let option = LinearizerOption::new(Some(lease), may_send_heartbeats).with_wait_timeout(Duration::from_secs(2));
         match self.raft.get_read_log_id(option).await {
             Ok((read, _)) => Ok(read.log_id().index),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(ReadIndexError::NotLeader),

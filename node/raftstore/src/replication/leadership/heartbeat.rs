@@ -3,8 +3,12 @@
 //! openraft has a timer in every group, which ticks five times for each heartbeat. With many groups, of which few are busy, that is most of
 //! what a node does. So these timers are off, and one timer sends the heartbeats of all groups that this node leads: those for one peer
 //! share frames. In between it checks groups without a leader when their [election timers](super::election) are due.
+//!
+//! A leader without a quorum pauses its heartbeats from time to time, or the followers that it still reaches would never vote for another.
+//! The first pause comes late: after a short partition the followers may still wait for this leader, and its next heartbeat ends the outage.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -18,11 +22,28 @@ use crate::ticks::Ticks;
 /// Heartbeats sent before other tasks may run: tokio limits what a task does in one go, and then every channel seems full.
 const AT_ONCE: usize = 64;
 
+/// For so many times `raft.election_max`, a leader without a quorum sends heartbeats, and then pauses them, in turns. Followers wait up to
+/// twice `raft.election_max`, and TCP may need as long again to deliver what a partition has delayed.
+const PHASE_ELECTIONS: u32 = 4;
+
+/// The term in which this node last led a group, and when it first noticed that.
+#[derive(Clone, Copy)]
+struct Tenure {
+    term: u64,
+    since: Instant,
+}
+
+/// Whether a leader pauses its heartbeats, after so long without a quorum.
+fn is_pause(without_quorum: Duration, election_max: Duration) -> bool {
+    without_quorum.as_micros() / (election_max * PHASE_ELECTIONS).as_micros() % 2 == 1
+}
+
 /// Sends the heartbeats of all groups, until it is aborted. `interval` is at most half of the shortest time after which a follower may ask
 /// for votes, so that its timer is checked by then.
 pub(crate) async fn run(groups: Vec<Arc<Group>>, interval: Duration, ticks: Ticks) {
     let timer = |group: &Arc<Group>| ElectionTimer::new(group.timeouts);
     let mut timers: Vec<_> = groups.iter().map(timer).collect();
+    let mut tenures = vec![None; groups.len()];
     let mut next_heartbeat = ticks.next(interval);
     loop {
         let next_timer = timers.iter().filter_map(|timer| timer.due).min();
@@ -39,7 +60,12 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, interval: Duration, ticks: Tick
             }
             let leads = group.leader() == Leader::ThisNode;
             if is_heartbeat {
-                group.raft.runtime_config().tick(leads && !group.send_heartbeats());
+                let pauses = leads && is_pause(group.without_quorum(&mut tenures[number], now), group.timeouts.silence);
+                group.pauses_heartbeats.store(pauses, Ordering::Relaxed);
+                group
+                    .raft
+                    .runtime_config()
+                    .tick(leads && !pauses && !group.send_heartbeats());
             }
             if leads {
                 // When this node no longer leads, its election timer starts from here.
@@ -53,6 +79,19 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, interval: Duration, ticks: Tick
 }
 
 impl Group {
+    /// How long this leader has been without a quorum: since one last responded, or else since its election.
+    fn without_quorum(&self, tenure: &mut Option<Tenure>, now: Instant) -> Duration {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let term = metrics.current_term;
+        let current = tenure.filter(|it| it.term == term);
+        let elected = tenure.insert(current.unwrap_or(Tenure { term, since: now })).since;
+        if metrics.membership_config.membership().voter_ids().eq([self.member_id]) {
+            return Duration::ZERO;
+        }
+        now.saturating_duration_since(metrics.last_quorum_acked.map_or(elected, |acked| acked.0))
+    }
+
     /// Sends heartbeats. `false`: the group's queue is full, and openraft's own timer has to do it. Other groups don't wait for this one.
     fn send_heartbeats(&self) -> bool {
         // A call to an openraft that has stopped waits for its end, and must not be cancelled.
@@ -60,5 +99,17 @@ impl Group {
             return false;
         }
         self.is_triggered(self.raft.trigger().heartbeat().now_or_never())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_without_a_quorum_sends_and_pauses_in_turns() {
+        let pauses = [0, 5999, 6000, 11_999, 12_000, 18_000]
+            .map(|ms| is_pause(Duration::from_millis(ms), Duration::from_millis(1500)));
+        assert_eq!(pauses, [false, false, true, true, false, true]);
     }
 }
