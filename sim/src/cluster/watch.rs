@@ -281,7 +281,9 @@ impl Cluster {
             let mark = machine.state().applied_at_start.get(&status.group.0).copied();
             // A replica may be moved to a node that is ready already.
             let is_its_own = || !self.is_spread() || self.voters_of(status.group.0).contains(&machine.id);
-            status.is_local && status.applied.map(|entry| entry.index) < mark && is_its_own()
+            // A new member reads from other replicas until its own has reached the floor.
+            let floor = node.groups().read_floor(status.group).checked_sub(1);
+            status.is_local && status.applied.map(|entry| entry.index).max(floor) < mark && is_its_own()
         };
         let is_reachable = |group: &GroupId| {
             let mut is_out_of_reach = false;
