@@ -228,7 +228,7 @@ impl SimTransport {
 
     /// Reports a server error of a node, if this transport does that.
     fn check_status(&self, node: usize, request: &Request<Bytes>, response: &Response<Bytes>, began_ns: u64) {
-        if !self.reports_errors || !response.status().is_server_error() {
+        if !self.reports_errors || !response.status().is_server_error() || format::is_readiness_probe(request) {
             return;
         }
         let code = format::error_code(response).unwrap_or_default();

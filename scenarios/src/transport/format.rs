@@ -13,6 +13,11 @@ const COMPRESSED_FROM: usize = 1024;
 /// The documents that are the same for every client.
 const PUBLIC_DOCUMENTS: [&str; 2] = ["/openapi.json", "/__ds/jwks.json"];
 
+/// Whether a request asks for readiness. A 503 is then no error, but a result, which the auditor judges.
+pub(super) fn is_readiness_probe(request: &Request<Bytes>) -> bool {
+    request.uri().path().starts_with("/readyz")
+}
+
 /// The code in the body of an error.
 pub(super) fn error_code(response: &Response<Bytes>) -> Option<String> {
     let body: Value = serde_json::from_slice(response.body()).ok()?;
@@ -50,7 +55,7 @@ pub(super) fn broken_rule(
     };
     let sent = |name: HeaderName| request.headers().contains_key(name);
     let (status, caching) = (response.status(), text(header::CACHE_CONTROL));
-    let is_error = status.as_u16() >= 400 && !request.uri().path().starts_with("/readyz");
+    let is_error = status.as_u16() >= 400 && !is_readiness_probe(request);
     let is_json = text(header::CONTENT_TYPE).starts_with("application/json");
     let is_compressed = text(header::CONTENT_ENCODING) == "gzip";
     // Envelopes have no length in advance; the size of their messages counts.
