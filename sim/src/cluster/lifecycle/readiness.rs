@@ -26,6 +26,9 @@ const UNREACHABLE_MIN: Duration = Duration::from_millis(4500);
 /// How often the evictor checks the budget.
 const BUDGET_POLL: Duration = Duration::from_millis(20);
 
+/// How long the disk of a replacement stays slow at most. It may be too slow to catch up with the clients.
+const SLOW_DISK_MAX: Duration = Duration::from_secs(15);
+
 /// Pairs of nodes without a link.
 type Cuts = Vec<(u32, u32)>;
 
@@ -134,15 +137,21 @@ impl Cluster {
         let replaced = storage[self.member_for(&target) as usize % storage.len()];
         let evictor = async {
             let slowdown = Duration::from_millis(self.rng().random_range(0..60));
-            self.machine(replaced).disk.change(|faults| faults.slow.by = slowdown);
+            let slow_down = |by| self.machine(replaced).disk.change(|faults| faults.slow.by = by);
+            slow_down(slowdown);
+            let began_ns = self.engine().now_ns();
             let mut victims = storage.clone();
             victims.retain(|id| *id != replaced);
             victims.shuffle(&mut *self.rng());
             for victim in victims.into_iter().take(2) {
-                self.wait_for_budget().await;
-                self.machine(replaced)
-                    .disk
-                    .change(|faults| faults.slow.by = Duration::ZERO);
+                while let Some(reason) = self.forbids_eviction() {
+                    if Duration::from_nanos(self.engine().now_ns() - began_ns) > SLOW_DISK_MAX {
+                        slow_down(Duration::ZERO);
+                    }
+                    self.state().lifecycle.waiting_for = reason;
+                    self.sleep(BUDGET_POLL).await;
+                }
+                slow_down(Duration::ZERO);
                 self.evict(victim).await;
             }
         };
@@ -152,16 +161,13 @@ impl Cluster {
             .0
     }
 
-    /// Waits until a budget of one unavailable node allows an eviction.
-    async fn wait_for_budget(&self) {
+    /// Why a budget of one unavailable node allows no eviction now.
+    fn forbids_eviction(&self) -> Option<String> {
         let unavailable = |id: u32| match self.unready_reasons(id) {
             Some(reasons) => (!reasons.is_empty()).then(|| format!("n{id} is not ready: {reasons:?}")),
             None => Some(format!("n{id} is not running")),
         };
-        while let Some(reason) = self.deployed().into_iter().find_map(unavailable) {
-            self.state().lifecycle.waiting_for = reason;
-            self.sleep(BUDGET_POLL).await;
-        }
+        self.deployed().into_iter().find_map(unavailable)
     }
 
     async fn evict(&self, id: u32) {
