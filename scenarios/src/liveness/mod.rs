@@ -131,15 +131,12 @@ impl Liveness {
         self.has_election(&(period.start..period.end + self.timing.response()))
     }
 
-    /// Whether no leader was elected during a request or just before it, and no fault may have lost data.
+    /// Whether no leader was elected during a request or just before it, and no group has had an outage.
     fn has_stable_leader(&self, event: &Event) -> bool {
         let period = event.invoked.ns..event.returned.map_or(u64::MAX, |at| at.ns);
-        !self.has_election(&period)
-            && !self
-                .impairments
-                .cluster
-                .iter()
-                .any(|(fault, _)| overlap(fault, &period))
+        // A leader whose lease has expired rejects proposals, and may accept the next one after it has rejected a predecessor.
+        let mut outages = self.outages.iter().flat_map(|group| &group.periods);
+        !self.has_election(&period) && !outages.any(|outage| overlap(outage, &period))
     }
 
     fn check_deadlines(&self, history: &History) -> Verdict {
