@@ -31,12 +31,14 @@ async function until(what, condition) {
   for (const since = Date.now(); Date.now() - since < 60_000; await sleep(100)) {
     if (await condition().catch(() => false)) return
   }
-  throw new Error(`after a minute: ${what}`)
+  throw new Error(`after a minute: ${typeof what === "function" ? what() : what}`)
 }
 // Waits until no operation is in progress, each group has three voters, and exactly these nodes have replicas.
 async function voters(expected) {
-  await until(`the voters are not ${expected}`, async () => {
-    const { nodes, groups, operations, placement } = await (await fetch(`${origin(expected.at(-1))}/cluster/nodes`)).json()
+  let report
+  await until(() => `the voters are not ${expected}: ${JSON.stringify(report)}`, async () => {
+    report = await (await fetch(`${origin(expected.at(-1))}/cluster/nodes`)).json()
+    const { nodes, groups, operations, placement } = report
     const open = Object.values(operations).some(({ state }) => state === "running")
     const placed = placement.balanced && groups.every((group) => group.as_wanted && group.voters.length === 3 && group.learners.length === 0)
     const voting = [...new Set(groups.flatMap((group) => group.voters))].sort()

@@ -1,6 +1,7 @@
 //! What the planner knows of nodes and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use storage::disk::Space;
@@ -12,11 +13,11 @@ use crate::operations::wanted::placed_members;
 /// How long the planner waits for an unreachable node that would be the best target of a move. Longer than a restart takes.
 pub(super) const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A move leaves this part of a disk free,
-const HEADROOM_PART: u64 = 5;
+/// A move leaves as many bytes free as the cluster stores, within these bounds,
+const HEADROOM: RangeInclusive<u64> = 1 << 30..=10 << 30;
 
-/// or this many bytes if that is less.
-const HEADROOM_MAX: u64 = 10 << 30;
+/// or this part of the disk if that is less.
+const HEADROOM_PART: u64 = 5;
 
 /// The state of a cluster at one moment.
 #[derive(Debug, Clone, Default)]
@@ -47,12 +48,6 @@ pub(in crate::operations) struct GroupFacts {
     pub(in crate::operations) has_leader: bool,
     /// The size of a replica; 0 if it is not known.
     pub(in crate::operations) bytes: u64,
-}
-
-/// Whether a disk can take so many more bytes.
-pub(super) fn fits(space: &Space, bytes: u64) -> bool {
-    let headroom = (space.total / HEADROOM_PART).min(HEADROOM_MAX);
-    space.free >= bytes.saturating_add(headroom)
 }
 
 /// Whether a group serves, and has the members that the roster names.
@@ -88,8 +83,15 @@ impl Facts {
 
     /// Whether the disk of a node can take a replica of a group.
     pub(in crate::operations) fn has_room(&self, node: NodeId, number: GroupId) -> bool {
-        let bytes = self.group(number).bytes;
-        !self.full.contains(&node) && self.space.get(&node).is_none_or(|space| fits(space, bytes))
+        !self.full.contains(&node) && self.space.get(&node).is_none_or(|space| self.fits(space, number))
+    }
+
+    /// Whether a replica of a group fits into this space.
+    pub(super) fn fits(&self, space: &Space, number: GroupId) -> bool {
+        let stored = self.groups.iter().map(|group| group.bytes).fold(0, u64::saturating_add);
+        let headroom = stored.clamp(*HEADROOM.start(), *HEADROOM.end());
+        let headroom = headroom.min(space.total / HEADROOM_PART);
+        space.free >= self.group(number).bytes.saturating_add(headroom)
     }
 
     /// Whether the present data directory of a node votes in a group.
@@ -112,5 +114,44 @@ impl Facts {
     /// Whether a group can change its members.
     pub(super) fn is_available(&self, roster: &Roster, number: GroupId) -> bool {
         self.group(number).has_leader && self.has_quorum(roster, number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_headroom_follows_the_stored_bytes_and_the_size_of_the_disk() {
+        const MIB: u64 = 1 << 20;
+        // A replica of two groups, the disk, and the least free space, in MiB.
+        for (replica, total, needed) in [
+            (1, 250_000, 1025),
+            (1, 1000, 201),
+            (2000, 250_000, 6000),
+            (9000, 250_000, 19_240),
+        ] {
+            let group = GroupFacts {
+                bytes: replica * MIB,
+                ..GroupFacts::default()
+            };
+            let facts = Facts {
+                groups: vec![group; 2],
+                ..Facts::default()
+            };
+            let fits = |free| {
+                facts.fits(
+                    &Space {
+                        total: total * MIB,
+                        free,
+                    },
+                    GroupId(0),
+                )
+            };
+            assert!(
+                fits(needed * MIB) && !fits(needed * MIB - 1),
+                "{replica} MiB on {total} MiB"
+            );
+        }
     }
 }

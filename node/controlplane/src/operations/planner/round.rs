@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::disk::Space;
 
-use super::facts::{Facts, fits, is_settled};
+use super::facts::{Facts, is_settled};
 use crate::cluster::roster::{Move, MoveReason, Role, Roster};
 use crate::config::VOTERS_DEFAULT;
 use crate::decision_row::DecisionRow;
@@ -223,8 +223,8 @@ impl<'a> Round<'a> {
     }
 
     fn has_room(&self, node: NodeId, number: GroupId) -> bool {
-        let bytes = self.facts.group(number).bytes;
-        !self.facts.full.contains(&node) && self.space.get(&node).is_none_or(|space| fits(space, bytes))
+        let fits = |space| self.facts.fits(space, number);
+        !self.facts.full.contains(&node) && self.space.get(&node).is_none_or(fits)
     }
 
     /// How many other voters a group has, and how many of them are reachable.
