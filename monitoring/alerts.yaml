@@ -405,7 +405,17 @@ groups:
         annotations:
           summary: Subscriptions of {{ $labels.job }} cannot deliver their wakes
           description: >-
-            Deliveries have failed for 15 minutes, at present those of {{ $value }} subscriptions. They are retried, and no wake is lost.
+            Wakes have failed for 15 minutes, at present those of {{ $value }} subscriptions. Their data stays pending.
+          runbook: docs/monitoring.md#a-subscription-is-stuck
+
+      - alert: HoldfastSubscriptionBacklogOld
+        expr: max by (job) (holdfast_subscription_backlog_age_seconds) > 1800
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: A subscription of {{ $labels.job }} does not work off its backlog
+          description: Data has waited up to {{ $value | humanizeDuration }} for an acknowledgement. Its workers may be stopped or stuck, or its stream parked.
           runbook: docs/monitoring.md#a-subscription-is-stuck
 
       - alert: HoldfastWakesDelayed

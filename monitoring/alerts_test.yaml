@@ -629,7 +629,7 @@ tests:
             exp_annotations:
               summary: Subscriptions of holdfast cannot deliver their wakes
               description: >-
-                Deliveries have failed for 15 minutes, at present those of 2 subscriptions. They are retried, and no wake is lost.
+                Wakes have failed for 15 minutes, at present those of 2 subscriptions. Their data stays pending.
               runbook: docs/monitoring.md#a-subscription-is-stuck
   # The outbox of one cluster is not drained; that of another is busy, but drained.
   - interval: 1m
@@ -645,4 +645,20 @@ tests:
             exp_annotations:
               summary: Appends in holdfast do not reach their subscriptions
               description: A stream change has waited 10m 0s to be reported to the group of its subscription.
+              runbook: docs/monitoring.md#a-subscription-is-stuck
+
+  # A backlog grows old in one cluster, and is worked off in time in another.
+  - interval: 1m
+    input_series:
+      - { series: 'holdfast_subscription_backlog_age_seconds{job="holdfast",instance="a:4437"}', values: '0+60x45' }
+      - { series: 'holdfast_subscription_backlog_age_seconds{job="holdfast-2",instance="c:4437"}', values: '0+60x25 0+60x20' }
+    alert_rule_test:
+      - { eval_time: 33m, alertname: HoldfastSubscriptionBacklogOld, exp_alerts: [] }
+      - eval_time: 40m
+        alertname: HoldfastSubscriptionBacklogOld
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: holdfast }
+            exp_annotations:
+              summary: A subscription of holdfast does not work off its backlog
+              description: Data has waited up to 40m 0s for an acknowledgement. Its workers may be stopped or stuck, or its stream parked.
               runbook: docs/monitoring.md#a-subscription-is-stuck

@@ -362,7 +362,12 @@ def wakes() -> Iterator[str]:
     subscribe()
     lease = call("POST", "/claim", 200, {"worker": "openapi"})
     call("POST", "/ack", 200, named(lease), lease["token"])
-    call("POST", "/release", 204, named(lease), lease["token"])
+    call("GET", "/status", 200, {})
+    call("POST", "/release", 204, {**named(lease), "failed": [{"error": "test", "delay_ms": 60_000}]}, lease["token"])
+    call("GET", "/status", 200, {})
+    call("POST", "/retry", 200, {})
+    call("POST", "/seek", 200, {"stream": "openapi/log", "offset": "now"})
+    call("PATCH", "", 204, {"concurrency": 2})
     requests.delete(url, timeout=10)
     config = {"type": "webhook", "streams": ["openapi/log"], "webhook": WEBHOOK}
     # Only a server that admits loopback can deliver to the receiver.

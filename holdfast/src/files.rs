@@ -3,16 +3,22 @@
 use node::{config::Config, objects::READS_MAX};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Files of the node itself: index, journal, connections to peers and to the cold store.
+/// Files of the node itself: index, journal, connections to peers, to the cold store and to some webhook receivers.
 const NODE_FILES: u64 = 512 + READS_MAX as u64;
+
+/// The webhook requests that [`NODE_FILES`] includes.
+const DELIVERIES_MIN: u64 = 256;
 
 /// The slots of both listeners for pending connections, in addition to those that clients leave free.
 const SILENT_CONNECTIONS: u64 = 2 * 1024;
 
-/// Raises the limit as far as `http.max_connections` needs and the system permits, and else lowers that setting.
+/// Raises the limit as far as `http.max_connections` and `subscriptions.max_deliveries` need and the system permits, and else lowers
+/// these settings: the second one first.
 pub(crate) fn raise_limit(config: &mut Config) {
     let clients = config.http.max_connections;
-    let wanted = clients + SILENT_CONNECTIONS + NODE_FILES;
+    let deliveries = config.subscriptions.max_deliveries;
+    let needed = clients + SILENT_CONNECTIONS + NODE_FILES;
+    let wanted = needed + deliveries.saturating_sub(DELIVERIES_MIN);
     let limit = getrlimit(Resource::Nofile);
     let Some(current) = limit.current.filter(|current| *current < wanted) else {
         return;
@@ -23,6 +29,15 @@ pub(crate) fn raise_limit(config: &mut Config) {
         ..limit
     };
     let open_files = setrlimit(Resource::Nofile, raised).map_or(current, |()| permitted);
+    let deliveries_max = DELIVERIES_MIN + open_files.saturating_sub(needed);
+    if deliveries_max < deliveries {
+        tracing::info!(
+            open_files,
+            deliveries = deliveries_max,
+            "lowered subscriptions.max_deliveries to fit the open file limit"
+        );
+        config.subscriptions.max_deliveries = deliveries_max;
+    }
     let clients_max = clients_within(open_files);
     if clients_max < clients {
         tracing::warn!(

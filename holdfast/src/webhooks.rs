@@ -118,10 +118,14 @@ mod tests {
             io.flush().await.unwrap();
         };
         let policy = AddressPolicy::new(vec!["127.0.0.1/32".parse().unwrap()]);
-        let sender = Sender::new(policy, Arc::new(webhooks));
+        let sender = Sender::new(
+            policy,
+            node::config::Config::default().subscriptions.delivery_limits(),
+            Arc::new(webhooks),
+        );
         let url = format!("https://localhost:{}/", listener.local_addr().unwrap().port());
         let url = sender.check_url(&url).unwrap();
-        let (reply, ()) = join(sender.post(&url, "t=1", Bytes::from_static(b"{}")), receive).await;
+        let (reply, ()) = join(sender.post(&url, "t=1", Bytes::from_static(b"{}"), 0), receive).await;
         reply.map_err(|error| error.to_string())
     }
 

@@ -30,6 +30,7 @@ mod load;
 mod moto;
 mod null;
 mod placement;
+mod pools;
 mod processes;
 mod reads;
 mod replace;
@@ -57,7 +58,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 
-const ALL: [&str; 31] = [
+const ALL: [&str; 34] = [
     "null",
     "append-one",
     "append-three",
@@ -83,6 +84,9 @@ const ALL: [&str; 31] = [
     "subscribe",
     "idle-subscriptions",
     "wakes",
+    "pool",
+    "slow-job",
+    "claim-cost",
     "flush",
     "flush-three",
     "flush-hot-three",
@@ -124,6 +128,9 @@ fn main() {
                 "subscribe" => subscriptions::creation(1_000, 100_000).await,
                 "idle-subscriptions" => subscriptions::idle(10_000).await,
                 "wakes" => subscriptions::wakes(256).await,
+                "pool" => pools::throughput(1000, 32).await,
+                "slow-job" => pools::slow_job().await,
+                "claim-cost" => pools::claim_cost(1_000, 100_000).await,
                 "flush" => cold::flush(name, 1, &spread).await,
                 "flush-three" => cold::flush(name, 3, &spread).await,
                 "flush-hot-three" => cold::flush(name, 3, &hot).await,

@@ -263,7 +263,7 @@ async fn subscribe_all(server: &Server, count: usize, configuration: impl Fn(usi
         .await
 }
 
-fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
+pub(crate) fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
     values.sort_by(f64::total_cmp);
     [1, 2, 3].map(|quarter| values[values.len() * quarter / 4])
 }

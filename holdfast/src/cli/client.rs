@@ -19,7 +19,7 @@ use net::rt::{self, Mutex};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
-use super::{ServerArgs, Variables, failure::Failure, hints, tls::Certificates};
+use super::{ServerArgs, Variables, failure::Failure, hints, nodes::Nodes, tls::Certificates};
 use crate::http_client::{USER_AGENT, origin, redirect, root_cause, tls_error};
 
 /// The server if neither `--url` nor `HOLDFAST_URL` names one.
@@ -47,7 +47,9 @@ type HttpClient = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// A server and the connections to it.
 pub(super) struct Server {
+    /// The base of all URLs: that of the first node.
     pub(super) url: String,
+    nodes: Nodes,
     /// `--json`.
     pub(super) json: bool,
     /// The header with the token of `HOLDFAST_TOKEN`.
@@ -72,15 +74,46 @@ impl Server {
             value.set_sensitive(true);
             Ok(value)
         });
-        let url = args.url.clone().or(variables.url);
+        let urls = (!args.url.is_empty()).then(|| args.url.join(",")).or(variables.url);
+        let nodes = Nodes::parse(urls.as_deref().unwrap_or(DEFAULT_URL))?;
         Ok(Self {
-            url: url.as_deref().unwrap_or(DEFAULT_URL).trim().to_owned(),
+            url: nodes.url(0).to_owned(),
+            nodes,
             json: args.json,
             authorization: authorization.transpose()?,
             certificates: Certificates::read(args)?,
             clients: Mutex::default(),
             was_reached: AtomicBool::new(false),
         })
+    }
+
+    /// The URL of the node that gets the next request.
+    pub(super) fn current_url(&self) -> &str {
+        self.nodes.url(self.nodes.current())
+    }
+
+    /// [`Server::call`] for a request that may be repeated. A node that is silent for so long is left, if there is another.
+    pub(super) async fn call_within(
+        &self,
+        timeout: Duration,
+        request: Builder,
+        body: impl Into<Bytes>,
+    ) -> Result<Response<Bytes>, Failure> {
+        let node = self.nodes.current();
+        let timeout = if self.nodes.count() > 1 {
+            timeout
+        } else {
+            RESPONSE_TIMEOUT + STALL_TIMEOUT
+        };
+        rt::timeout(timeout, self.call(request, body))
+            .await
+            .unwrap_or_else(|rt::Elapsed| {
+                self.nodes.leave(node);
+                Err(Failure::timeout(
+                    true,
+                    format!("timed out waiting for a response from {}", self.nodes.url(node)),
+                ))
+            })
     }
 
     /// Accepts any certificate.
@@ -128,6 +161,29 @@ impl Server {
                 .entry(header::AUTHORIZATION)
                 .or_insert_with(|| authorization.clone());
         }
+        let url = request.uri().clone();
+        let mut untried = self.nodes.count();
+        loop {
+            let node = self.nodes.current();
+            let Some(at_node) = (self.nodes.count() > 1).then(|| self.nodes.at(node, &url)).flatten() else {
+                return self.follow(request).await;
+            };
+            *request.uri_mut() = at_node;
+            let failure = match self.follow(request.clone()).await {
+                Err(failure) if failure.is_transient() || failure.is_never_reached() => failure,
+                result => return result,
+            };
+            self.nodes.leave(node);
+            untried -= 1;
+            // The caller decides on the retry of a request that may have arrived.
+            if untried == 0 || !(failure.is_unreachable() || failure.is_never_reached()) {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// Sends a request to the server of its URL, and follows redirects.
+    async fn follow(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
         for _ in 0..=redirect::REDIRECTS_MAX {
             let response = self.send(request.clone()).await?;
             if response.status().is_success() {

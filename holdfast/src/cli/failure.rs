@@ -283,6 +283,10 @@ impl Failure {
         self.code == "unreachable"
     }
 
+    pub(super) fn is_never_reached(&self) -> bool {
+        matches!(self.cause, Cause::NeverReached)
+    }
+
     /// A rate limit, as opposed to a full quota, which waiting does not free.
     pub(super) fn is_rate_limited(&self) -> bool {
         self.status() == Some(429) && (self.code == "rate_limited" || !self.has_code())

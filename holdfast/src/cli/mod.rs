@@ -7,12 +7,12 @@
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention` | create, update, close, delete, list and inspect streams and buckets |
-//! | `subscription` | creates, inspects and deletes subscriptions; runs a worker |
+//! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
 //! | `bench` | measures a server |
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
-//! | `client`, `retry`, `tls` | HTTP; backoff; certificates |
+//! | `client`, `nodes`, `retry`, `tls` | HTTP; failover; backoff; certificates |
 //! | `target`, `decode`, `units`, `table` | URLs; JSON arrays and server-sent events; durations and sizes; columns |
 //! | `failure`, `hints` | errors and their exit codes; their messages |
 //!
@@ -31,6 +31,7 @@ mod health;
 mod hints;
 mod input;
 mod manage;
+mod nodes;
 mod printer;
 mod producer;
 mod read;
@@ -89,9 +90,10 @@ pub(crate) struct StreamArgs {
 /// Arguments of every command that sends requests.
 #[derive(Args, Debug, Default)]
 struct ServerArgs {
-    /// Server URL. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN.
+    /// Server URL. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN. With several
+    /// nodes, repeated or separated by commas, the next is used when one fails.
     #[arg(long, global = true, value_name = "URL")]
-    url: Option<String>,
+    url: Vec<String>,
     /// PEM file of CA certificates to trust instead of the system's.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,

@@ -57,6 +57,11 @@ impl Position {
         }
     }
 
+    /// Requires this incarnation, if one is given.
+    pub(super) fn in_incarnation(self, incarnation: Option<String>) -> Self {
+        Self { incarnation, ..self }
+    }
+
     /// The position that `window` selects, or else `offset`.
     pub(super) async fn locate(
         server: &Server,

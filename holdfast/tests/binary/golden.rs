@@ -104,7 +104,7 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
 }
 
 /// The requests that fill a new directory.
-const WRITES: [&str; 35] = [
+const WRITES: [&str; 41] = [
     "PUT /v1/stream/text content-type:text/plain = hello ",
     "POST /v1/stream/text content-type:text/plain = world",
     "PUT /v1/stream/closed content-type:application/octet-stream = the ",
@@ -140,6 +140,16 @@ const WRITES: [&str; 35] = [
     SUBSCRIBE,
     "POST /v1/stream/jobs/early content-type:text/plain = after",
     "PUT /v1/stream/jobs/late content-type:text/plain = after",
+    POOL,
+    r#"PATCH /v1/stream/__ds/subscriptions/pool content-type:application/json = {"concurrency":8}"#,
+    r#"POST /v1/stream/__ds/subscriptions/pool/seek content-type:application/json = {"stream":"jobs/early","offset":"8"}"#,
+    // A wake in flight. Its lease will have expired, which changes the status, so this subscription is not read back.
+    concat!(
+        "PUT /v1/stream/__ds/subscriptions/leased content-type:application/json = ",
+        r#"{"type":"pull-wake","pattern":"jobs/*","wake_stream":"wakes","concurrency":2}"#,
+    ),
+    r#"POST /v1/stream/__ds/subscriptions/leased/seek content-type:application/json = {"stream":"jobs/late","offset":"-1"}"#,
+    r#"POST /v1/stream/__ds/subscriptions/leased/claim content-type:application/json = {"worker":"w"}"#,
 ];
 
 const SUBSCRIBE: &str = concat!(
@@ -147,8 +157,13 @@ const SUBSCRIBE: &str = concat!(
     r#"{"type":"pull-wake","pattern":"jobs/*","streams":["closed","missing"],"wake_stream":"wakes"}"#,
 );
 
+const POOL: &str = concat!(
+    "PUT /v1/stream/__ds/subscriptions/pool content-type:application/json = ",
+    r#"{"type":"pull-wake","pattern":"jobs/*","wake_stream":"wakes","concurrency":4,"max_streams":2}"#,
+);
+
 /// The requests that check it: reads, and writes that must be refused.
-const READS: [&str; 32] = [
+const READS: [&str; 33] = [
     "GET /v1/stream/text?offset=-1",
     "GET /v1/stream/closed?offset=-1",
     "HEAD /v1/stream/closed",
@@ -180,6 +195,7 @@ const READS: [&str; 32] = [
     "POST /v1/stream/kept content-type:text/plain stream-incarnation:4503599627370496 = of another",
     "GET /v1/stream/__ds/subscriptions/workers",
     SUBSCRIBE,
+    POOL,
     concat!(
         "PUT /v1/stream/__ds/subscriptions/workers content-type:application/json = ",
         r#"{"type":"pull-wake","pattern":"jobs/**","wake_stream":"wakes"}"#,

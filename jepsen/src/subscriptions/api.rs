@@ -14,6 +14,9 @@ use crate::client::{error_code, is_true, request, text};
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
 
+/// Recorded instead of `NO_PENDING_WORK` if the response says that streams are pending, but not ready.
+pub(super) const NO_READY_WORK: &str = "NO_READY_WORK";
+
 const NEXT_OFFSET: &str = "Stream-Next-Offset";
 
 /// The route with which a worker reports on a wake.
@@ -154,14 +157,31 @@ impl Subscribers {
             acks: acks.to_vec(),
             ends_wake,
         };
-        let (request, body) = report_request(id, wake, route, acks, ends_wake);
+        let failed = if ends_wake {
+            self.failures(id, wake)
+        } else {
+            Value::Null
+        };
+        let (request, body) = report_request(id, wake, route, acks, ends_wake, failed);
         self.call(id, op, request, body, accepted).await
     }
 
     /// Sends an ack or a callback that the server must reject.
     pub(super) async fn report_invalid(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack]) {
-        let (request, body) = report_request(id, wake, route, acks, true);
+        let (request, body) = report_request(id, wake, route, acks, true, Value::Null);
         self.call(id, Op::InvalidAck, request, body, accepted).await;
+    }
+
+    /// GET of a subscription's status.
+    pub(super) async fn status(&self, id: &str) -> Outcome {
+        let request = to_subscription(Method::GET, id, "/status");
+        self.call(id, Op::Status, request, Bytes::new(), backlog).await
+    }
+
+    /// Sends a request of an operator to a subscription, or to a route below it.
+    pub(super) async fn operate(&self, id: &str, op: Op, method: Method, route: &str, body: &Value) {
+        let request = to_subscription(method, id, route);
+        self.call(id, op, request, body.to_string().into(), accepted).await;
     }
 
     fn invoke(&self, subject: &str, op: Op) -> usize {
@@ -198,10 +218,18 @@ impl Subscribers {
         let node = self.random_node();
         match self.transport.call(node, request, self.options.deadline).await {
             Ok(response) if response.status().is_success() => Ok(response),
-            Ok(response) if response.status().is_client_error() => Err(Outcome::Rejected(error_code(response.body()))),
+            Ok(response) if response.status().is_client_error() => Err(Outcome::Rejected(rejection(response.body()))),
             Err(error) if !error.sent => Err(Outcome::NotSent),
             _ => Err(Outcome::Unknown),
         }
+    }
+}
+
+fn rejection(body: &[u8]) -> String {
+    let error: Value = serde_json::from_slice(body).unwrap_or_default();
+    match error["error"]["pending_streams"].as_u64() {
+        Some(1..) => NO_READY_WORK.to_owned(),
+        _ => error_code(body),
     }
 }
 
@@ -234,6 +262,24 @@ fn cursors(response: &Response<Bytes>) -> Option<Outcome> {
     Some(Outcome::Cursors(cursors))
 }
 
+fn backlog(response: &Response<Bytes>) -> Option<Outcome> {
+    let body: Value = serde_json::from_slice(response.body()).ok()?;
+    let streams = || {
+        ["oldest_streams", "deferred_streams"]
+            .into_iter()
+            .filter_map(|list| body[list].as_array())
+            .flatten()
+    };
+    let path = |stream: &Value| Some(stream["path"].as_str()?.to_owned());
+    Some(Outcome::Backlog {
+        pending: streams().map(path).collect::<Option<_>>()?,
+        parked: streams()
+            .filter(|stream| stream["parked"] == true)
+            .map(path)
+            .collect::<Option<_>>()?,
+    })
+}
+
 fn accepted(response: &Response<Bytes>) -> Option<Outcome> {
     Some(match response.status() {
         StatusCode::CREATED => Outcome::Created,
@@ -241,8 +287,15 @@ fn accepted(response: &Response<Bytes>) -> Option<Outcome> {
     })
 }
 
-fn report_request(id: &str, wake: &Wake, route: Route, acks: &[Ack], ends_wake: bool) -> (Builder, Bytes) {
-    let mut body = json!({ "wake_id": wake.wake_id, "generation": wake.generation });
+fn report_request(
+    id: &str,
+    wake: &Wake,
+    route: Route,
+    acks: &[Ack],
+    ends_wake: bool,
+    failed: Value,
+) -> (Builder, Bytes) {
+    let mut body = json!({ "wake_id": wake.wake_id, "generation": wake.generation, "failed": failed });
     if route != Route::Release {
         let to_json = |ack: &Ack| json!({ "stream": ack.stream, "offset": offset_text(ack.offset) });
         body["acks"] = acks.iter().map(to_json).collect();
@@ -273,6 +326,6 @@ fn offset(value: &Value) -> Option<u64> {
     value.as_str()?.parse().ok()
 }
 
-fn offset_text(offset: u64) -> String {
+pub(super) fn offset_text(offset: u64) -> String {
     format!("{offset:020}")
 }

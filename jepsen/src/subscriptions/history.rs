@@ -1,6 +1,6 @@
 //! History of the subscription workload: one event for each request and each webhook delivery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
@@ -72,14 +72,22 @@ pub(super) enum Op {
         generation: u64,
         acks: Vec<Ack>,
     },
-    /// An ack, a callback or a release.
+    /// An ack, a callback or a release; or an operator's request to end a wake.
     Ack {
         generation: u64,
         acks: Vec<Ack>,
         ends_wake: bool,
     },
-    /// An ack with a wrong token, or with an offset beyond the tail.
+    /// An ack with a wrong token, or with an offset beyond the tail or outside its wake; or an invalid request of an operator.
     InvalidAck,
+    /// GET of the subscription's status.
+    Status,
+    /// An operator changes limits, or retries streams.
+    Operate,
+    /// An operator moves the cursor of the poison stream.
+    Seek {
+        offset: u64,
+    },
 }
 
 /// An offset that a worker acknowledges, and the records that it has read to get there.
@@ -108,6 +116,11 @@ pub(super) enum Outcome {
     /// The `acked_offset` of each stream.
     Cursors(BTreeMap<String, u64>),
     Wake(Wake),
+    /// The streams that a subscription knows to be pending, and the parked ones among them.
+    Backlog {
+        pending: BTreeSet<String>,
+        parked: BTreeSet<String>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -164,6 +177,12 @@ impl History {
         let events = self.events.iter();
         lines.extend(events.map(|event| serde_json::to_string(event).expect("an event has a JSON form")));
         lines.join("\n") + "\n"
+    }
+
+    /// The generation of the last wake of a subscription that a consumer has received.
+    pub(super) fn latest_generation(&self, id: &str) -> Option<u64> {
+        let mut latest = self.events.iter().rev().filter(|event| event.subject == id);
+        latest.find_map(Event::wake).map(|wake| wake.generation)
     }
 
     fn count(&self, is_counted: impl Fn(&Event) -> bool) -> usize {
@@ -307,7 +326,10 @@ impl fmt::Display for Event {
             Op::DoneResponse { .. } => "done response",
             Op::Ack { acks, .. } if acks.is_empty() => "release",
             Op::Ack { .. } => "ack",
-            Op::InvalidAck => "invalid ack",
+            Op::InvalidAck => "invalid request",
+            Op::Status => "status",
+            Op::Operate => "change",
+            Op::Seek { .. } => "seek",
         })?;
         write!(f, " #{} at {:.3} s", self.id, self.invoked.ns as f64 / 1e9)?;
         match self.generation() {

@@ -1,10 +1,11 @@
 //! Clients that create, inspect, change and delete subscriptions.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Subscribers;
 use super::api::{JSON, Route};
 use super::history::{Op, Outcome};
+use super::pools::{CONCURRENCY_MAX, PULL_POOL, WEBHOOK_POOL, is_pool};
 use super::writers::{recreated, stable};
 
 /// The lease of every subscription. It is short, so that stalled workers often lose it.
@@ -26,6 +27,8 @@ pub(super) struct Definition {
     streams: Vec<String>,
     /// A stream that is linked by a separate request.
     added: Option<String>,
+    /// The fields that are not part of the protocol.
+    limits: Value,
 }
 
 impl Definition {
@@ -34,6 +37,10 @@ impl Definition {
         let mut definitions = vec![
             Self::by_pattern("pull-pattern", Kind::PullWake, "feeds/**"),
             Self::explicit("pull-explicit", Kind::PullWake),
+            Self {
+                limits: json!({ "concurrency": CONCURRENCY_MAX, "max_streams": 2, "max_attempts": 3 }),
+                ..Self::by_pattern(PULL_POOL, Kind::PullWake, "feeds/**")
+            },
         ];
         if let Some(url) = webhook_url {
             let webhook = || Kind::Webhook { url: url.to_owned() };
@@ -42,6 +49,11 @@ impl Definition {
             definitions.push(Self {
                 pattern: Some("feeds/*/1"),
                 ..Self::explicit("webhook-mixed", webhook())
+            });
+            definitions.push(Self {
+                streams: vec![stable(1), stable(2)],
+                limits: json!({ "concurrency": 2, "max_streams": 3 }),
+                ..Self::by_pattern(WEBHOOK_POOL, webhook(), "feeds/*/0")
             });
         }
         definitions
@@ -54,6 +66,7 @@ impl Definition {
             pattern: Some(pattern),
             streams: Vec::new(),
             added: None,
+            limits: json!({}),
         }
     }
 
@@ -64,6 +77,7 @@ impl Definition {
             pattern: None,
             streams: vec![stable(0), recreated(0)],
             added: Some(stable(2)),
+            limits: json!({}),
         }
     }
 }
@@ -85,6 +99,9 @@ impl Subscribers {
             let era = self.era();
             if era == installed_in {
                 self.inspect(&definition.id).await;
+                if is_pool(&definition.id) {
+                    self.meddle(&definition.id).await;
+                }
             } else if era.is_some() && self.install(definition, &wake_stream(&definition.id)).await {
                 installed_in = era;
             }
@@ -145,11 +162,15 @@ impl Subscribers {
             pattern,
             streams,
             added,
+            limits,
         } = definition;
-        let mut body = match kind {
-            Kind::PullWake => json!({ "type": "pull-wake", "wake_stream": wake_stream }),
-            Kind::Webhook { url } => json!({ "type": "webhook", "webhook": { "url": url } }),
+        let mut body = limits.clone();
+        let (name, field, value) = match kind {
+            Kind::PullWake => ("pull-wake", "wake_stream", json!(wake_stream)),
+            Kind::Webhook { url } => ("webhook", "webhook", json!({ "url": url })),
         };
+        body["type"] = name.into();
+        body[field] = value;
         body["lease_ttl_ms"] = LEASE_MS.into();
         if let Some(pattern) = pattern {
             body["pattern"] = json!(pattern);
@@ -164,7 +185,9 @@ impl Subscribers {
         if matches!(kind, Kind::PullWake) && !self.create_stream(wake_stream, JSON).await {
             return false;
         }
-        self.subscribe(id, op, &body).await.is_done()
+        let is_subscribed = self.subscribe(id, op, &body).await.is_done();
+        self.shared().has_pools |= is_subscribed && is_pool(id);
+        is_subscribed
             && match added {
                 Some(stream) => self.link(id, stream).await.is_done(),
                 None => true,

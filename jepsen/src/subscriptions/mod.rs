@@ -1,4 +1,5 @@
-//! Subscription workload: writers, and pull-wake workers and webhook receivers that fail, stall and respond late.
+//! Subscription workload: writers, and pull-wake workers and webhook receivers that fail, stall and respond late. Once the server
+//! supports pools, they also lose claims, limit the size of a wake, and fail on one stream for good.
 //!
 //! It has its own [`History`] and [`PROPERTIES`], and uses only the streams below `feeds/` and `wakes/`. The server's offsets must be
 //! numbers of bytes.
@@ -10,6 +11,7 @@ mod api;
 mod checker;
 mod history;
 mod managers;
+mod pools;
 mod workers;
 mod writers;
 
@@ -77,6 +79,12 @@ struct Shared {
     streams: BTreeSet<String>,
     /// Wakes that the receiver has accepted for a later callback, with their subscription.
     callbacks: VecDeque<(String, Wake)>,
+    /// Whether the server has created a pool, and so has to cope with careless consumers.
+    has_pools: bool,
+    /// The end of the last append to the poison stream, and its era.
+    poison_end: Option<(Option<usize>, u64)>,
+    /// Whether the last append is about to be sent.
+    is_ending: bool,
 }
 
 impl Subscribers {
@@ -89,6 +97,9 @@ impl Subscribers {
             records: 0,
             streams: BTreeSet::new(),
             callbacks: VecDeque::new(),
+            has_pools: false,
+            poison_end: None,
+            is_ending: false,
         };
         Self {
             transport,
@@ -107,12 +118,14 @@ impl Subscribers {
             self.write_stable().boxed(),
             self.write_recreated().boxed(),
             self.write_bursts().boxed(),
+            self.write_poison().boxed(),
             self.churn().boxed(),
         ];
         let mut workers = Vec::new();
         for definition in &definitions {
             clients.push(self.maintain(definition).boxed());
-            for number in 0..2 {
+            let count = if definition.id == pools::PULL_POOL { 4 } else { 2 };
+            for number in 0..count {
                 workers.push(match definition.kind {
                     Kind::PullWake => self.pull(&definition.id, number).boxed(),
                     Kind::Webhook { .. } => self.call_back().boxed(),
@@ -123,6 +136,12 @@ impl Subscribers {
             join_all(clients).await;
             let end = async {
                 self.drain(&definitions).await;
+                if self.has_pools() {
+                    let ids = definitions.iter().map(|definition| definition.id.as_str());
+                    let pools: Vec<&str> = ids.filter(|id| pools::is_pool(id)).collect();
+                    self.fail_again(&pools).await;
+                }
+                self.shared().is_ending = true;
                 // Only now: its wakes would also deliver records whose own wake was lost.
                 self.write(writers::LAST).await;
                 self.drain(&definitions).await;
@@ -161,7 +180,16 @@ impl Subscribers {
             if checker::is_drained(&self.shared().history) {
                 return;
             }
+            if self.has_pools() {
+                for definition in definitions {
+                    self.unpark(&definition.id).await;
+                }
+            }
         }
+    }
+
+    fn has_pools(&self) -> bool {
+        self.shared().has_pools
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {

@@ -2,17 +2,21 @@
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use http::{Response, StatusCode};
-use serde_json::Value;
+use http::{Response, StatusCode, header::RETRY_AFTER};
+use serde_json::{Value, json};
 
 use super::Subscribers;
-use super::api::{Page, Route, parse_wake};
+use super::api::{NO_READY_WORK, Page, Route, parse_wake};
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
 use super::managers::{LEASE_MS, wake_stream};
+use super::pools::{WEBHOOK_POOL, is_poison, is_poisoned, is_pool};
 use super::writers::RECREATED;
 
 /// An offset beyond the tail of every stream.
 const BEYOND_TAIL: u64 = 1 << 40;
+
+/// The most streams in a webhook that the receiver accepts, except from a pool.
+const BODY_STREAMS_MAX: usize = 2;
 
 /// How much of a stream a worker acknowledges.
 #[derive(Clone, Copy)]
@@ -33,14 +37,23 @@ impl Subscribers {
             return response(StatusCode::BAD_REQUEST, "{}");
         };
         self.record(id, Op::Delivery, Outcome::Wake(wake.clone()));
-        if self.misbehaves(12) {
+        if self.has_pools() && !is_pool(id) && wake.streams.len() > BODY_STREAMS_MAX {
+            return response(StatusCode::PAYLOAD_TOO_LARGE, "{}");
+        }
+        if self.misbehaves(30) {
+            let mut busy = response(StatusCode::TOO_MANY_REQUESTS, "{}");
+            busy.headers_mut().insert(RETRY_AFTER, 2.into());
+            return busy;
+        }
+        let is_poisoned = is_poisoned(id, &wake);
+        if self.misbehaves(12) || (is_poisoned && self.one_in(2)) {
             return response(StatusCode::INTERNAL_SERVER_ERROR, r#"{"done":true}"#);
         }
         if self.one_in(3) {
             self.shared().callbacks.push_back((id.to_owned(), wake));
             return response(StatusCode::OK, "{}");
         }
-        let Some(acks) = self.process(&wake, Extent::Listed).await else {
+        let Some(acks) = self.process(id, &wake, Extent::Listed).await else {
             return response(StatusCode::SERVICE_UNAVAILABLE, "{}");
         };
         if self.misbehaves(12) {
@@ -50,7 +63,8 @@ impl Subscribers {
         }
         let generation = wake.generation;
         self.record(id, Op::DoneResponse { generation, acks }, Outcome::Unknown);
-        response(StatusCode::OK, r#"{"done":true}"#)
+        let failed = if is_poisoned { self.poison_report() } else { Value::Null };
+        response(StatusCode::OK, json!({ "done": true, "failed": failed }).to_string())
     }
 
     /// Works on the wakes that the receiver has accepted. It never returns.
@@ -74,6 +88,7 @@ impl Subscribers {
         let mut era = self.era();
         let mut offset = 0;
         let mut is_woken = false;
+        let mut loses_last_claim = true;
         loop {
             self.pause(50..500).await;
             if era != self.era() {
@@ -88,6 +103,14 @@ impl Subscribers {
                 Some(Page::Gone) => offset = 0,
                 None => {}
             }
+            let is_ending = self.shared().is_ending;
+            // Every worker loses its claim for the last append, so that no later one hides the loss.
+            if is_woken
+                && self.has_pools()
+                && (self.misbehaves(8) || (is_ending && std::mem::take(&mut loses_last_claim)))
+            {
+                is_woken = false;
+            }
             if !is_woken && !self.misbehaves(8) {
                 continue;
             }
@@ -96,7 +119,11 @@ impl Subscribers {
                     is_woken = false;
                     self.work(id, &wake, Route::Ack).await;
                 }
-                Outcome::Rejected(code) if code == "ALREADY_CLAIMED" || code == "NO_PENDING_WORK" => is_woken = false,
+                Outcome::Rejected(code)
+                    if ["ALREADY_CLAIMED", "NO_PENDING_WORK", NO_READY_WORK].contains(&code.as_str()) =>
+                {
+                    is_woken = false
+                }
                 _ => {}
             }
         }
@@ -109,7 +136,7 @@ impl Subscribers {
             (false, true) => Extent::All,
             (false, false) => Extent::Listed,
         };
-        let Some(acks) = self.process(wake, extent).await else {
+        let Some(acks) = self.process(id, wake, extent).await else {
             self.give_up(id, wake, route).await;
             return;
         };
@@ -158,13 +185,21 @@ impl Subscribers {
         self.report(id, wake, route, &[], true).await
     }
 
-    /// Reports with a wrong token, and with an offset beyond the tail.
+    /// Reports with a wrong token, and with an offset beyond the tail or outside the wake.
     async fn report_nonsense(&self, id: &str, wake: &Wake, route: Route, acks: &[Ack]) {
         let with_wrong_token = Wake {
             token: wake.token.chars().rev().collect(),
             ..wake.clone()
         };
         self.report_invalid(id, &with_wrong_token, route, acks).await;
+        if id == WEBHOOK_POOL {
+            let outside = Ack {
+                stream: "feeds/unlisted/0".to_owned(),
+                offset: 0,
+                records: Vec::new(),
+            };
+            self.report_invalid(id, wake, route, &[outside]).await;
+        }
         // The server ignores an ack for a link that was replaced.
         if let Some(ack) = acks.iter().find(|ack| !ack.stream.starts_with(RECREATED)) {
             let beyond_tail = Ack {
@@ -176,8 +211,12 @@ impl Subscribers {
     }
 
     /// Reads the pending records of a wake, and returns their acks. `None` if a read failed.
-    async fn process(&self, wake: &Wake, extent: Extent) -> Option<Vec<Ack>> {
-        let pending: Vec<_> = wake.streams.iter().filter(|(_, range)| !range.is_empty()).collect();
+    async fn process(&self, id: &str, wake: &Wake, extent: Extent) -> Option<Vec<Ack>> {
+        let pending: Vec<_> = wake
+            .streams
+            .iter()
+            .filter(|(stream, range)| !range.is_empty() && !is_poison(id, stream))
+            .collect();
         let reads = pending
             .iter()
             .map(|(stream, range)| self.read_records(stream, range.start));
@@ -207,7 +246,7 @@ impl Subscribers {
         self.pause(LEASE_MS * 3 / 4..LEASE_MS * 2).await;
     }
 
-    fn misbehaves(&self, one_in: u64) -> bool {
+    pub(super) fn misbehaves(&self, one_in: u64) -> bool {
         !self.state.is_stopped() && self.one_in(one_in)
     }
 
@@ -217,8 +256,8 @@ impl Subscribers {
     }
 }
 
-fn response(status: StatusCode, body: &'static str) -> Response<Bytes> {
-    let mut response = Response::new(Bytes::from_static(body.as_bytes()));
+fn response(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
+    let mut response = Response::new(body.into());
     *response.status_mut() = status;
     response
 }

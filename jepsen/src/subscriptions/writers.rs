@@ -60,10 +60,12 @@ impl Subscribers {
     }
 
     /// Appends a record, and creates the stream if that is necessary.
-    pub(super) async fn write(&self, stream: &str) {
-        let is_absent = matches!(self.append(stream).await, Outcome::Rejected(code) if is_missing(&code));
-        if is_absent && self.create_stream(stream, TEXT).await {
-            self.append(stream).await;
+    pub(super) async fn write(&self, stream: &str) -> Outcome {
+        match self.append(stream).await {
+            Outcome::Rejected(code) if is_missing(&code) && self.create_stream(stream, TEXT).await => {
+                self.append(stream).await
+            }
+            outcome => outcome,
         }
     }
 }

@@ -511,6 +511,9 @@ pub struct ReplicaProgress {
 pub struct SubscriptionPage {
     /// The subscriptions, by ascending id.
     pub subscriptions: Vec<SubscriptionReport>,
+    /// The groups without a leader. Their subscriptions are missing, or shown as a replica last knew them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unavailable_groups: Vec<u32>,
     /// The value of `after` for the next page.
     pub next_cursor: Option<String>,
     /// Whether there is a next page.
@@ -530,17 +533,29 @@ pub struct SubscriptionReport {
     pub status: Extensible<SubscriptionStatus>,
     /// Its backlog: the number of streams with unacknowledged data.
     pub pending_streams: u64,
+    /// The size of that data.
+    pub pending_bytes: u64,
+    /// An upper bound on how long the oldest of it has waited, in milliseconds.
+    pub backlog_age_ms: Option<u64>,
+    /// The streams whose last attempt failed.
+    pub failing_streams: u64,
+    /// Those of them that are not tried again.
+    pub parked_streams: u64,
+    /// The wakes that have a lease.
+    pub wakes_in_flight: u64,
+    /// The limit on these.
+    pub concurrency: u64,
     /// The generation of its latest wake.
     pub generation: u64,
-    /// The worker that holds the lease of a pull-wake subscription.
+    /// The worker that holds the oldest lease of a pull-wake subscription.
     pub lease_holder: Option<String>,
-    /// When the lease expires, in Unix milliseconds.
+    /// When that lease expires, in Unix milliseconds.
     pub lease_expires_at_ms: Option<u64>,
-    /// Consecutive failed deliveries.
+    /// Consecutive failed deliveries and wakes.
     pub failed_attempts: u64,
-    /// When a failed delivery is retried, in Unix milliseconds.
+    /// When a failed delivery or stream is retried, in Unix milliseconds.
     pub next_attempt_at_ms: Option<u64>,
-    /// Why the last delivery failed.
+    /// Why the last delivery or wake failed.
     pub last_error: Option<String>,
 }
 
@@ -562,8 +577,10 @@ pub enum SubscriptionStatus {
     Installing,
     /// It delivers wakes.
     Active,
-    /// Its last delivery failed, and will be retried.
+    /// Its last delivery or wake failed, or that of one of its streams.
     Failed,
+    /// Its wake was announced again, because no worker has claimed it.
+    Unclaimed,
     /// It is deleted, and its watches and links are being removed.
     Deleting,
 }

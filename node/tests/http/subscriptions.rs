@@ -6,15 +6,19 @@
 //! | `pull_wake` | claims, acknowledgements, leases and fencing |
 //! | `webhooks`, `receiver` | deliveries, callbacks, retries and keys; the receiver on loopback |
 //! | `invalid`, `limits` | invalid requests; limits |
-//! | `permissions` | access rules and wake tokens |
+//! | `pools`, `operators` | concurrent wakes and failing streams; changes of subscriptions, cursors and wakes |
+//! | `permissions`, `quotas` | access rules and wake tokens; quotas |
 //! | `cluster` | three nodes, and the loss of one; nodes without the replicas |
 
 mod cluster;
 mod invalid;
 mod lifecycle;
 mod limits;
+mod operators;
 mod permissions;
+mod pools;
 mod pull_wake;
+mod quotas;
 mod receiver;
 mod webhooks;
 
@@ -104,6 +108,12 @@ async fn subscribe(server: &Server, id: &str, fields: Value) -> Value {
 
 async fn describe(server: &Server, id: &str) -> Value {
     call(server, "GET", id, &Value::Null).await.expect(200)
+}
+
+async fn status(server: &Server, id: &str) -> Value {
+    call(server, "GET", &format!("{id}/status"), &Value::Null)
+        .await
+        .expect(200)
 }
 
 async fn claim(server: &Server, id: &str, worker: &str) -> Reply {

@@ -23,8 +23,12 @@ use sim::cluster::{Cluster, Exemption};
 use self::signatures::Signatures;
 use crate::transport::SimTransport;
 
-/// The property that needs a cluster which makes progress.
-const NO_WAKE_IS_LOST: &str = "no-wake-is-lost";
+/// The properties that need a cluster which makes progress.
+const NEED_PROGRESS: [&str; 3] = [
+    "failing-streams-delay-no-other",
+    "subscriptions-drain",
+    "no-wake-is-lost",
+];
 
 /// How often the cluster is polled for a rollback. No restored cluster serves a request so soon.
 const ROLLBACK_POLL: Duration = Duration::from_millis(10);
@@ -42,7 +46,7 @@ pub(crate) struct Report {
 impl Report {
     /// The verdicts. A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.
     pub(crate) fn results(&self, has_converged: bool) -> impl Iterator<Item = CheckResult> {
-        let is_decided = move |result: &&CheckResult| has_converged || result.law != NO_WAKE_IS_LOST;
+        let is_decided = move |result: &&CheckResult| has_converged || !NEED_PROGRESS.contains(&result.law.as_str());
         self.results.iter().filter(is_decided).cloned()
     }
 }
@@ -99,8 +103,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_property_that_needs_convergence_exists() {
-        let mut properties = subscriptions::PROPERTIES.iter();
-        assert!(properties.any(|property| property.name == NO_WAKE_IS_LOST));
+    fn the_properties_that_need_convergence_exist() {
+        for name in NEED_PROGRESS {
+            assert!(
+                subscriptions::PROPERTIES.iter().any(|property| property.name == name),
+                "{name}"
+            );
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `permissions-enforced` | a request succeeds exactly if its token permits it, on every route: scopes, templates, forks and trims |
+//! | `permissions-enforced` | a request succeeds exactly if its token permits it, on every route: scopes, templates, forks, trims and leases |
 //! | `live-read-authorization` | a live read returns no data that is appended after its token has expired or was revoked |
 //! | `quota-accuracy` | every kind of quota accepts what fits, and when full rejects only what would increase its usage |
 //! | `rate-limit-accuracy` | the limits on requests, bytes and live readers admit what they allow, and no more |
@@ -15,6 +15,7 @@ mod quotas;
 mod rate_limits;
 mod routes;
 mod rules;
+mod subscriptions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,23 +60,27 @@ enum Check {
     RandomPermissions,
     RandomQuota,
     RateLimits,
+    RevokedWorker,
+    SubscriptionQuota,
 }
 
 impl Check {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 8] = [
         Self::RandomPermissions,
         Self::RandomQuota,
         Self::Permissions,
         Self::LiveRead,
         Self::Quota,
         Self::RateLimits,
+        Self::RevokedWorker,
+        Self::SubscriptionQuota,
     ];
 
     fn property(self) -> &'static str {
         match self {
-            Self::Permissions | Self::RandomPermissions => "permissions-enforced",
+            Self::Permissions | Self::RandomPermissions | Self::RevokedWorker => "permissions-enforced",
             Self::LiveRead => "live-read-authorization",
-            Self::Quota | Self::RandomQuota => "quota-accuracy",
+            Self::Quota | Self::RandomQuota | Self::SubscriptionQuota => "quota-accuracy",
             Self::RateLimits => "rate-limit-accuracy",
         }
     }
@@ -94,6 +99,8 @@ pub(crate) struct Tenants {
     live_reads: usize,
     /// How many of the producer's appends to `metered/log` were acknowledged.
     acknowledged: u64,
+    /// The ids of the subscriptions that checks may have created, and have not deleted.
+    subscriptions: Vec<String>,
 }
 
 /// A request with a token. `line` is the method and the target.
@@ -156,6 +163,7 @@ impl Tenants {
             rng,
             names: 0,
             acknowledged: 0,
+            subscriptions: Vec::new(),
         }
     }
 
@@ -200,6 +208,8 @@ impl Tenants {
             Check::RandomPermissions => self.check_random_permissions().await,
             Check::RandomQuota => self.check_random_quota().await,
             Check::RateLimits => self.check_rate_limits().await,
+            Check::RevokedWorker => self.check_revoked_worker().await,
+            Check::SubscriptionQuota => self.check_subscription_quota().await,
         }
     }
 
@@ -243,7 +253,7 @@ impl Tenants {
     }
 
     /// The result of a check, unless a node has restarted with its original rules since [`Tenants::install_rules`].
-    fn unless_restarted(&self, installed: &[Option<u64>], checked: CheckResult) -> CheckResult {
+    fn unless_restarted<T>(&self, installed: &[Option<u64>], checked: CheckResult<T>) -> CheckResult<T> {
         match checked {
             Err(CheckError::Violation(reason)) if self.rule_versions() != installed => {
                 Err(CheckError::Inconclusive(reason))

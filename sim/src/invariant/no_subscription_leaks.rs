@@ -26,7 +26,7 @@ pub fn no_subscription_leaks(groups: &[Vec<SubscriptionRow>]) -> Option<String> 
     let mut registered: BTreeSet<WatchKey<'_>> = BTreeSet::new();
     let mut installed: BTreeSet<WatchKey<'_>> = BTreeSet::new();
     for (group, row) in rows() {
-        let (id, what) = owner(row);
+        let (id, what) = (row.owner(), kind(row));
         match phases.get(id) {
             None => return Some(format!("group {group} has {what} of the deleted subscription {id}")),
             Some(Phase::Active) => {}
@@ -70,16 +70,19 @@ pub fn no_subscription_leaks(groups: &[Vec<SubscriptionRow>]) -> Option<String> 
     ))
 }
 
-/// The subscription that a row belongs to, and what the row is.
-fn owner(row: &SubscriptionRow) -> (&SubscriptionId, &'static str) {
+/// What a row is.
+fn kind(row: &SubscriptionRow) -> &'static str {
     match row {
-        SubscriptionRow::Subscription(subscription) => (&subscription.id, "the row"),
-        SubscriptionRow::Registration(registration) => (&registration.id, "a registration"),
-        SubscriptionRow::Link(link) => (&link.id, "a link"),
-        SubscriptionRow::Pending { id, .. } => (id, "a pending link"),
-        SubscriptionRow::Snapshot { id, .. } => (id, "a wake"),
-        SubscriptionRow::Watch(watch) => (&watch.subscription.id, "a watch"),
-        SubscriptionRow::Change(change) => (&change.subscription.id, "a change"),
+        SubscriptionRow::Subscription(_) => "the row",
+        SubscriptionRow::Registration(_) => "a registration",
+        SubscriptionRow::Link(_) => "a link",
+        SubscriptionRow::Pending { .. } | SubscriptionRow::Place { .. } => "a pending link",
+        SubscriptionRow::Snapshot { .. }
+        | SubscriptionRow::Lease(_)
+        | SubscriptionRow::Listing { .. }
+        | SubscriptionRow::Hold { .. } => "a wake",
+        SubscriptionRow::Watch(_) => "a watch",
+        SubscriptionRow::Change(_) => "a change",
     }
 }
 
@@ -118,6 +121,7 @@ mod tests {
             phase: Phase::Active,
             exceeded: None,
             purged: None,
+            pool: None,
             generation: 0,
             wake: None,
             attempts: 0,

@@ -1,10 +1,10 @@
-//! The lease on a wake: claim, renewal, acknowledgement and release.
+//! The lease on a wake: claim, renewal, acknowledgement and end.
 
 use std::time::Duration;
 
 use http::{Request, Uri, header};
 use net::rt::{self, Instant};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cli::{
@@ -19,11 +19,18 @@ const RENEWALS_PER_LEASE: u32 = 4;
 /// The delay before a request is repeated. There is no backoff: the lease bounds the attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// How long a claim waits for one of several nodes: longer than a node takes to report a failure by default.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// The result of a claim.
 pub(super) enum Claim<'a> {
     Granted(Box<Lease<'a>>),
-    HeldByAnother,
-    NoPendingWork,
+    /// Work is pending, but it is in other wakes or waits after a failure.
+    Later,
+    /// No work is pending, except in so many parked streams.
+    Idle {
+        parked: u64,
+    },
 }
 
 /// The body of a successful claim.
@@ -32,7 +39,7 @@ pub(super) struct Wake {
     wake_id: String,
     pub(super) generation: u64,
     token: String,
-    pub(super) streams: Vec<WakeLink>,
+    streams: Vec<WakeLink>,
     lease_ttl_ms: u32,
 }
 
@@ -42,14 +49,29 @@ pub(super) struct WakeLink {
     pub(super) path: String,
     pub(super) acked_offset: String,
     pub(super) tail_offset: String,
-    pub(super) has_pending: bool,
+    has_pending: bool,
+    pub(super) incarnation: Option<String>,
+}
+
+impl WakeLink {
+    fn ack(&self) -> Value {
+        json!({ "stream": self.path, "offset": self.tail_offset })
+    }
+}
+
+/// A stream whose command has failed.
+#[derive(Serialize)]
+pub(super) struct Failed<'a> {
+    pub(super) stream: &'a str,
+    pub(super) error: String,
+    /// `None` for the server's backoff.
+    pub(super) delay_ms: Option<u64>,
 }
 
 pub(super) struct Lease<'a> {
     server: &'a Server,
     pub(super) wake: Wake,
     ack_url: Uri,
-    release_url: Uri,
     /// When the claim was sent. The server started the lease no earlier.
     claimed_at: Instant,
 }
@@ -60,18 +82,33 @@ impl<'a> Lease<'a> {
         let url = |route| target::subscription(&server.url, id, route);
         let request = Request::post(url("/claim")?).header(header::CONTENT_TYPE, "application/json");
         let claimed_at = Instant::now();
-        match server.call(request, json!({ "worker": worker }).to_string()).await {
+        match server
+            .call_within(CLAIM_TIMEOUT, request, json!({ "worker": worker }).to_string())
+            .await
+        {
             Ok(response) => Ok(Claim::Granted(Box::new(Self {
                 server,
                 wake: parse(response.body())?,
                 ack_url: url("/ack")?,
-                release_url: url("/release")?,
                 claimed_at,
             }))),
-            Err(failure) if failure.code() == "ALREADY_CLAIMED" => Ok(Claim::HeldByAnother),
-            Err(failure) if failure.code() == "NO_PENDING_WORK" => Ok(Claim::NoPendingWork),
+            Err(failure) if failure.code() == "ALREADY_CLAIMED" => Ok(Claim::Later),
+            Err(failure) if failure.code() == "NO_PENDING_WORK" => {
+                let [pending, parked] =
+                    ["pending_streams", "parked_streams"].map(|name| failure.field(name).as_u64().unwrap_or(0));
+                Ok(if pending > parked {
+                    Claim::Later
+                } else {
+                    Claim::Idle { parked }
+                })
+            }
             Err(failure) => Err(failure),
         }
+    }
+
+    /// The streams that have data.
+    pub(super) fn pending(&self) -> impl Iterator<Item = &WakeLink> {
+        self.wake.streams.iter().filter(|link| link.has_pending)
     }
 
     fn ttl(&self) -> Duration {
@@ -83,9 +120,9 @@ impl<'a> Lease<'a> {
         let mut renewed_at = self.claimed_at;
         loop {
             rt::sleep_until(renewed_at + self.ttl() / RENEWALS_PER_LEASE).await;
-            let renewal = self.send(&self.ack_url, json!({}));
+            let renewal = self.send(json!({}));
             match rt::timeout_at(renewed_at + self.ttl(), renewal).await {
-                Ok(Ok(sent_at)) => renewed_at = sent_at,
+                Ok(Ok((sent_at, _))) => renewed_at = sent_at,
                 Ok(Err(failure)) => return failure,
                 Err(rt::Elapsed) => return expired(),
             }
@@ -94,35 +131,36 @@ impl<'a> Lease<'a> {
 
     /// Moves the cursor of a stream to its tail in the wake. Retries without a limit, so it must be raced with [`Self::keep`].
     pub(super) async fn acknowledge(&self, link: &WakeLink) -> Result<(), Failure> {
-        let body = json!({ "acks": [{ "stream": link.path, "offset": link.tail_offset }] });
-        self.send(&self.ack_url, body).await.map(drop)
+        self.send(json!({ "acks": [link.ack()] })).await.map(drop)
     }
 
-    /// Ends the wake. The server issues another one for whatever is not acknowledged.
-    pub(super) async fn end(&self, is_complete: bool) -> Result<(), Failure> {
-        let request = match is_complete {
-            true => self.send(&self.ack_url, json!({ "done": true })),
-            false => self.send(&self.release_url, json!({})),
-        };
-        match rt::timeout(self.ttl(), request).await {
+    /// Acknowledges a last stream, and ends the wake. The server issues another one for whatever is not acknowledged. Returns
+    /// whether it delays the failed streams, which earlier versions do not.
+    pub(super) async fn end(&self, last: Option<&WakeLink>, failed: &[Failed<'_>]) -> Result<bool, Failure> {
+        let body = json!({ "acks": Vec::from_iter(last.map(WakeLink::ack)), "failed": failed, "done": true });
+        match rt::timeout(self.ttl(), self.send(body)).await {
             // It has ended already, perhaps by an attempt whose response was lost.
-            Ok(Err(failure)) if failure.code() == "FENCED" => Ok(()),
-            Ok(result) => result.map(drop),
+            Ok(Err(failure)) if failure.code() == "FENCED" => Ok(false),
+            Ok(result) => result.map(|(_, response)| response["failed"].is_number()),
             Err(rt::Elapsed) => Err(expired()),
         }
     }
 
-    /// Sends a request with the wake token until it succeeds or is rejected. Returns when the successful attempt was sent.
-    async fn send(&self, url: &Uri, mut body: Value) -> Result<Instant, Failure> {
+    /// Sends an acknowledgement until it succeeds or is rejected. Returns when the successful attempt was sent, and its response.
+    async fn send(&self, mut body: Value) -> Result<(Instant, Value), Failure> {
         body["wake_id"] = json!(self.wake.wake_id);
         body["generation"] = json!(self.wake.generation);
         loop {
-            let request = Request::post(url)
+            let request = Request::post(&self.ack_url)
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(header::AUTHORIZATION, format!("Bearer {}", self.wake.token));
             let sent_at = Instant::now();
-            match self.server.call(request, body.to_string()).await {
-                Ok(_) => return Ok(sent_at),
+            match self
+                .server
+                .call_within(self.ttl() / RENEWALS_PER_LEASE, request, body.to_string())
+                .await
+            {
+                Ok(response) => return Ok((sent_at, parse(response.body())?)),
                 Err(failure) if failure.is_transient() => rt::sleep(failure.retry_after().unwrap_or(RETRY_DELAY)).await,
                 Err(failure) => return Err(failure),
             }

@@ -1,9 +1,12 @@
 //! `holdfast subscription list`: the state of all subscriptions of a cluster.
 
+use std::io::Write;
+
 use http::Request;
 use node::admin_api::{SubscriptionPage, SubscriptionReport};
 use serde_json::Value;
 
+use super::status::{age, optional};
 use crate::cli::{
     IoStreams,
     client::{Server, parse},
@@ -14,7 +17,7 @@ use crate::cli::{
     target,
 };
 
-const HEADINGS: [&str; 6] = ["ID", "TYPE", "STATUS", "BACKLOG", "LEASE HOLDER", "LAST ERROR"];
+const HEADINGS: [&str; 7] = ["ID", "TYPE", "STATUS", "BACKLOG", "AGE", "LEASE HOLDER", "LAST ERROR"];
 
 pub(super) async fn run(server: &Server, limit: Option<usize>, io: &mut IoStreams) -> Result<(), Failure> {
     let url = target::stream(&server.url, "/cluster/subscriptions")?;
@@ -28,6 +31,10 @@ pub(super) async fn run(server: &Server, limit: Option<usize>, io: &mut IoStream
         let response = retry::call(server, || Request::get(&target), io).await;
         let response = response.map_err(|failure| failure.of_new_route("subscriptions"))?;
         let page: SubscriptionPage = parse(response.body())?;
+        if let groups @ [_, ..] = &page.unavailable_groups[..] {
+            let warning = "have no leader, so subscriptions may be missing or out of date";
+            writeln!(io.stderr, "holdfast: warning: the groups {groups:?} {warning}").map_err(Failure::local)?;
+        }
         if server.json {
             // Including the fields that this version does not know.
             let raw: Value = parse(response.body())?;
@@ -52,13 +59,13 @@ pub(super) async fn run(server: &Server, limit: Option<usize>, io: &mut IoStream
 }
 
 fn cells(report: &SubscriptionReport) -> Vec<String> {
-    let optional = |text: &Option<String>| printable(text.as_deref().unwrap_or("-"));
     vec![
         printable(&report.id),
         report.kind.to_string(),
         report.status.to_string(),
         report.pending_streams.to_string(),
-        optional(&report.lease_holder),
-        optional(&report.last_error),
+        optional(report.backlog_age_ms.map(age).as_deref()),
+        optional(report.lease_holder.as_deref()),
+        optional(report.last_error.as_deref()),
     ]
 }

@@ -1,27 +1,40 @@
-//! `holdfast subscription …`: creates, inspects and deletes subscriptions, and runs workers.
+//! `holdfast subscription …`: creates, inspects, changes and deletes subscriptions, and runs workers.
 //!
 //! | file | holds |
 //! |---|---|
-//! | `show`, `list` | one subscription with its cursors; the state of all |
-//! | `work` | the loop of a worker |
+//! | `show`, `status`, `list` | one subscription with its cursors; its wakes and failing streams; the state of all |
+//! | `change` | changes of a subscription, its cursors and its wakes |
+//! | `work`, `wake`, `notices` | the loop of a worker; the commands of one wake; their standard error |
 //! | `lease`, `wake_stream` | claims and acknowledgements; waiting for a wake |
 //! | `pending`, `process` | the data of a wake; the command that gets it |
 
+mod change;
 mod lease;
 mod list;
+mod notices;
 mod pending;
 mod process;
 mod show;
+mod status;
+mod wake;
 mod wake_stream;
 mod work;
 
-use std::io;
+use std::io::{self, Write};
 
 use clap::{ArgGroup, Args, Subcommand};
 use http::{HeaderMap, Request, StatusCode, header};
 use serde_json::{Value, json};
 
-use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, manage, retry, target, units};
+use super::{
+    IoStreams, ServerArgs, Variables,
+    client::{Server, parse},
+    failure::Failure,
+    manage, retry,
+    table::printable,
+    target,
+};
+use change::{Change, SettingArgs};
 pub(super) use work::StopRequests;
 
 /// Arguments of `holdfast subscription`.
@@ -52,6 +65,56 @@ enum SubscriptionCommand {
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
     },
+    /// Print the backlog of a subscription, its wakes in flight, and its parked and delayed streams.
+    Status {
+        /// Subscription id.
+        id: String,
+        /// Print the page of streams that follows this cursor.
+        #[arg(long, value_name = "CURSOR")]
+        after: Option<String>,
+    },
+    /// Change the URL, lease or limits of a subscription. It keeps its cursors, and whatever is not given.
+    Update {
+        /// Subscription id.
+        id: String,
+        /// Deliver wakes to this URL instead.
+        #[arg(long, value_name = "URL")]
+        webhook: Option<String>,
+        #[command(flatten)]
+        settings: SettingArgs,
+    },
+    /// Move the cursor of a stream, to replay data or to skip it.
+    Seek {
+        /// Subscription id.
+        id: String,
+        /// Stream name below /v1/stream/.
+        stream: String,
+        /// New cursor: -1 for the beginning, now for the end, or an offset that the server returned.
+        #[arg(long, allow_hyphen_values = true)]
+        offset: String,
+    },
+    /// Discard all pending data of a stream: the same as seek --offset now.
+    Skip {
+        /// Subscription id.
+        id: String,
+        /// Stream name below /v1/stream/.
+        stream: String,
+    },
+    /// Try parked and delayed streams again now, and end the backoff of the subscription.
+    Retry {
+        /// Subscription id.
+        id: String,
+        /// Stream names below /v1/stream/. Default: all that are parked or delayed.
+        #[arg(value_name = "STREAM")]
+        streams: Vec<String>,
+    },
+    /// End a wake, so that its worker can no longer acknowledge, and another gets its streams.
+    EndWake {
+        /// Subscription id.
+        id: String,
+        /// Generation of the wake, as status prints it.
+        generation: u64,
+    },
     /// Delete a subscription and its cursors. Its workers can no longer acknowledge.
     #[command(visible_alias = "rm")]
     Delete {
@@ -80,25 +143,17 @@ struct CreateArgs {
     /// Deliver wakes as events in this JSON stream, for workers to claim.
     #[arg(long, value_name = "STREAM", group = "delivery")]
     wake_stream: Option<String>,
-    /// How long a worker may be silent before its wake is issued again: 1s to 10m. Default: 30s.
-    #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
-    lease: Option<u64>,
-    /// Free text.
-    #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
+    #[command(flatten)]
+    settings: SettingArgs,
 }
 
 impl CreateArgs {
     fn body(&self) -> Value {
-        let mut body = json!({
-            "type": if self.webhook.is_some() { "webhook" } else { "pull-wake" },
-            "pattern": self.pattern,
-            "streams": self.streams,
-            "webhook": self.webhook.as_ref().map(|url| json!({ "url": url })),
-            "wake_stream": self.wake_stream,
-            "lease_ttl_ms": self.lease.map(|seconds| seconds.saturating_mul(1000)),
-            "description": self.description,
-        });
+        let mut body = self.settings.body(self.webhook.as_deref());
+        body["type"] = json!(if self.webhook.is_some() { "webhook" } else { "pull-wake" });
+        body["pattern"] = json!(self.pattern);
+        body["streams"] = json!(self.streams);
+        body["wake_stream"] = json!(self.wake_stream);
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }
@@ -109,6 +164,15 @@ impl CreateArgs {
         let target = target::subscription(&server.url, &self.id, "")?;
         let request = || Request::put(&target).header(header::CONTENT_TYPE, "application/json");
         let response = retry::call_with_body(server, request, self.body().to_string().into(), io).await?;
+        let created: Value = parse(response.body())?;
+        for warning in created["warnings"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+        {
+            writeln!(io.stderr, "holdfast: warning: {}", printable(warning)).map_err(Failure::local)?;
+        }
         let done = match response.status() {
             StatusCode::CREATED => "created",
             _ => "exists",
@@ -134,6 +198,18 @@ impl SubscriptionArgs {
             SubscriptionCommand::Create(args) => args.send(&server, io).await,
             SubscriptionCommand::List { limit } => list::run(&server, limit, io).await,
             SubscriptionCommand::Show { id, after } => show::run(&server, &id, after.as_deref(), io).await,
+            SubscriptionCommand::Status { id, after } => status::run(&server, &id, after.as_deref(), io).await,
+            SubscriptionCommand::Update { id, webhook, settings } => {
+                Change::of(&server, &id, io)
+                    .update(&settings.body(webhook.as_deref()))
+                    .await
+            }
+            SubscriptionCommand::Seek { id, stream, offset } => {
+                Change::of(&server, &id, io).seek(&stream, &offset).await
+            }
+            SubscriptionCommand::Skip { id, stream } => Change::of(&server, &id, io).seek(&stream, "now").await,
+            SubscriptionCommand::Retry { id, streams } => Change::of(&server, &id, io).retry(&streams).await,
+            SubscriptionCommand::EndWake { id, generation } => Change::of(&server, &id, io).end_wake(generation).await,
             SubscriptionCommand::Delete { id } => {
                 let target = target::subscription(&server.url, &id, "")?;
                 manage::change(&server, || Request::delete(&target), "deleted", io).await

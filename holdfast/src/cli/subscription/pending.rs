@@ -39,7 +39,8 @@ impl<'a> PendingData<'a> {
         Ok(Self {
             server,
             link,
-            position: Position::at(target::with_query(&stream, &query)?, link.acked_offset.clone()),
+            position: Position::at(target::with_query(&stream, &query)?, link.acked_offset.clone())
+                .in_incarnation(link.incarnation.clone()),
             start: link.acked_offset.clone(),
         })
     }
@@ -91,4 +92,9 @@ impl<'a> PendingData<'a> {
         let lines = messages.into_iter().flat_map(|message| [message, b"\n"]);
         Ok(Some(lines.collect::<Vec<&[u8]>>().concat().into()))
     }
+}
+
+/// Whether a read failed because the stream was deleted or recreated after its wake began.
+pub(super) fn is_gone(failure: &Failure) -> bool {
+    failure.is_not_found() || (matches!(failure.status(), Some(410 | 412)) && failure.code() != "offset_trimmed")
 }

@@ -7,12 +7,14 @@ use std::{
     os::unix::process::CommandExt,
     process::{ChildStdin, Command, ExitStatus, Stdio},
     sync::Arc,
+    thread,
 };
 
 use bytes::Bytes;
 use futures_util::future::{self, BoxFuture};
 use net::rt::{self, Either};
 use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::sync::oneshot;
 
 /// A running command. Dropping it kills its process group, before the input is closed: a partial input must not look complete.
 pub(super) struct Process {
@@ -44,12 +46,15 @@ impl Process {
             .spawn()?;
         let group = Some(Pid::from_child(&child));
         let input = Input(child.stdin.take().map(Arc::new));
-        let exit = rt::blocking(move || child.wait());
-        Ok(Self {
+        let (exited, exit) = oneshot::channel();
+        let process = Self {
             group,
             input,
             exit: Box::pin(async { exit.await.map_err(io::Error::other)? }),
-        })
+        };
+        // Not in the pool of blocking threads, which many commands would exhaust.
+        thread::Builder::new().spawn(move || exited.send(child.wait()))?;
+        Ok(process)
     }
 
     /// Runs `feed`, closes the input, and waits for the exit. The command may exit without reading all of its input.

@@ -253,6 +253,133 @@ fn a_waiting_worker_is_woken_and_keeps_its_lease_until_a_slow_command_ends() {
     });
 }
 
+#[test]
+fn a_worker_runs_several_commands_at_once_with_one_wake_or_several() {
+    for flags in ["", "--concurrency 3"] {
+        with_server(async |server| {
+            let fixture = Fixture::new(server, flags).await;
+            for stream in ["jobs/a", "jobs/b", "jobs/c"] {
+                fixture.write(stream, "", b"x").await;
+            }
+            until("the backlog", async || {
+                fixture.succeed("status jobs").await.contains("pending streams 3")
+            })
+            .await;
+            // Each command waits for the other two.
+            let script = "cat >>out; until [ $(wc -c <out) -ge 3 ]; do sleep 0.05; done";
+            // No node listens on the first port.
+            let line = format!(
+                "work jobs --until-idle --concurrency 3 --url http://127.0.0.1:0,http://{}",
+                server.config.server.listen
+            );
+            let finished = fixture.run_with(&line, Some(script), unbounded_channel().1).await;
+            assert_eq!(
+                (finished.code, fixture.file("out").as_str()),
+                (0, "xxx"),
+                "{}",
+                finished.err
+            );
+            assert_eq!(
+                finished.err.contains("one wake at a time"),
+                flags.is_empty(),
+                "{}",
+                finished.err
+            );
+        });
+    }
+}
+
+#[test]
+fn a_stream_that_is_deleted_or_recreated_during_its_wake_is_skipped() {
+    with_server(async |server| {
+        let fixture = Fixture::new(server, "").await;
+        for (count, stream) in (1..).zip(["jobs/a", "jobs/deleted", "jobs/recreated"]) {
+            fixture.write(stream, "", b"old,").await;
+            let expected = format!("pending streams {count}");
+            until("the backlog", async || {
+                fixture.succeed("status jobs").await.contains(&expected)
+            })
+            .await;
+        }
+        let user = async {
+            until("the command", async || fixture.file("out") == "old,").await;
+            server.succeed("rm jobs/deleted", b"").await;
+            server.succeed("rm jobs/recreated", b"").await;
+            fixture.write("jobs/recreated", "", b"a new life").await;
+            fs::write(fixture.directory.path().join("finish"), "").unwrap();
+        };
+        let (finished, ()) = join(
+            fixture.work_until_idle("cat >>out; until [ -e finish ]; do sleep 0.05; done"),
+            user,
+        )
+        .await;
+        assert_eq!(
+            (finished.code, fixture.file("out").as_str()),
+            (0, "old,a new life"),
+            "{}",
+            finished.err
+        );
+        assert_eq!(
+            finished.err.matches("deleted with its stream").count(),
+            2,
+            "{}",
+            finished.err
+        );
+    });
+}
+
+#[test]
+fn an_operator_retries_skips_and_replays_a_parked_stream() {
+    with_server(async |server| {
+        let fixture = Fixture::new(server, "").await;
+        fixture.succeed("update jobs --max-attempts 1 --lease 1m").await;
+        assert!(fixture.succeed("show jobs").await.contains("max attempts    1"));
+        fixture.write("jobs/a", "", b"data").await;
+        assert_eq!(fixture.work_until_idle("exit 7").await.code, 1);
+        let status = fixture.succeed("status jobs").await;
+        assert!(
+            status.contains("jobs/a   parked") && status.contains("exit status: 7"),
+            "{status}"
+        );
+        let idle = fixture.work_until_idle("cat >>out").await;
+        assert!(
+            idle.code == 0 && idle.err.contains("parked streams still have pending data: 1"),
+            "{}",
+            idle.err
+        );
+
+        for (line, code, message) in [
+            ("retry jobs", 0, "retrying 1 stream"),
+            ("retry jobs jobs/a", 0, "no stream was parked"),
+            ("skip jobs jobs/a", 0, "to 00000000000000000004"),
+            (
+                "seek jobs jobs/a --offset 5",
+                1,
+                "offset: the stream has the offsets from",
+            ),
+            ("seek jobs jobs/a --offset -1", 0, "to 00000000000000000000"),
+            ("end-wake jobs 1", 1, "FENCED"),
+            ("update jobs", 2, "nothing to change"),
+            ("update jobs --concurrency 0", 1, "concurrency must be"),
+            ("update jobs --max-attempts default", 0, "updated jobs"),
+            (
+                "create other --pattern jobs/ --wake-stream w",
+                0,
+                "warning: the pattern",
+            ),
+        ] {
+            let finished = fixture.run(line).await;
+            assert!(
+                finished.code == code && finished.err.contains(message),
+                "{line}: {}",
+                finished.err
+            );
+        }
+        assert_eq!(fixture.work_until_idle("cat >>out").await.code, 0);
+        assert_eq!(fixture.file("out"), "data");
+    });
+}
+
 /// Leaves a background process that holds the FIFO `alive` open, and never ends by itself.
 const HANGS: &str = "mkfifo alive; echo yes >started; sleep 100 >alive & wait";
 

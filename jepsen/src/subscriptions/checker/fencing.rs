@@ -6,6 +6,7 @@ use super::by_subject;
 use super::links::{Cause, links};
 use super::maxima::Maxima;
 use crate::subscriptions::history::{Event, History, Op};
+use crate::subscriptions::pools::is_pool;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     for era in history.eras() {
@@ -50,6 +51,15 @@ fn check_subscription(events: &[&Event]) -> Result<(), String> {
             return Err(format!("{event} was accepted after {fence}"));
         }
     }
+    let accepted = events
+        .iter()
+        .filter(|event| matches!(event.op, Op::Ack { .. }) && event.is_done());
+    for event in accepted {
+        let ending = event.generation().and_then(|generation| endings.get(&generation));
+        if let Some(ending) = ending.filter(|ending| ending.returned < event.invoked.order) {
+            return Err(format!("{event} was accepted after {ending}"));
+        }
+    }
     Ok(())
 }
 
@@ -57,6 +67,10 @@ fn check_subscription(events: &[&Event]) -> Result<(), String> {
 fn lowest_valid_generation(event: &Event) -> Option<u64> {
     if event.op == Op::Unsubscribe && event.is_done() {
         return Some(u64::MAX);
+    }
+    // In a pool, earlier wakes stay in flight.
+    if is_pool(&event.subject) {
+        return None;
     }
     let after_end = event.ended_generation().map(|generation| generation + 1);
     after_end.or(event.wake().map(|wake| wake.generation))

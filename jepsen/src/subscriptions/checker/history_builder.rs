@@ -3,14 +3,16 @@
 use std::ops::Range;
 
 use crate::subscriptions::history::{Ack, History, Op, Outcome, RECORD_LEN, Wake};
+use crate::subscriptions::pools::PULL_POOL;
 
 const ID: &str = "subscription";
-const STREAM: &str = "feeds/a";
+pub(super) const STREAM: &str = "feeds/a";
 
 #[derive(Default)]
 pub(super) struct HistoryBuilder {
     pub(super) history: History,
     tail: u64,
+    is_pool: bool,
 }
 
 pub(super) fn fenced() -> Outcome {
@@ -24,9 +26,18 @@ impl HistoryBuilder {
         run
     }
 
+    pub(super) fn pool() -> Self {
+        let mut run = Self {
+            is_pool: true,
+            ..Self::default()
+        };
+        run.subscribe(Outcome::Created);
+        run
+    }
+
     /// Adds an event of the subscription.
     pub(super) fn call(&mut self, op: Op, outcome: Outcome) -> &mut Self {
-        self.add(ID, op, outcome)
+        self.add(if self.is_pool { PULL_POOL } else { ID }, op, outcome)
     }
 
     pub(super) fn subscribe(&mut self, outcome: Outcome) -> &mut Self {
@@ -99,13 +110,22 @@ impl HistoryBuilder {
         self
     }
 
-    /// Changes the wake of the last event.
     pub(super) fn with_wake_id(&mut self, wake_id: &str) -> &mut Self {
+        self.last_wake().wake_id = wake_id.into();
+        self
+    }
+
+    /// Makes the last wake list another stream instead.
+    pub(super) fn with_stream(&mut self, stream: &str) -> &mut Self {
+        self.last_wake().streams = [(stream.to_owned(), 0..RECORD_LEN)].into();
+        self
+    }
+
+    fn last_wake(&mut self) -> &mut Wake {
         let Some(Outcome::Wake(wake)) = self.history.events.last_mut().map(|event| &mut event.outcome) else {
             panic!("the last event has no wake");
         };
-        wake.wake_id = wake_id.into();
-        self
+        wake
     }
 
     fn add(&mut self, subject: &str, op: Op, outcome: Outcome) -> &mut Self {

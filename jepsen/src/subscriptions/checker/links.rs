@@ -6,10 +6,11 @@ use std::fmt;
 use super::by_subject;
 use super::maxima::Maxima;
 use crate::subscriptions::history::{Event, History, Op, Outcome};
+use crate::subscriptions::pools::is_poison;
 
 /// A link within one era.
 pub(super) struct Link<'a> {
-    subscription: &'a str,
+    pub(super) subscription: &'a str,
     stream: &'a str,
     pub(super) era: usize,
     /// The invocation of the first request for it.
@@ -110,7 +111,7 @@ impl<'a> Link<'a> {
     }
 }
 
-/// All confirmed links of each era, up to the first attempt to remove them.
+/// All confirmed links of each era, up to the first attempt to remove them. `seeks` checks those of the poison stream.
 pub(super) fn links(history: &History) -> Vec<Link<'_>> {
     let all = by_subject(&history.events);
     let deletions = history.events.iter().filter(|event| event.op == Op::DeleteStream);
@@ -123,7 +124,7 @@ pub(super) fn links(history: &History) -> Vec<Link<'_>> {
             if appends.is_empty() {
                 continue;
             }
-            for (&subscription, events) in &subjects {
+            for (&subscription, events) in subjects.iter().filter(|(id, _)| !is_poison(id, stream)) {
                 let requests = || events.iter().filter(|event| requests_link(event, stream));
                 let successes = requests().filter(|event| event.is_done());
                 let Some(confirmed) = successes.map(|event| event.returned).min() else {

@@ -1,6 +1,8 @@
 //! Properties of a subscription history: one per file.
 
 mod ack_coverage;
+mod drain;
+mod exclusion;
 mod fencing;
 mod generations;
 #[cfg(test)]
@@ -8,7 +10,9 @@ mod history_builder;
 mod link_start;
 mod links;
 mod maxima;
+mod order;
 mod rejections;
+mod seeks;
 mod wake_delivery;
 
 use std::collections::BTreeMap;
@@ -26,7 +30,7 @@ pub struct Property {
 }
 
 /// All properties. A lost wake comes last, because it is often a consequence of another violation.
-pub const PROPERTIES: [Property; 6] = [
+pub const PROPERTIES: [Property; 11] = [
     Property {
         name: "generations-grow",
         check: generations::check,
@@ -34,6 +38,14 @@ pub const PROPERTIES: [Property; 6] = [
     Property {
         name: "stale-workers-are-fenced",
         check: fencing::check,
+    },
+    Property {
+        name: "no-stream-has-two-leases",
+        check: exclusion::check,
+    },
+    Property {
+        name: "streams-are-handed-out-in-order",
+        check: order::check,
     },
     Property {
         name: "links-start-at-the-tail",
@@ -46,6 +58,18 @@ pub const PROPERTIES: [Property; 6] = [
     Property {
         name: "subscription-rejections-have-a-reason",
         check: rejections::check,
+    },
+    Property {
+        name: "cursors-follow-seeks",
+        check: seeks::check,
+    },
+    Property {
+        name: "failing-streams-delay-no-other",
+        check: drain::check_isolation,
+    },
+    Property {
+        name: "subscriptions-drain",
+        check: drain::check,
     },
     Property {
         name: "no-wake-is-lost",

@@ -1,9 +1,12 @@
 //! Every rejection has a reason, and every invalid acknowledgement is rejected.
 
+use std::collections::BTreeSet;
+
 use super::by_subject;
-use crate::subscriptions::api::is_missing;
+use crate::subscriptions::api::{NO_READY_WORK, is_missing};
 use crate::subscriptions::history::{Event, History, Op, Outcome};
 use crate::subscriptions::managers::LEASE_MS;
+use crate::subscriptions::pools::is_pool;
 use crate::subscriptions::writers::RECREATED;
 
 /// How much earlier than its duration a lease may end: clocks count whole milliseconds, and may tick in steps.
@@ -73,6 +76,8 @@ impl Context<'_> {
             (Op::Append { .. } | Op::DeleteStream, _) => is_missing(code) && self.may_be_absent(),
             // `no-wake-is-lost` judges this.
             (Op::Claim { .. }, "NO_PENDING_WORK") => true,
+            // `subscriptions-drain` judges this.
+            (Op::Claim { .. }, NO_READY_WORK) => true,
             (Op::Claim { .. }, "ALREADY_CLAIMED") => self.may_be_claimed(),
             (Op::Ack { generation, .. }, "FENCED") => self.may_be_absent() || self.may_have_ended(*generation),
             (Op::Ack { acks, .. }, "INVALID_OFFSET") => {
@@ -85,9 +90,14 @@ impl Context<'_> {
 
     /// Whether a claim may have succeeded whose wake is not known to have ended.
     fn may_be_claimed(&self) -> bool {
-        let ended = self.certain().filter_map(Event::ended_generation).max();
+        let ended: BTreeSet<u64> = self.certain().filter_map(Event::ended_generation).collect();
+        // Outside a pool, the end of a wake implies that of all earlier ones.
+        let may_be_held = |generation| match is_pool(&self.event.subject) {
+            true => !ended.contains(&generation),
+            false => Some(&generation) > ended.last(),
+        };
         let mut claims = self.possible().filter(|other| matches!(other.op, Op::Claim { .. }));
-        claims.any(|claim| claim.generation().is_none_or(|generation| Some(generation) > ended))
+        claims.any(|claim| claim.generation().is_none_or(may_be_held))
     }
 
     /// Whether a request may have ended the wake, or its lease may have expired. A webhook's lease begins at an unknown time.

@@ -8,11 +8,12 @@ use super::by_subject;
 use super::links::{links, removes_link, requests_link};
 use super::maxima::Maxima;
 use crate::subscriptions::history::{Event, History, Op, Outcome, RECORD_LEN};
+use crate::subscriptions::pools::is_poison;
 
 /// A record that exists at the end of the run, and that a subscription must hand to a worker.
 pub(super) struct FinalRecord<'a> {
-    subscription: &'a str,
-    append: &'a Event,
+    pub(super) subscription: &'a str,
+    pub(super) append: &'a Event,
     /// Whether the final cursor is after it.
     pub(super) is_passed: bool,
     /// Whether a worker has read it, and has sent an ack that may have been applied.
@@ -90,7 +91,7 @@ pub(super) fn final_records(history: &History) -> Result<Vec<FinalRecord<'_>>, S
         for (stream, records) in contents {
             let confirmations = requests.iter().filter(|event| requests_link(event, stream));
             let confirmed = confirmations.map(|event| event.returned).min().unwrap_or(u64::MAX);
-            if ever.iter().any(|event| removes_link(event, stream)) {
+            if is_poison(subscription, stream) || ever.iter().any(|event| removes_link(event, stream)) {
                 continue;
             }
             for (count, record) in (1_u64..).zip(records) {

@@ -37,6 +37,7 @@ const FILES: &[(&str, &[u8])] = embedded![
     "session.js",
     "signin.js",
     "stream.js",
+    "subscription.js",
     "subscriptions.js",
 ];
 

@@ -94,7 +94,7 @@ error_codes! {
     ForkSubOffsetBeyondAppend = 400 "fork_sub_offset_beyond_append",
     /// the id or the body of a subscription request is invalid, or the route belongs to the other type of subscription
     InvalidRequest = 400 "INVALID_REQUEST",
-    /// the webhook URL is not `https`, or its address is neither public nor in `subscriptions.webhook_networks`
+    /// the webhook URL is neither a public `https` URL nor in `subscriptions.webhook_networks`
     WebhookUrlRejected = 400 "WEBHOOK_URL_REJECTED",
     /// the token is missing, unknown, invalid, expired or revoked; or a required client certificate is missing
     Unauthorized = 401 "unauthorized",
@@ -170,13 +170,13 @@ error_codes! {
     SubscriptionExists = 409 "SUBSCRIPTION_ALREADY_EXISTS",
     /// a limit on subscriptions, patterns or explicit streams is reached; the message names it
     SubscriptionLimit = 409 "SUBSCRIPTION_LIMIT",
-    /// the worker in the field `current_holder` holds the lease of this `generation`
+    /// as many wakes as `concurrency` permits are in flight; `current_holder` and `generation` name the oldest
     AlreadyClaimed = 409 "ALREADY_CLAIMED",
-    /// no stream of the subscription has unacknowledged data: wait for the next wake event
+    /// no stream of the subscription is ready for a worker: wait for the next wake event
     NoPendingWork = 409 "NO_PENDING_WORK",
     /// the wake has ended, or its lease has expired; no cursor was moved: stop working on it
     Fenced = 409 "FENCED",
-    /// an acknowledged offset is malformed, before the cursor or beyond the tail, or its stream is not subscribed; no cursor was moved
+    /// an offset is malformed, inside a message, beyond the tail or acknowledged before the cursor, or its stream is not subscribed or not in the wake; no cursor was moved
     InvalidOffset = 409 "INVALID_OFFSET",
     /// the data at this offset was trimmed: read from `Stream-Earliest-Offset`
     OffsetTrimmed = 410 "offset_trimmed",
@@ -198,7 +198,7 @@ error_codes! {
     UnsupportedEncoding = 415 "unsupported_encoding",
     /// the token or bucket has reached its `limit` of requests, bytes or live readers; the request was not executed: retry after `Retry-After`
     RateLimited = 429 "rate_limited",
-    /// the `quota` (`streams` or `stored`) of the token or bucket has reached its `limit`; nothing was stored: delete data, or raise the quota
+    /// the `quota` (`streams`, `stored`, `subscriptions` or `links`) of the token or bucket has reached its `limit`; nothing was stored: delete data, or raise the quota
     QuotaExceeded = 429 "quota_exceeded",
     /// this node's replica is corrupt: use another node. If the message names an object in the object store, no node can read it: see docs/cold.md
     ReadFailed = 500 "read_failed",

@@ -20,7 +20,7 @@ pub(super) use follow::{FollowRequest, too_many_streams};
 pub(super) use forks::source_incarnation;
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
-pub(super) use subscriptions::{SubscriptionRequest, WakeRequest};
+pub(super) use subscriptions::{OperatorRequest, SubscriptionRequest, WakeRequest};
 pub(super) use write::{RetentionRequest, asks_for_json, implied_create, json_mode, no_messages, sequence, typed};
 
 use super::{

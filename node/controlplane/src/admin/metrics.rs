@@ -137,9 +137,17 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| Samples::optional(node.service.cold.as_ref().map(|store| store.cached_bytes()));
 
     Gauge "holdfast_subscriptions" "Subscriptions in the groups that this node leads." |node| node.subscriptions.subscriptions;
-    Gauge "holdfast_subscriptions_failing" "Subscriptions whose last delivery attempt failed." |node| node.subscriptions.failing;
+    Gauge "holdfast_subscriptions_failing" "Subscriptions whose last delivery or wake failed, or that of one of their streams."
+        |node| node.subscriptions.failing;
     Gauge "holdfast_subscription_pending_links" "Streams with unacknowledged data, counted once per subscription."
         |node| node.subscriptions.pending_links;
+    Gauge "holdfast_subscription_pending_bytes" "Unacknowledged data, counted once per subscription."
+        |node| node.subscriptions.pending_bytes;
+    Gauge "holdfast_subscription_backlog_age_seconds" "An upper bound on how long the oldest unacknowledged data has waited."
+        |node| node.subscriptions.backlog_age_ms as f64 / 1e3;
+    Gauge "holdfast_subscription_parked_streams" "Streams that have reached max_attempts, and wait for an operator."
+        |node| node.subscriptions.parked_links;
+    Gauge "holdfast_subscription_wakes_in_flight" "Wakes that a worker or a webhook receiver holds." |node| node.subscriptions.leases;
     Gauge "holdfast_subscription_outbox_rows" "Stream changes that are not yet reported to their subscriptions."
         |node| node.subscriptions.outbox_rows;
     Gauge "holdfast_subscription_outbox_age_seconds" "How long the oldest unreported stream change has waited."

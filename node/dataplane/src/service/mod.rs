@@ -192,13 +192,14 @@ impl Service {
             base.peers.clone(),
             base.shutdown.clone(),
         ));
+        let settings = &config.subscriptions;
         let subscriptions = Arc::new(Subscriptions::new(
-            leaders.clone(),
-            views.clone(),
-            writer.clone(),
+            reader.clone(),
             base.membership.clone(),
             Keys::new(reader.clone(), writer.clone(), base.clock, base.entropy.clone()),
-            Sender::new(config.subscriptions.address_policy(), base.webhooks),
+            Sender::new(settings.address_policy(), settings.delivery_limits(), base.webhooks),
+            base.access.clone(),
+            quotas.clone(),
             base.entropy,
         ));
         Self {

@@ -22,6 +22,9 @@ const VERSION_HISTORY: u8 = 2;
 /// Version byte of a block with rows of subscriptions. The layout is that of [`VERSION_HISTORY`].
 const VERSION_SUBSCRIPTIONS: u8 = 3;
 
+/// Version byte of a block with rows of log format 9. The layout is that of [`VERSION_HISTORY`].
+const VERSION_POOLS: u8 = 4;
+
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImageRow {
@@ -94,6 +97,12 @@ pub enum ImageRow {
 pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     let has_json_mode = |at: &usize| matches!(&rows[*at], ImageRow::Stream { row, .. } if row.json_mode);
     let json_modes: Vec<usize> = (0..rows.len()).filter(has_json_mode).collect();
+    if rows
+        .iter()
+        .any(|row| matches!(row, ImageRow::Subscription(row) if row.needs_pools()))
+    {
+        return versioned::encode(VERSION_POOLS, &(rows, json_modes));
+    }
     if rows.iter().any(|row| matches!(row, ImageRow::Subscription(_))) {
         return versioned::encode(VERSION_SUBSCRIPTIONS, &(rows, json_modes));
     }
@@ -111,8 +120,8 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
     let what = "image block";
     let version = match block.first() {
         Some(&VERSION) => return versioned::decode(what, VERSION, block),
-        Some(&VERSION_HISTORY) => VERSION_HISTORY,
-        _ => VERSION_SUBSCRIPTIONS,
+        Some(&found @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS)) => found,
+        _ => VERSION_POOLS,
     };
     let (mut rows, json_modes): (Vec<ImageRow>, Vec<usize>) = versioned::decode(what, version, block)?;
     for at in json_modes {

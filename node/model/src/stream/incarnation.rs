@@ -35,6 +35,12 @@ impl IncarnationToken {
         Self(LOWEST | (hash % LOWEST))
     }
 
+    /// Stands for the token of an incarnation that no longer exists, by its log index. No stream has it.
+    #[must_use]
+    pub fn of_deleted(stream: &StreamName, incarnation: u64) -> Self {
+        Self::hash(stream, [incarnation, u64::MAX, u64::MAX])
+    }
+
     /// The binary form, big-endian.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 7] {

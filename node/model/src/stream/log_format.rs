@@ -33,6 +33,9 @@ const VERSION_HISTORY: u8 = 6;
 /// Version byte of a meta with [`Op::Subscription`] or [`Op::WakeEvent`]. The layout is that of [`VERSION_HISTORY`].
 const VERSION_SUBSCRIPTIONS: u8 = 7;
 
+/// Version byte of a meta with a [`PoolAction`](super::subscription::PoolAction). The layout is that of [`VERSION_HISTORY`].
+const VERSION_POOLS: u8 = 9;
+
 /// The first format in which a command may have an [`ExternalBody`].
 pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
 
@@ -51,8 +54,11 @@ pub const LOG_FORMAT_SUBSCRIPTIONS: u8 = VERSION_SUBSCRIPTIONS;
 /// The first format in which a node may lack the replica of a group. It adds no command.
 pub const LOG_FORMAT_PLACEMENT: u8 = 8;
 
+/// The first format in which a subscription may have several wakes in flight, and operators may change it.
+pub const LOG_FORMAT_POOLS: u8 = VERSION_POOLS;
+
 /// The newest format that this program reads. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = LOG_FORMAT_PLACEMENT;
+pub const LOG_FORMAT: u8 = LOG_FORMAT_POOLS;
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
@@ -63,6 +69,7 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
+            Op::Subscription(op) if op.needs_pools() => VERSION_POOLS,
             Op::Subscription(_) | Op::WakeEvent => VERSION_SUBSCRIPTIONS,
             _ if self.options != WriteOptions::default() => VERSION_HISTORY,
             Op::StartHistory { .. }
@@ -81,7 +88,7 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> (Bytes, Bytes) {
         let meta = match (self.log_format(), self.external_body.as_deref()) {
-            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS), external) => {
+            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
                 versioned::encode(version, &(external, self.options, self))
             }
             (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
@@ -106,7 +113,10 @@ impl Command {
             }
             VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
             _ => {
-                let version = found.clamp(VERSION_HISTORY, VERSION_SUBSCRIPTIONS);
+                let version = match found {
+                    VERSION_HISTORY | VERSION_SUBSCRIPTIONS => found,
+                    _ => VERSION_POOLS,
+                };
                 let (external, options, command) = versioned::decode(what, version, meta)?;
                 (external, Self { options, ..command })
             }
@@ -135,7 +145,7 @@ impl Command {
     /// Also when the meta is of a newer format.
     pub fn decode_up_to(log_format: u8, meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
         match meta.first() {
-            Some(&found) if found > log_format && found <= VERSION_SUBSCRIPTIONS => {
+            Some(&found) if found > log_format && found <= VERSION_POOLS => {
                 Err(BadFormat::HeldBack { found, log_format })
             }
             _ => Self::decode(meta, body),

@@ -164,7 +164,7 @@ impl StreamName {
         bucket.into_iter().chain(self.name.split('/'))
     }
 
-    fn has_implicit_bucket(&self) -> bool {
+    pub(super) fn has_implicit_bucket(&self) -> bool {
         self.bucket == DEFAULT_BUCKET && !self.name.contains('/') && self.name != RESERVED
     }
 

@@ -178,6 +178,25 @@ impl Grant {
         scopes.map(Scope::disjoint)
     }
 
+    /// The subscriptions that it may manage.
+    pub(super) fn subscriptions(&self) -> Vec<Scope> {
+        let all = Scope {
+            bucket: SUBSCRIPTIONS.to_owned(),
+            prefix: String::new(),
+            exact: false,
+        };
+        let given = self.rights.iter().filter(|(right, _)| *right == Right::Subscribe);
+        Scope::disjoint(given.map(|(_, scope)| scope.as_ref().unwrap_or(&all).clone()).collect())
+    }
+
+    /// The credential that an access counts against: the anonymous one if only that allows it.
+    pub(super) fn responsible(&self, right: Right, target: Target<'_>) -> &Self {
+        match &self.anonymous {
+            Some(anonymous) if !self.allows_itself(right, target) => anonymous,
+            _ => self,
+        }
+    }
+
     /// The buckets in which it includes a right on some streams; `None` for all buckets.
     #[must_use]
     pub fn buckets(&self, right: Right) -> Option<Vec<&str>> {

@@ -40,14 +40,17 @@ use jwt::{KeySet, Verified};
 use key_refresh::KeyRefresh;
 pub use limits::{Account, Accounts, LimitReached, Limits, Usage};
 pub use policy::Policy;
-pub use quota::Quota;
+pub use quota::{Quota, SubscriptionQuota};
 pub use revoke::{RevokeError, without_token};
 pub use rules::{NewToken, Rules};
 pub use rules_error::{EntryError, RulesError, TemplateError};
 pub use scope::{Misspelling, Scope, ScopeError, Target};
 pub use token::{Digest, SECRET_BYTES, token_of};
 
-use crate::{config, stream::StreamName};
+use crate::{
+    config,
+    stream::{StreamName, subscription::Owner},
+};
 
 /// Size of the cache of verified tokens. Verifying a signature costs as much as an append.
 const VERIFIED_MAX: usize = 10_000;
@@ -330,35 +333,76 @@ impl Access {
 
     /// The rate limits of an account, if it has any.
     pub fn limits_of(&self, account: &Account) -> Option<Limits> {
+        self.all_limits_of(account).filter(Limits::limits_use)
+    }
+
+    fn all_limits_of(&self, account: &Account) -> Option<Limits> {
         let rules = &self.state().rules;
-        let limits = match account {
+        match account {
             Account::Subject(_) => Some(rules.subjects),
             _ => rules.limits.get(account).map(|(limits, _)| *limits),
-        };
-        limits.filter(Limits::limits_use)
+        }
     }
 
     /// The quotas of a write, sorted and distinct. A write that only the anonymous permissions allow counts as anonymous.
     pub fn write_quotas(&self, grant: &Grant, right: Right, stream: &StreamName) -> Vec<Quota> {
-        let writer = match &grant.anonymous {
-            Some(anonymous) if !grant.allows_itself(right, Target::stream(stream)) => anonymous,
-            _ => grant,
-        };
-        self.quotas(writer, stream.bucket())
+        let writer = grant.responsible(right, Target::stream(stream));
+        self.quotas(Some(&writer.account), || writer.writable(), stream.bucket())
     }
 
-    /// The quotas of a credential and of a bucket, sorted and distinct.
-    fn quotas(&self, grant: &Grant, bucket: &str) -> Vec<Quota> {
+    /// Whose quotas the wake events of a subscription count against, if this credential creates it.
+    #[must_use]
+    pub fn owner(grant: &Grant, wake_stream: &StreamName) -> Option<Owner> {
+        let writer = grant.responsible(Right::Append, Target::stream(wake_stream));
+        let stored = |scope: Scope| (scope.bucket, scope.prefix, scope.exact);
+        match &writer.account {
+            Account::Token(name) => Some(Owner::Token(name.clone())),
+            Account::Subject(_) => Some(Owner::Scopes(writer.writable()?.into_iter().map(stored).collect())),
+            Account::Anonymous | Account::Bucket(_) => Some(Owner::Anonymous),
+        }
+    }
+
+    /// The quotas of a wake event, sorted and distinct.
+    pub fn wake_quotas(&self, owner: Option<&Owner>, wake_stream: &StreamName) -> Vec<Quota> {
+        let (account, scopes) = match owner {
+            None => (None, &[][..]),
+            Some(Owner::Anonymous) => (Some(Account::Anonymous), &[][..]),
+            Some(Owner::Token(name)) => (Some(Account::Token(name.clone())), &[][..]),
+            Some(Owner::Scopes(scopes)) => (Some(Account::Subject(String::new())), &scopes[..]),
+        };
+        let scope = |(bucket, prefix, exact)| Scope { bucket, prefix, exact };
+        self.quotas(
+            account.as_ref(),
+            || Some(scopes.iter().cloned().map(scope).collect()),
+            wake_stream.bucket(),
+        )
+    }
+
+    /// The quota that a subscription and its links count against, if there is one.
+    pub fn subscription_quota(&self, grant: &Grant, id: &str) -> Option<SubscriptionQuota> {
+        let creator = grant.responsible(Right::Subscribe, Target::subscription(id));
+        let Limits {
+            subscriptions, links, ..
+        } = self.all_limits_of(&creator.account)?;
+        subscriptions.or(links).map(|_| SubscriptionQuota {
+            scopes: creator.subscriptions(),
+            subscriptions,
+            links,
+        })
+    }
+
+    /// The quotas of an account and of a bucket, sorted and distinct. `writable` gives the scopes of a JSON Web Token.
+    fn quotas(&self, account: Option<&Account>, writable: impl Fn() -> Option<Vec<Scope>>, bucket: &str) -> Vec<Quota> {
         let rules = &self.state().rules;
         let quota_of = |account: &Account| match account {
-            Account::Subject(_) => Quota::of(&rules.subjects, || grant.writable()),
+            Account::Subject(_) => Quota::of(&rules.subjects, &writable),
             _ => {
                 let (limits, scopes) = rules.limits.get(account)?;
                 Quota::of(limits, || Some(scopes.clone()))
             }
         };
-        let accounts = [&grant.account, &Account::Bucket(bucket.to_owned())];
-        let mut quotas: Vec<_> = accounts.into_iter().filter_map(quota_of).collect();
+        let bucket = Account::Bucket(bucket.to_owned());
+        let mut quotas: Vec<_> = account.into_iter().chain([&bucket]).filter_map(quota_of).collect();
         quotas.sort();
         quotas.dedup();
         quotas

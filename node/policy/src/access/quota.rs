@@ -23,3 +23,12 @@ impl Quota {
         })
     }
 }
+
+/// How many subscriptions some scopes may have, and how many streams these may link explicitly. `None`: any amount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubscriptionQuota {
+    /// Ids and prefixes of ids. No subscription is in two of them.
+    pub scopes: Vec<Scope>,
+    pub subscriptions: Option<u64>,
+    pub links: Option<u64>,
+}

@@ -73,6 +73,8 @@ macro_rules! table_with_limits {
             readers: Option<u64>,
             streams: Option<u64>,
             stored: Option<String>,
+            subscriptions: Option<u64>,
+            links: Option<u64>,
         }
 
         impl $name {
@@ -83,6 +85,8 @@ macro_rules! table_with_limits {
                     readers: self.readers,
                     streams: self.streams,
                     stored: size(self.stored.as_deref(), "stored")?,
+                    subscriptions: self.subscriptions,
+                    links: self.links,
                 };
                 if [limits.requests, limits.bytes].contains(&Some(0)) {
                     return Err(EntryError::ZeroRate);
@@ -172,6 +176,9 @@ impl Rules {
             prefix: String::new(),
             exact: false,
         }];
+        if bucket.subscriptions.or(bucket.links).is_some() {
+            return Err(EntryError::SubscriptionsOfBucket);
+        }
         self.add_limits(Account::Bucket(bucket.name.clone()), bucket.limits()?, scopes)
     }
 

@@ -46,6 +46,9 @@ pub enum EntryError {
     /// A quota has no scope.
     #[error("the quotas `streams` and `stored` require a list of buckets or prefixes in `on`")]
     UnscopedQuota,
+    /// A bucket has a quota on subscriptions.
+    #[error("subscriptions belong to no bucket: set `subscriptions` and `links` for a token, [anonymous] or [jwt]")]
+    SubscriptionsOfBucket,
     /// A bucket name contains a slash.
     #[error("a bucket name must not contain a slash")]
     SlashInBucket,

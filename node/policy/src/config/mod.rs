@@ -43,7 +43,10 @@ pub use settings::{
 pub(crate) use unit::parse_size;
 pub use ursula::VARIABLE_PREFIXES as URSULA_PREFIXES;
 
-use crate::{stream::LOG_FORMAT, webhook::AddressPolicy};
+use crate::{
+    stream::LOG_FORMAT,
+    webhook::{AddressPolicy, DeliveryLimits},
+};
 
 /// Raft groups of a new cluster, unless `cluster.groups` says otherwise.
 pub const GROUPS_DEFAULT: u32 = 4;
@@ -283,6 +286,15 @@ impl Subscriptions {
     pub fn address_policy(&self) -> AddressPolicy {
         let networks = self.webhook_networks.iter();
         AddressPolicy::new(networks.filter_map(|network| network.parse().ok()).collect())
+    }
+
+    /// The limits on webhook requests in flight.
+    #[must_use]
+    pub fn delivery_limits(&self) -> DeliveryLimits {
+        DeliveryLimits {
+            per_node: self.max_deliveries as usize,
+            per_receiver: self.max_deliveries_per_host as usize,
+        }
     }
 
     /// `public_url` without a trailing slash.

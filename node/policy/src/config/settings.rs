@@ -265,12 +265,18 @@ settings! {
     /// Webhook and pull-wake subscriptions. Any node may deliver a webhook.
     subscriptions: Subscriptions {
         /// Loopback or private networks to which webhooks may be sent, in CIDR notation, such as "10.1.0.0/16". By default only
-        /// public addresses are allowed. A URL with `http://` requires a loopback network, such as "127.0.0.0/8". Link-local and
-        /// cloud metadata addresses are never allowed.
+        /// public addresses are allowed. A URL with `http://` works only in these networks. Link-local and cloud metadata addresses
+        /// are never allowed.
         webhook_networks: Vec<String> = Vec::new(), List, Rolling;
         /// URL at which webhook receivers reach the cluster, such as "https://streams.example.org". It is the base of
-        /// `callback_url` and `jwks_url`. Default: the `Host` and `X-Forwarded-Proto` of the request that created the subscription.
+        /// `callback_url` and `jwks_url`. Default: the `Host` and `X-Forwarded-Proto` of the request that created the subscription;
+        /// if that is the advertised address of a node that is now unreachable, the address of the delivering node.
         public_url: Option<String> = None, Optional(Text), Rolling;
+        /// Maximum number of webhook requests in flight from this node. The node lowers it if its open file limit is insufficient.
+        max_deliveries: u64 = 4096, Number(2..=1_000_000), Local;
+        /// Maximum number of these requests to one host and port. Subscriptions that already have a wake in flight share half of
+        /// each limit, so that a pool of slow handlers does not delay other subscriptions.
+        max_deliveries_per_host: u64 = 2048, Number(2..=1_000_000), Local;
     }
 
     /// Elections, replication and log compaction.

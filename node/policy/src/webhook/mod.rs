@@ -2,7 +2,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `sender`, `slots` | one delivery attempt; the limits on attempts in flight |
+//! | `sender`, `reply`, `slots` | one delivery attempt; its response; the limits on attempts in flight |
 //! | `transport` | name resolution and TLS, which the environment supplies |
 //! | `policy`, `address`, `url` | the address policy, as pure functions |
 //! | `key_ring`, `signature` | signing keys and their rotation; the signature header and the JWKS |
@@ -10,6 +10,7 @@
 mod address;
 mod key_ring;
 mod policy;
+mod reply;
 mod sender;
 mod signature;
 mod slots;
@@ -19,8 +20,9 @@ mod url;
 pub use address::{InvalidNetwork, Network};
 pub use key_ring::{KeyRing, Rotation};
 pub use policy::AddressPolicy;
-pub use sender::{DeliveryError, Reply, Sender};
+pub use reply::{Reply, RetryAfter};
+pub use sender::{DeliveryError, Sender};
 pub use signature::{InvalidSignature, Jwk, Jwks};
-pub use slots::Slot;
+pub use slots::{DeliveryLimits, Slot};
 pub use transport::{LoopbackWebhooks, Webhooks};
 pub use url::{UrlRejected, WebhookUrl};

@@ -45,8 +45,8 @@ impl AddressPolicy {
                 admitted if admitted.is_empty() => return Err(UrlRejected::NotAdmitted),
                 admitted => admitted,
             },
-            Host::Name(_) if url.is_https => resolved,
-            Host::Name(_) => return Err(UrlRejected::Unencrypted),
+            Host::Name(_) if !url.is_https && self.admitted.is_empty() => return Err(UrlRejected::Unencrypted),
+            Host::Name(_) => resolved,
         };
         for address in &addresses {
             self.check_address(*address, url.is_https)?;
@@ -55,11 +55,14 @@ impl AddressPolicy {
     }
 
     fn check_address(&self, address: IpAddr, is_https: bool) -> Result<(), UrlRejected> {
+        // A translated address is reached through another network than the admitted one.
+        let is_translated = unembedded(address) != address.to_canonical();
         match class_of(address) {
             Class::Forbidden => Err(UrlRejected::Forbidden),
-            _ if !is_https && !address.to_canonical().is_loopback() => Err(UrlRejected::Unencrypted),
             Class::Private if !self.admits(address) => Err(UrlRejected::NotAdmitted),
-            Class::Private | Class::Public => Ok(()),
+            Class::Private if !is_translated => Ok(()),
+            Class::Private | Class::Public if is_https => Ok(()),
+            Class::Private | Class::Public => Err(UrlRejected::Unencrypted),
         }
     }
 
@@ -107,12 +110,15 @@ mod tests {
             ("", "http://11.0.0.1/", Err(Unencrypted)),
             ("10.1.0.0/16", "https://10.1.0.1/", Ok(())),
             ("10.1.0.0/16", "https://10.2.0.1/", Err(NotAdmitted)),
-            ("10.1.0.0/16", "http://10.1.0.1/", Err(Unencrypted)),
+            ("10.1.0.0/16", "http://10.1.0.1/", Ok(())),
+            ("10.1.0.0/16", "http://10.2.0.1/", Err(NotAdmitted)),
+            ("0.0.0.0/0", "http://11.0.0.1/", Err(Unencrypted)),
             ("127.0.0.0/8", "http://127.0.0.1/", Ok(())),
             ("127.0.0.0/8", "http://localhost/", Ok(())),
             ("127.0.0.0/8", "http://[::1]/", Err(NotAdmitted)),
             ("127.0.0.0/8", "http://[64:ff9b::7f00:1]/", Err(Unencrypted)),
-            ("127.0.0.0/8", "http://loopback.example/", Err(Unencrypted)),
+            ("127.0.0.0/8", "http://loopback.example/", Ok(())),
+            ("", "http://private.example/", Err(Unencrypted)),
             ("0.0.0.0/0 169.254.0.0/16", "https://169.254.169.254/", Err(Forbidden)),
             ("0.0.0.0/0", "https://0.0.0.0/", Err(Forbidden)),
             ("::/0", "https://[fd00:ec2::254]/", Err(Forbidden)),
@@ -122,6 +128,23 @@ mod tests {
                 policy(networks).check_url(url).map(drop),
                 expected,
                 "{url} with {networks:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn plain_http_reaches_a_name_only_within_the_admitted_networks() {
+        for (name, expected) in [
+            ("private.example", Ok("10.1.0.1")),
+            ("public.example", Err(Unencrypted)),
+            ("mixed.example", Err(Unencrypted)),
+            ("loopback.example", Err(NotAdmitted)),
+        ] {
+            let url = format!("http://{name}/").parse().unwrap();
+            assert_eq!(
+                policy("10.1.0.0/16").destinations(&url, resolve(name)),
+                expected.map(addresses),
+                "{name}"
             );
         }
     }

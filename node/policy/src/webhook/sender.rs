@@ -5,9 +5,9 @@
 use std::{future, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response, header};
-use http_body_util::{BodyExt, Full};
-use hyper::{body::Incoming, client::conn::http1};
+use http::{Request, header};
+use http_body_util::Full;
+use hyper::client::conn::http1;
 use net::{
     conn::HyperIo,
     rt::{self, TcpStream},
@@ -15,25 +15,14 @@ use net::{
 
 use super::{
     policy::AddressPolicy,
-    slots::{Slot, Slots},
+    reply::{self, RESPONSE_BYTES_MAX, Reply, RetryAfter},
+    slots::{DeliveryLimits, Slot, Slots},
     transport::Webhooks,
     url::{Host, UrlRejected, WebhookUrl},
 };
 
 /// For the connection to each address, and for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// For the head of a response, and for its body.
-const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-
-/// A 2xx response.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reply {
-    /// Its body is a JSON object with `"done": true`.
-    Done,
-    /// It has any other body: the receiver will call back.
-    Accepted,
-}
 
 /// Why an attempt failed. Messages are shown to clients, so they contain nothing that the receiver sent except its status code.
 #[derive(Debug, thiserror::Error)]
@@ -60,11 +49,42 @@ pub enum DeliveryError {
     #[error("invalid webhook request: {0}")]
     Request(#[from] http::Error),
     /// The status is not 2xx.
-    #[error("receiver responded with status {0}")]
-    Status(u16),
+    #[error("receiver responded with status {status}")]
+    Status {
+        /// The status code.
+        status: u16,
+        /// When the receiver wants the next request.
+        retry_after: Option<RetryAfter>,
+    },
+    /// The body of the response cannot be decoded.
+    #[error("response of the receiver is corrupt, or has another Content-Encoding than gzip or deflate")]
+    Encoding,
     /// The body of the response is too large.
     #[error("response of the receiver exceeds {} KiB", RESPONSE_BYTES_MAX / 1024)]
     ResponseTooLarge,
+}
+
+impl DeliveryError {
+    /// Whether the receiver takes no requests now, whatever their content.
+    #[must_use]
+    pub fn is_unavailable(&self) -> bool {
+        match self {
+            Self::Rejected(_)
+            | Self::Resolve(_)
+            | Self::Connect(_)
+            | Self::Tls(_)
+            | Self::ConnectTimeout
+            | Self::Request(_) => true,
+            Self::Status { status, retry_after } => *status == 429 || retry_after.is_some(),
+            Self::Http(_) | Self::Encoding | Self::ResponseTooLarge => false,
+        }
+    }
+
+    /// Whether the receiver has rejected the request for its size.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::Status { status: 413, .. })
+    }
 }
 
 /// Sends the webhooks of a node.
@@ -77,11 +97,11 @@ pub struct Sender {
 impl Sender {
     /// A sender with all slots free.
     #[must_use]
-    pub fn new(policy: AddressPolicy, webhooks: Arc<dyn Webhooks>) -> Self {
+    pub fn new(policy: AddressPolicy, limits: DeliveryLimits, webhooks: Arc<dyn Webhooks>) -> Self {
         Self {
             policy,
             webhooks,
-            slots: Slots::new(),
+            slots: Slots::new(limits),
         }
     }
 
@@ -93,35 +113,49 @@ impl Sender {
         self.policy.check_url(text)
     }
 
-    /// Waits for a free delivery slot, in FIFO order. Cancel-safe.
-    pub async fn slot(&self, url: &WebhookUrl) -> Slot {
-        self.slots.acquire(url).await
+    /// Waits for a free delivery slot, in FIFO order. `is_additional`: the caller has other deliveries in flight. Cancel-safe.
+    pub async fn slot(&self, url: &str, is_additional: bool) -> Slot {
+        // An invalid URL fails in `post`, without a connection.
+        let receiver = url
+            .parse::<WebhookUrl>()
+            .map_or((Host::Localhost, 0), |url| (url.host, url.port));
+        self.slots.acquire(receiver, is_additional).await
     }
 
     /// Sends a JSON body with its `Webhook-Signature`. The caller holds a [`Slot`], and limits the wait for the response: dropping
-    /// the future closes the connection.
+    /// the future closes the connection. Consecutive values of `turn` try another address of the host first, so one that accepts
+    /// connections but fails does not get every retry.
     ///
     /// # Errors
     /// If there is no complete 2xx response. The receiver may have processed the request nevertheless.
-    pub async fn post(&self, url: &WebhookUrl, signature: &str, body: Bytes) -> Result<Reply, DeliveryError> {
+    pub async fn post(
+        &self,
+        url: &WebhookUrl,
+        signature: &str,
+        body: Bytes,
+        turn: u64,
+    ) -> Result<Reply, DeliveryError> {
         let request = Request::post(&url.target)
             .header(header::HOST, &url.authority)
             .header(header::USER_AGENT, concat!("holdfast/", env!("CARGO_PKG_VERSION")))
             .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT_ENCODING, "identity")
             .header(header::CONNECTION, "close")
             .header("webhook-signature", signature)
             .body(Full::new(body))?;
-        let io = self.connect(url).await?;
+        let io = self.connect(url, turn).await?;
         // Boxed to keep the future small.
         Box::pin(exchange(io, request)).await
     }
 
-    async fn connect(&self, url: &WebhookUrl) -> Result<TcpStream, DeliveryError> {
+    async fn connect(&self, url: &WebhookUrl, turn: u64) -> Result<TcpStream, DeliveryError> {
         let resolved = match &url.host {
             Host::Name(name) => self.webhooks.resolve(name).await.map_err(DeliveryError::Resolve)?,
             Host::Address(_) | Host::Localhost => Vec::new(),
         };
-        let addresses = self.policy.destinations(url, resolved)?;
+        let mut addresses = self.policy.destinations(url, resolved)?;
+        let first = turn.checked_rem(addresses.len() as u64).unwrap_or(0);
+        addresses.rotate_left(first as usize);
         let addresses = Vec::from_iter(addresses.into_iter().map(|ip| SocketAddr::new(ip, url.port)));
         let connected = TcpStream::connect_any(&addresses, CONNECT_TIMEOUT).await;
         let io = connected.map_err(|error| match error.kind() {
@@ -145,37 +179,13 @@ async fn exchange(io: TcpStream, request: Request<Full<Bytes>>) -> Result<Reply,
         .max_buf_size(RESPONSE_BYTES_MAX)
         .handshake(HyperIo::new(io))
         .await?;
-    let reply = async move { read_reply(sender.send_request(request).await?).await };
+    let reply = async move { reply::read(sender.send_request(request).await?).await };
     // Not a task of its own, which would outlive a cancelled attempt. The connection reports its errors through the response.
     let drive = async move {
         drop(connection.await);
         future::pending().await
     };
     rt::race(reply, drive).await.into_inner()
-}
-
-async fn read_reply(response: Response<Incoming>) -> Result<Reply, DeliveryError> {
-    let (head, mut body) = response.into_parts();
-    if !head.status.is_success() {
-        return Err(DeliveryError::Status(head.status.as_u16()));
-    }
-    let has_length = head.headers.contains_key(header::CONTENT_LENGTH);
-    let is_delimited = has_length || head.headers.contains_key(header::TRANSFER_ENCODING);
-    let mut received = Vec::new();
-    while let Some(frame) = body.frame().await {
-        let data = match frame {
-            Ok(frame) => frame.into_data().unwrap_or_default(),
-            Err(error) if is_delimited => return Err(error.into()),
-            // Servers that end a body by closing the connection often omit TLS's `close_notify`.
-            Err(_) => break,
-        };
-        if received.len() + data.len() > RESPONSE_BYTES_MAX {
-            return Err(DeliveryError::ResponseTooLarge);
-        }
-        received.extend_from_slice(&data);
-    }
-    let is_done = serde_json::from_slice::<serde_json::Value>(&received).is_ok_and(|body| body["done"] == true);
-    Ok(if is_done { Reply::Done } else { Reply::Accepted })
 }
 
 #[cfg(test)]

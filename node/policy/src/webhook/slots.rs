@@ -1,14 +1,37 @@
 //! Limits on deliveries in flight. The limit per receiver keeps a slow one from taking the slots of all others.
+//! *Additional* deliveries, whose subscription already has one in flight, share half of each limit.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use net::rt::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::url::{Host, WebhookUrl};
+use super::url::Host;
 
-const PER_NODE: usize = 256;
-const PER_RECEIVER: usize = 32;
+/// The most deliveries in flight.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DeliveryLimits {
+    /// To all receivers.
+    pub per_node: usize,
+    /// To one host and port.
+    pub per_receiver: usize,
+}
+
+/// One limit.
+#[derive(Clone)]
+struct Capacity {
+    all: Arc<Semaphore>,
+    additional: Arc<Semaphore>,
+}
+
+impl Capacity {
+    fn new(limit: usize) -> Self {
+        Self {
+            all: Arc::new(Semaphore::new(limit)),
+            additional: Arc::new(Semaphore::new(limit / 2)),
+        }
+    }
+}
 
 /// Host and port.
 type Receiver = (Host, u16);
@@ -17,19 +40,20 @@ type Receiver = (Host, u16);
 type Receivers = Arc<Mutex<BTreeMap<Receiver, Usage>>>;
 
 struct Usage {
-    semaphore: Arc<Semaphore>,
+    capacity: Capacity,
     registrations: usize,
 }
 
 pub(super) struct Slots {
-    node: Arc<Semaphore>,
+    node: Capacity,
+    per_receiver: usize,
     receivers: Receivers,
 }
 
 /// The permission for one delivery. Dropping it frees the slot.
 #[must_use = "the slot is freed when it is dropped"]
 pub struct Slot {
-    _permits: [OwnedSemaphorePermit; 2],
+    _permits: Vec<OwnedSemaphorePermit>,
     _registration: Registration,
 }
 
@@ -52,29 +76,41 @@ impl Drop for Registration {
 }
 
 impl Slots {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(limits: DeliveryLimits) -> Self {
         Self {
-            node: Arc::new(Semaphore::new(PER_NODE)),
+            node: Capacity::new(limits.per_node),
+            per_receiver: limits.per_receiver,
             receivers: Receivers::default(),
         }
     }
 
-    pub(super) async fn acquire(&self, url: &WebhookUrl) -> Slot {
-        let (registration, semaphore) = self.register(url);
-        // In this order, so that those who wait for a slow receiver hold no permit of the node.
-        let of_receiver = semaphore.acquire_owned().await;
-        let of_node = self.node.clone().acquire_owned().await;
+    pub(super) async fn acquire(&self, receiver: Receiver, is_additional: bool) -> Slot {
+        let (registration, of_receiver) = self.register(receiver);
+        let of_node = self.node.clone();
+        // In this order, so that those who wait for a slow receiver, or as additional deliveries, take nothing from the others.
+        let additional = [of_receiver.additional, of_node.additional]
+            .into_iter()
+            .filter(|_| is_additional);
+        let semaphores: Vec<_> = additional.chain([of_receiver.all, of_node.all]).collect();
+        let mut permits = Vec::with_capacity(semaphores.len());
+        for semaphore in semaphores {
+            permits.push(
+                semaphore
+                    .acquire_owned()
+                    .await
+                    .expect("the semaphores are never closed"),
+            );
+        }
         Slot {
-            _permits: [of_receiver, of_node].map(|permit| permit.expect("the semaphores are never closed")),
+            _permits: permits,
             _registration: registration,
         }
     }
 
-    fn register(&self, url: &WebhookUrl) -> (Registration, Arc<Semaphore>) {
-        let receiver = (url.host.clone(), url.port);
+    fn register(&self, receiver: Receiver) -> (Registration, Capacity) {
         let mut receivers = self.receivers.acquire();
         let usage = receivers.entry(receiver.clone()).or_insert_with(|| Usage {
-            semaphore: Arc::new(Semaphore::new(PER_RECEIVER)),
+            capacity: Capacity::new(self.per_receiver),
             registrations: 0,
         });
         usage.registrations += 1;
@@ -82,7 +118,7 @@ impl Slots {
             receivers: self.receivers.clone(),
             receiver,
         };
-        (registration, usage.semaphore.clone())
+        (registration, usage.capacity.clone())
     }
 }
 
@@ -92,24 +128,45 @@ mod tests {
 
     use super::*;
 
-    fn url(host: usize) -> WebhookUrl {
-        format!("https://host{host}.example/").parse().unwrap()
+    const PER_NODE: usize = 24;
+    const PER_RECEIVER: usize = 8;
+
+    fn slots() -> Slots {
+        Slots::new(DeliveryLimits {
+            per_node: PER_NODE,
+            per_receiver: PER_RECEIVER,
+        })
     }
 
-    fn take_all(slots: &Slots, url: &WebhookUrl) -> Vec<Slot> {
-        std::iter::from_fn(|| slots.acquire(url).now_or_never()).collect()
+    fn receiver(host: usize) -> Receiver {
+        (Host::Name(format!("host{host}.example")), 443)
+    }
+
+    fn take_all(slots: &Slots, host: usize, is_additional: bool) -> Vec<Slot> {
+        std::iter::from_fn(|| slots.acquire(receiver(host), is_additional).now_or_never()).collect()
+    }
+
+    #[test]
+    fn additional_deliveries_leave_half_of_each_limit() {
+        let slots = slots();
+        let mut additional = take_all(&slots, 0, true);
+        assert_eq!(additional.len(), PER_RECEIVER / 2);
+        additional.extend((1..100).flat_map(|host| take_all(&slots, host, true)));
+        assert_eq!(additional.len(), PER_NODE / 2);
+        assert_eq!(take_all(&slots, 0, false).len(), PER_RECEIVER / 2);
     }
 
     #[test]
     fn waiting_for_a_slow_receiver_takes_nothing_from_others() {
-        let slots = Slots::new();
-        let slow = url(0);
-        let mut held = take_all(&slots, &slow);
+        let slots = slots();
+        let mut held = take_all(&slots, 0, false);
         assert_eq!(held.len(), PER_RECEIVER);
-        let mut waiting: Vec<_> = (0..PER_NODE).map(|_| Box::pin(slots.acquire(&slow))).collect();
+        let mut waiting: Vec<_> = (0..PER_NODE)
+            .map(|_| Box::pin(slots.acquire(receiver(0), false)))
+            .collect();
         assert!(waiting.iter_mut().all(|waiter| waiter.now_or_never().is_none()));
 
-        let others: Vec<_> = (1..100).flat_map(|host| take_all(&slots, &url(host))).collect();
+        let others: Vec<_> = (1..100).flat_map(|host| take_all(&slots, host, false)).collect();
         assert_eq!(others.len(), PER_NODE - PER_RECEIVER);
 
         held.pop();
@@ -119,10 +176,10 @@ mod tests {
 
     #[test]
     fn freed_slots_and_cancelled_waiters_leave_nothing() {
-        let slots = Slots::new();
-        let held: Vec<_> = (0..100).flat_map(|host| take_all(&slots, &url(host))).collect();
+        let slots = slots();
+        let held: Vec<_> = (0..100).flat_map(|host| take_all(&slots, host, false)).collect();
         drop(held);
         assert!(slots.receivers.lock().unwrap().is_empty());
-        assert_eq!(slots.node.available_permits(), PER_NODE);
+        assert_eq!(slots.node.all.available_permits(), PER_NODE);
     }
 }

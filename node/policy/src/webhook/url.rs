@@ -18,8 +18,8 @@ pub enum UrlRejected {
     /// It has `user:password@`.
     #[error("webhook URL must not contain user information; verify the signature instead")]
     UserInformation,
-    /// It has `http`, and its host is not loopback.
-    #[error("webhook URL must use https; http is allowed only to a loopback address in subscriptions.webhook_networks")]
+    /// It has `http`, and its host is outside the admitted networks.
+    #[error("webhook URL must use https; http is allowed only to an address in subscriptions.webhook_networks")]
     Unencrypted,
     /// The operator could admit the address, but has not.
     #[error("webhook host has a loopback or private address that is not in subscriptions.webhook_networks")]

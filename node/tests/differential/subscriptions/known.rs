@@ -72,6 +72,22 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         explains: |case| case.of_stream("link_type") == ["", "glob"] && case.of_stream("has_pending") == ["", "false"],
     },
     KnownDifference {
+        request: "a stream in a claim or a webhook request",
+        ours: "also has `incarnation`",
+        theirs: "no such field",
+        reason: "a worker must not read the middle of a recreated stream",
+        diverges: false,
+        explains: |case| case.key.ends_with("/incarnation") && case.is_only_ours(),
+    },
+    KnownDifference {
+        request: "a wake that ends without moving a cursor",
+        ours: "`status` is `failed`; the next wakes are smaller, and repeated failures are delayed",
+        theirs: "the same wake follows at once",
+        reason: "a consumer that cannot make progress must not spin, or block other streams",
+        diverges: true,
+        explains: |case| case.key == "/status" && case.values(case.key) == ["failed", "active"] && case.is_of_report(),
+    },
+    KnownDifference {
         request: "a matching stream that was created after the subscription",
         ours: "`acked_offset` is the offset of its beginning",
         theirs: "`-1`",
@@ -215,6 +231,7 @@ The values of tokens, wake ids, generations, keys and times are not compared. Th
 tested:
 
 - Holdfast retries a wake event if the wake stream is missing or closed. The reference server drops it.
+- Holdfast repeats a wake event until its wake is claimed.
 - Holdfast never responds `TOKEN_EXPIRED`. A token is valid until its wake ends, and is `FENCED` afterwards.
 - Holdfast sends webhooks to loopback or private addresses only if `subscriptions.webhook_networks` admits them. The reference server always
   admits loopback.

@@ -119,8 +119,35 @@ fn leases_and_webhooks_survive_the_loss_of_a_node() {
         assert_eq!(server.call("PUT", "chat/a", &TEXT, b"hello").await.status(), 201);
         let wake = receiver.next().await.respond(200, DONE).await;
         assert_eq!(wake["streams"][0]["tail_offset"], offset(5));
+        // The subscription was created through the lost node.
+        let callback_at = |server: &Server| format!("http://{}{ROOT}/hook/callback", server.node.address());
+        assert!(
+            servers.iter().any(|server| wake["callback_url"] == callback_at(server)),
+            "{wake}"
+        );
         let acked = json!([link("chat/a", "glob", 5)]);
         until(server, &format!("{ROOT}/hook"), |found| found["streams"] == acked).await;
         end(servers).await;
+    });
+}
+
+#[test]
+fn the_list_works_while_a_group_is_down() {
+    within(async {
+        let mut cluster = TestCluster::start(5, |_| {}).await;
+        let ids = ["a", "b", "c", "d", "e", "f"];
+        for id in ids {
+            subscribe(cluster.node(1), id, json!({ "streams": ["a"] })).await;
+        }
+        cluster.settle().await;
+        let voters = Vec::from_iter(cluster.voters(GroupId(0)).await);
+        for number in &voters[1..] {
+            cluster.stop(*number).await;
+        }
+        let lacks_group = |page: &serde_json::Value| page["unavailable_groups"][0] == 0;
+        let page = until(cluster.node(voters[0]), "/cluster/subscriptions", lacks_group).await;
+        let listed = page["subscriptions"].as_array().expect("a list").iter();
+        assert_eq!(Vec::from_iter(listed.map(|report| &report["id"])), ids);
+        cluster.end().await;
     });
 }

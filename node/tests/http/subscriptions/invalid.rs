@@ -59,6 +59,70 @@ fn an_invalid_configuration_creates_nothing() {
 }
 
 #[test]
+fn the_error_for_an_invalid_field_names_it() {
+    with_server(async |server: &Server| {
+        let before = subscribe(server, "s", json!({ "streams": ["a"] })).await;
+        for (field, values) in [
+            ("concurrency", json!([0, 1025, -1, 1.5, "2", 4_294_967_297_u64])),
+            ("max_streams", json!([0, 1001, true])),
+            ("max_attempts", json!([0, []])),
+            ("lease_ttl_ms", json!([1, "1s"])),
+            ("description", json!([7])),
+            ("pattern", json!([7])),
+            ("webhook", json!(["url"])),
+        ] {
+            for value in values.as_array().expect("a list") {
+                let put = call(
+                    server,
+                    "PUT",
+                    "new",
+                    &pull_wake(json!({ "streams": ["a"], field: value })),
+                )
+                .await;
+                let patch = call(server, "PATCH", "s", &json!({ "max_attempts": 5, field: value })).await;
+                for error in [put.expect(400), patch.expect(400)] {
+                    assert!(
+                        error["error"]["message"].to_string().contains(field),
+                        "{field} = {value}: {error}"
+                    );
+                }
+            }
+        }
+        for change in [
+            json!({ "concurency": 2 }),
+            json!({ "webhook": { "url": "https://example.org/" } }),
+        ] {
+            assert_eq!(
+                call(server, "PATCH", "s", &change).await.outcome(),
+                (400, "INVALID_REQUEST"),
+                "{change}"
+            );
+        }
+        assert_eq!(describe(server, "s").await, before);
+        call(server, "GET", "new", &Value::Null).await.expect(404);
+    });
+}
+
+#[test]
+fn a_pattern_that_is_probably_a_mistake_is_created_with_a_warning() {
+    with_server(async |server: &Server| {
+        let created = subscribe(server, "s", json!({ "pattern": "orders/order-*" })).await;
+        assert!(
+            created["warnings"][0]
+                .as_str()
+                .is_some_and(|text| text.ends_with(r#"Write "orders/*""#)),
+            "{created}"
+        );
+        assert_eq!(
+            subscribe(server, "t", json!({ "pattern": "orders/*" }))
+                .await
+                .get("warnings"),
+            None
+        );
+    });
+}
+
+#[test]
 fn an_invalid_request_changes_nothing() {
     with_server(async |server: &Server| {
         let before = subscribe(server, "s", json!({ "streams": ["a"] })).await;
@@ -116,7 +180,7 @@ fn reserved_streams_and_other_methods_are_rejected() {
 
         let table = [
             ("POST", "__ds/jwks.json", "GET, HEAD, OPTIONS"),
-            ("POST", "__ds/subscriptions/s", "GET, HEAD, PUT, DELETE, OPTIONS"),
+            ("POST", "__ds/subscriptions/s", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
             ("GET", "__ds/subscriptions/s/claim", "POST, OPTIONS"),
             ("PUT", "__ds/subscriptions/s/streams/a", "DELETE, OPTIONS"),
         ];

@@ -170,3 +170,69 @@ fn a_cursor_names_no_stream_outside_its_subscription() {
         assert_eq!(page["streams"][0]["path"], inboxes[1]);
     });
 }
+
+#[test]
+fn operators_need_the_permissions_of_the_creation() {
+    with_rules("", async |server: &Server| {
+        let config = pull_wake(json!({ "pattern": "chat/*", "streams": ["logs/a"] }));
+        call_as(server, &jwt("ann", "subscribe read append"), "PUT", "s", &config)
+            .await
+            .expect(201);
+        let seek = json!({ "stream": "other/a", "offset": "-1" });
+        for (method, path, body, permitted) in [
+            ("PATCH", "s", json!({ "concurrency": 2 }), 204),
+            ("POST", "s/retry", json!({}), 200),
+            ("DELETE", "s/wakes/1", Value::Null, 409),
+            // It cannot read this stream.
+            ("POST", "s/seek", seek, 403),
+        ] {
+            for (scope, missing) in [
+                ("read append", "subscribe:=__ds/s"),
+                ("subscribe read:chat append", "read:=logs/a"),
+                ("subscribe read:logs append", "read:chat"),
+                ("subscribe read", "append:=wake/pool"),
+            ] {
+                let forbidden = call_as(server, &jwt("bob", scope), method, path, &body)
+                    .await
+                    .expect(403);
+                assert_eq!(forbidden["error"]["permission"], missing, "{method} {path}");
+            }
+            let operator = jwt("bob", "subscribe read:chat read:logs append:wake");
+            call_as(server, &operator, method, path, &body).await.expect(permitted);
+        }
+    });
+}
+
+#[test]
+fn a_worker_loses_its_lease_with_its_credential() {
+    let worker = |rights: &str, expires: &str| {
+        let digest = node::access::Digest::of("worker");
+        format!(
+            "[[token]]\nname = \"worker\"\nsha256 = \"{digest}\"\nexpires = {expires}-01-01T00:00:00Z\non = \"all\"\nrights = [{rights}]\n"
+        )
+    };
+    let both = r#""read", "subscribe""#;
+    for (before, after, status) in [
+        (both, String::new(), 401),
+        (both, worker(both, "2001"), 401),
+        (both, worker(r#""read""#, "2999"), 403),
+        (both, worker(r#""subscribe""#, "2999"), 403),
+        // It reads with another token.
+        (r#""subscribe""#, worker(r#""subscribe""#, "2999"), 200),
+    ] {
+        with_rules(&worker(before, "2999"), async |server: &Server| {
+            let owner = jwt("ann", "subscribe read append create");
+            call_as(server, &owner, "PUT", "s", &pull_wake(json!({ "pattern": "chat/*" })))
+                .await
+                .expect(201);
+            send(server, &owner, "PUT", "/v1/stream/chat/a", b"1").await.expect(201);
+            let claim = json!({ "worker": "w" });
+            let lease = call_as(server, "worker", "POST", "s/claim", &claim).await.expect(200);
+            in_wake(server, "s/ack", &lease, json!({})).await.expect(200);
+            server.node.access().set_rules(crate::access::rules(&after));
+            in_wake(server, "s/ack", &lease, done("chat/a", 2)).await.expect(status);
+            let next = call_as(server, &owner, "POST", "s/claim", &claim).await;
+            assert_eq!(next.status, if status == 200 { 409 } else { 200 }, "{after}");
+        });
+    }
+}

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{WAKE_STREAM, call, call_as, claim, describe, done, in_wake, link, offset, send, subscribe, until};
-use crate::server::{Server, with_server};
+use crate::server::{Server, header, with_server};
 
 /// Creates the subscription `s` with five pending bytes in `chat/a`, and claims its wake.
 async fn claimed(server: &Server, lease_ttl_ms: u64) -> Value {
@@ -29,11 +29,12 @@ fn an_append_causes_a_wake_event_that_one_worker_claims() {
         })
         .await;
         let event = json!({ "type": "wake", "subscription_id": "s", "stream": "chat/a", "generation": 1, "ts": events[0]["ts"] });
-        assert_eq!(events, json!([event]));
+        assert_eq!(events[0], event);
 
         let lease = claim(server, "s", "first").await.expect(200);
         let stream = json!({
             "path": "chat/a", "link_type": "glob", "acked_offset": offset(0), "tail_offset": offset(5), "has_pending": true,
+            "incarnation": header(server.call("HEAD", "chat/a", &[], b"").await.headers(), "stream-incarnation"),
         });
         assert_eq!(lease["streams"], json!([stream]));
         assert_eq!(
@@ -51,7 +52,8 @@ fn an_append_causes_a_wake_event_that_one_worker_claims() {
         let expected = json!({
             "id": "s", "type": "pull-wake", "status": "active", "pending_streams": 1, "generation": 1,
             "lease_holder": "first", "lease_expires_at_ms": report["lease_expires_at_ms"], "failed_attempts": 0,
-            "next_attempt_at_ms": null, "last_error": null,
+            "next_attempt_at_ms": null, "last_error": null, "pending_bytes": 5, "backlog_age_ms": report["backlog_age_ms"].as_u64(),
+            "failing_streams": 0, "parked_streams": 0, "wakes_in_flight": 1, "concurrency": 1,
         });
         assert_eq!(*report, expected);
 
@@ -123,7 +125,17 @@ fn an_invalid_acknowledgement_changes_nothing() {
             (done("chat//a", 5), 409, "INVALID_OFFSET"),
             (done("__ds/keys", 0), 409, "INVALID_OFFSET"),
             (at("-1"), 409, "INVALID_OFFSET"),
-            (at("now"), 409, "INVALID_OFFSET"),
+            (json!({ "failed": [{}] }), 400, "INVALID_REQUEST"),
+            (
+                json!({ "done": true, "failed": [{ "delay_ms": 86_400_001 }] }),
+                400,
+                "INVALID_REQUEST",
+            ),
+            (
+                json!({ "done": true, "failed": [{ "stream": "chat/b" }] }),
+                409,
+                "INVALID_OFFSET",
+            ),
             (at("five"), 409, "INVALID_OFFSET"),
             (partly_valid, 409, "INVALID_OFFSET"),
             (json!({ "acks": [{ "offset": offset(5) }] }), 409, "INVALID_OFFSET"),
@@ -149,6 +161,76 @@ fn an_invalid_acknowledgement_changes_nothing() {
             json!([link("chat/a", "glob", 2)])
         );
         in_wake(server, "s/ack", &lease, done("chat/a", 5)).await.expect(200);
+    });
+}
+
+#[test]
+fn an_acknowledgement_takes_the_offsets_of_a_read_but_none_inside_a_message() {
+    with_server(async |server: &Server| {
+        subscribe(server, "s", json!({ "pattern": "chat/*" })).await;
+        send(server, "", "PUT", "/v1/stream/chat/a", b"[100,200,300]")
+            .await
+            .expect(201);
+        let lease = claim(server, "s", "w").await.expect(200);
+        let token = lease["streams"][0]["incarnation"].as_str().expect("a token");
+        for (text, status, cursor) in [
+            ("-1".to_owned(), 200, 0),
+            (offset(2), 409, 0),
+            ("4".to_owned(), 200, 4),
+            (format!("{}~4503599627370496", offset(8)), 200, 4),
+            (format!("{}~{token}", offset(8)), 200, 8),
+            ("now".to_owned(), 200, 12),
+        ] {
+            in_wake(
+                server,
+                "s/ack",
+                &lease,
+                json!({ "acks": [{ "stream": "chat/a", "offset": text }] }),
+            )
+            .await
+            .expect(status);
+            assert_eq!(
+                describe(server, "s").await["streams"],
+                json!([link("chat/a", "glob", cursor)]),
+                "{text}"
+            );
+        }
+
+        // The offset is from the old incarnation, so it is not judged by the new one.
+        send(server, "", "DELETE", "/v1/stream/chat/a", b"").await.expect(204);
+        send(server, "", "PUT", "/v1/stream/chat/a", br#"["a longer message"]"#)
+            .await
+            .expect(201);
+        assert_eq!(
+            server
+                .call("GET", "chat/a", &[("stream-incarnation", token)], b"")
+                .await
+                .status(),
+            412
+        );
+        in_wake(server, "s/ack", &lease, done("chat/a", 12)).await.expect(200);
+        assert_eq!(
+            claim(server, "s", "w").await.expect(200)["streams"][0]["acked_offset"],
+            offset(0)
+        );
+    });
+}
+
+#[test]
+fn an_unclaimed_wake_is_announced_again_and_reported() {
+    with_server(async |server: &Server| {
+        subscribe(server, "s", json!({ "pattern": "chat/*", "lease_ttl_ms": 1000 })).await;
+        send(server, "", "PUT", "/v1/stream/chat/a", b"1").await.expect(201);
+        let page = until(server, "/cluster/subscriptions", |page| {
+            page["subscriptions"][0]["status"] == "unclaimed"
+        })
+        .await;
+        assert_eq!(page["subscriptions"][0]["last_error"], "no worker has claimed the wake");
+        let events = send(server, "", "GET", &format!("/v1/stream/{WAKE_STREAM}"), b"")
+            .await
+            .expect(200);
+        assert_eq!([&events[0]["generation"], &events[1]["generation"]], [1, 1]);
+        assert_eq!(describe(server, "s").await["status"], "active");
     });
 }
 

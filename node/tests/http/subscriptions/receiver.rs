@@ -49,10 +49,14 @@ impl Receiver {
 
 impl Webhook {
     /// Responds, and returns the body of the webhook.
-    pub(super) async fn respond(mut self, status: u16, body: &str) -> Value {
+    pub(super) async fn respond(self, status: u16, body: &str) -> Value {
+        self.respond_with(status, "connection: close", body).await
+    }
+
+    /// The same, with this header line.
+    pub(super) async fn respond_with(mut self, status: u16, header: &str, body: &str) -> Value {
         let length = body.len();
-        let response =
-            format!("HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
+        let response = format!("HTTP/1.1 {status} Status\r\n{header}\r\ncontent-length: {length}\r\n\r\n{body}");
         self.connection
             .write_all(response.as_bytes())
             .await

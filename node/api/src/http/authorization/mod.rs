@@ -5,10 +5,12 @@
 //! | `credentials` | the token of a request, and the response headers that follow from it |
 //! | `permissions` | the permissions that a request requires |
 //! | `denial` | 401, 403 and 503 responses |
+//! | `claimant` | authorizes the requests of a worker by the credential of its claim |
 //! | `lease` | ends a live read when its authorization ends |
 //!
 //! A request is rejected before any lookup, so a rejection does not reveal whether a stream exists.
 
+pub(super) mod claimant;
 mod credentials;
 mod denial;
 mod lease;

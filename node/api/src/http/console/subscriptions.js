@@ -1,33 +1,21 @@
 // The subscriptions of the cluster, with their backlog, lease holder and last error.
-import { capital, count, counted, duration, element, pause, table, untilVisible, update, userText } from "./page.js";
+import { count, counted, element, pageOf, pause, table, untilVisible, update, userText } from "./page.js";
 import { get } from "./server.js";
+import { backlogOf, errorOf, fromNow, holderOf, REFRESH_MS, showSubscription, stateOf } from "./subscription.js";
 
-/**
- * An entry of `/cluster/subscriptions`.
- * @typedef {object} Subscription
- * @property {string} id
- * @property {string} type
- * @property {string} status
- * @property {number} pending_streams
- * @property {number} generation
- * @property {string | null} lease_holder
- * @property {number | null} lease_expires_at_ms
- * @property {number} failed_attempts
- * @property {number | null} next_attempt_at_ms
- * @property {string | null} last_error
- */
+/** @typedef {import("./subscription.js").Report} Report */
 
 const PAGE_LENGTH = 100;
-const REFRESH_MS = 2000;
 
 /**
- * One page of subscriptions, refreshed while it is visible.
+ * One page of subscriptions, refreshed while it is visible; or the subscription that the URL names.
  * @param {HTMLElement} view
  * @param {string[]} names
  * @param {URLSearchParams} query
  * @param {AbortSignal} signal
  */
 export async function showSubscriptions(view, names, query, signal) {
+  if (names[0]) return showSubscription(view, names[0], query, signal);
   document.title = "Subscriptions · Holdfast";
   const content = element("div");
   view.append(element("h1", {}, "Subscriptions"), content);
@@ -36,6 +24,7 @@ export async function showSubscriptions(view, names, query, signal) {
   for (;;) {
     const { body: page } = await get(path, { as: "json", signal });
     update(content, element("div", {},
+      page.unavailable_groups && incomplete(page.unavailable_groups),
       page.subscriptions.length ? subscriptionTable(page.subscriptions) : nothingFound(after),
       element("p", { class: "actions" },
         after && element("a", { href: "#/subscriptions" }, "First page"),
@@ -45,16 +34,20 @@ export async function showSubscriptions(view, names, query, signal) {
   }
 }
 
-/** @param {Subscription[]} subscriptions */
+/** @param {number[]} groups */
+const incomplete = (groups) => element("p", { class: "problem" },
+  `${counted(groups.length, "group")} without a leader (${groups.join(", ")}): some subscriptions may be missing or out of date.`);
+
+/** @param {Report[]} subscriptions */
 function subscriptionTable(subscriptions) {
   const rows = subscriptions.map((subscription) => [
-    element("span", { class: "entry" }, userText(subscription.id)),
+    element("a", { class: "entry", href: pageOf("subscriptions", subscription.id) }, userText(subscription.id)),
     subscription.type,
-    [element("span", { class: subscription.status === "failed" ? "state" : "state ok" }, subscription.status), retries(subscription)],
-    subscription.pending_streams ? counted(subscription.pending_streams, "stream") : "none",
+    stateOf(subscription),
+    backlogOf(subscription),
     count(subscription.generation),
     lease(subscription),
-    subscription.last_error && element("span", { class: "entry" }, userText(capital(subscription.last_error))),
+    errorOf(subscription),
   ]);
   const columns = [
     "Subscription", ["Type", "word"], "Status", ["Backlog", "number"], ["Generation", "number"], "Lease holder", "Last error",
@@ -62,23 +55,10 @@ function subscriptionTable(subscriptions) {
   return table("Subscriptions", columns, rows, true);
 }
 
-/** @param {Subscription} subscription */
-const retries = ({ failed_attempts: attempts, next_attempt_at_ms: next }) =>
-  attempts > 0 && element("small", {}, counted(attempts, "attempt"), next !== null && `; retrying ${fromNow(next)}`);
-
-/** @param {Subscription} subscription */
-function lease({ type, pending_streams: backlog, lease_holder: holder, lease_expires_at_ms: expiry }) {
-  if (expiry === null) return type === "pull-wake" && backlog > 0 && element("span", { class: "note" }, "waiting for a worker");
-  return [
-    element("span", { class: "entry" }, holder === null ? "the receiver" : userText(holder)),
-    element("small", {}, `expires ${fromNow(expiry)}`),
-  ];
-}
-
-/** @param {number} milliseconds */
-function fromNow(milliseconds) {
-  const seconds = (milliseconds - Date.now()) / 1000;
-  return seconds < 1 ? "now" : `in ${duration(seconds)}`;
+/** @param {Report} subscription */
+function lease({ type, status, pending_streams: backlog, wakes_in_flight: wakes, lease_holder: holder, lease_expires_at_ms: expiry }) {
+  if (!expiry) return type === "pull-wake" && backlog > 0 && status !== "failed" && element("span", { class: "note" }, "waiting for a worker");
+  return [holderOf(holder), element("small", {}, wakes > 1 ? `and ${count(wakes - 1)} more` : `expires ${fromNow(expiry)}`)];
 }
 
 /** @param {string | null} after */

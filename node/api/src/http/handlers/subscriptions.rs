@@ -1,29 +1,40 @@
 //! Subscriptions over HTTP: the routes below `/v1/stream/__ds/`, and their admin requests.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `worker`, `operator` | claims and acknowledgements; changes of a subscription, its cursors and its wakes |
+//! | `body`, `cursors` | the bodies of these requests; the offsets in them |
+//! | `views`, `errors` | the JSON of responses; error responses |
 
+mod body;
+mod cursors;
 mod errors;
+mod operator;
 mod views;
+mod worker;
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body::Body;
 use serde_json::json;
 
+use self::body::read_body;
 use super::context::Context;
 use crate::{
+    access::{Access, SubscriptionQuota},
     admin_api::Rotation,
     http::{
-        authorization::{RequestContext, bearer, invalid_wake_token},
-        body::{self, Reservation},
+        authorization::RequestContext,
         connection::ConnectionInfo,
         errors::{ApiError, ErrorCode},
         request::{
-            SubscriptionRequest, WakeRequest,
-            subscription_body::{self, WakeBody, invalid},
+            SubscriptionRequest,
+            subscription_body::{self, Creation, invalid},
         },
         response::{self, HttpResult},
     },
-    service::listing::Listing,
-    stream::subscription::{BadRequest, SubscriptionId},
+    service::{listing::Listing, subscriptions::NewSubscription},
+    stream::subscription::SubscriptionId,
 };
 
 /// Answers a request to one subscription.
@@ -39,22 +50,27 @@ pub(super) async fn subscription(
     let failed = |error| errors::failed(error, head);
     let changed = match request {
         SubscriptionRequest::Create => return create(cx, head, context, id, body).await,
-        SubscriptionRequest::Wake(request) => return wake(cx, head, id, request, body).await,
+        SubscriptionRequest::Claim => return worker::claim(cx, head, context, id, body).await,
+        SubscriptionRequest::Wake(request) => return worker::report(cx, head, id, request, body).await,
+        SubscriptionRequest::Operator(request) => return operator::operate(cx, head, context, id, request, body).await,
         SubscriptionRequest::Get { after } => {
             let description = subscriptions.describe(id, after, cx.deadline()).await.map_err(failed)?;
-            let view = views::subscription(&description, public_url(cx));
-            return Ok(response::json(StatusCode::OK, &view));
+            return Ok(response::json(
+                StatusCode::OK,
+                &views::subscription(subscriptions, &description),
+            ));
         }
-        SubscriptionRequest::Claim => {
-            let worker = subscription_body::claim(&read_body(cx, head, body).await?.0)?;
-            let wake = subscriptions.claim(id, worker, cx.deadline()).await.map_err(failed)?;
-            return Ok(response::json(StatusCode::OK, &views::lease(&wake)));
+        SubscriptionRequest::Status { after } => {
+            let status = subscriptions.status(id, after, cx.deadline()).await.map_err(failed)?;
+            return Ok(response::json(StatusCode::OK, &views::status(subscriptions, status)));
         }
         SubscriptionRequest::Link => {
             let (body, _held) = read_body(cx, head, body).await?;
             let streams = subscription_body::link(&body)?;
             context.check_subscription(None, &streams)?;
-            subscriptions.link(id, streams, cx.deadline()).await
+            subscriptions
+                .link(id, streams, quota(cx, context, id).as_ref(), cx.deadline())
+                .await
         }
         SubscriptionRequest::Unlink(stream) => subscriptions.unlink(id, stream, cx.deadline()).await,
         SubscriptionRequest::Delete => subscriptions.delete(id, cx.deadline()).await,
@@ -72,15 +88,31 @@ async fn create(
 ) -> HttpResult {
     let subscriptions = &cx.node.subscriptions;
     let (body, _held) = read_body(cx, head, body).await?;
-    let (config, streams) = subscription_body::create(&body)?;
+    let Creation {
+        config,
+        limits,
+        streams,
+        warning,
+    } = subscription_body::create(&body)?;
     context.check_subscription(Some(&config), &streams)?;
-    let base_url = public_url(cx).map(str::to_owned).or_else(|| request_url(head));
+    let public_url = cx.node.config.subscriptions.base_url();
+    let base_url = public_url.map(str::to_owned).or_else(|| request_url(head));
     if base_url.is_none() && config.is_webhook() {
         return Err(invalid(
             "cannot determine the callback URL; send a Host header, or set subscriptions.public_url",
         ));
     }
-    let created = subscriptions.create(id, config, streams, base_url.unwrap_or_default(), cx.deadline());
+    let owner = context.grant.as_deref().zip(config.wake_stream());
+    let owner = owner.and_then(|(grant, wake_stream)| Access::owner(grant, wake_stream));
+    let new = NewSubscription {
+        config,
+        limits,
+        streams,
+        base_url: base_url.unwrap_or_default(),
+        owner,
+    };
+    let quota = quota(cx, context, id);
+    let created = subscriptions.create(id, new, quota.as_ref(), cx.deadline());
     let is_new = created.await.map_err(|error| errors::failed(error, head))?;
     // Any other error would claim that nothing was stored.
     let description = subscriptions.describe(id, None, cx.deadline()).await.map_err(|error| {
@@ -89,47 +121,17 @@ async fn create(
         ))
     })?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    let view = views::subscription(&description, public_url(cx));
+    let mut view = views::subscription(subscriptions, &description);
+    if let Some(warning) = warning {
+        view["warnings"] = json!([warning]);
+    }
     Ok(response::json(status, &view))
 }
 
-/// Answers `ack`, `callback` or `release`. Only the wake token authenticates these, so it is verified before the body is read.
-async fn wake(
-    cx: &Context,
-    head: &Parts,
-    id: &SubscriptionId,
-    request: WakeRequest,
-    body: impl Body<Data = Bytes>,
-) -> HttpResult {
-    let subscriptions = &cx.node.subscriptions;
-    let failed = |error| errors::failed(error, head);
-    let token = bearer(&head.headers)?.ok_or_else(invalid_wake_token)?;
-    let worker = subscriptions
-        .authenticate(id, token, cx.deadline())
-        .await
-        .map_err(failed)?;
-    match (request, worker.row.config.is_webhook()) {
-        (WakeRequest::Callback, false) => return Err(invalid("this route is only for subscriptions of type webhook")),
-        (WakeRequest::Ack | WakeRequest::Release, true) => return Err(invalid(BadRequest::NotPullWake)),
-        _ => {}
-    }
-    let (body, _held) = read_body(cx, head, body).await?;
-    let body = WakeBody::parse(&body)?;
-    let wake = body.wake()?;
-    if request == WakeRequest::Release {
-        subscriptions
-            .release(&worker, wake, cx.deadline())
-            .await
-            .map_err(failed)?;
-        return Ok(response::no_content());
-    }
-    let acks = body.acks()?;
-    let acked = subscriptions.ack(&worker, wake, acks, body.is_done(), cx.deadline());
-    let next_wake = acked.await.map_err(failed)?;
-    Ok(response::json(
-        StatusCode::OK,
-        &json!({ "ok": true, "next_wake": next_wake }),
-    ))
+fn quota(cx: &Context, context: &RequestContext, id: &SubscriptionId) -> Option<SubscriptionQuota> {
+    cx.node
+        .access
+        .subscription_quota(context.grant.as_deref()?, id.as_str())
 }
 
 /// `GET /cluster/subscriptions`
@@ -140,8 +142,11 @@ pub(super) async fn list(cx: &Context, head: &Parts, listing: Listing) -> HttpRe
         .node
         .subscriptions
         .list(listing.prefix, after, listing.limit, cx.deadline());
-    let (rows, has_more) = listed.await.map_err(|error| errors::failed(error, head))?;
-    Ok(response::json(StatusCode::OK, &json!(views::page(rows, has_more))))
+    let listed = listed.await.map_err(|error| errors::failed(error, head))?;
+    Ok(response::json(
+        StatusCode::OK,
+        &json!(views::page(&cx.node.subscriptions, listed)),
+    ))
 }
 
 /// `GET /v1/stream/__ds/jwks.json`
@@ -168,20 +173,6 @@ pub(super) async fn rotate_webhook_key(cx: &Context) -> Result<Rotation, ApiErro
         .map_err(errors::upgrade_unfinished)?;
     let rotation = subscriptions.keys.rotate(cx.deadline()).await;
     rotation.map_err(|error| errors::keys_failed(&error))
-}
-
-async fn read_body(
-    cx: &Context,
-    head: &Parts,
-    body: impl Body<Data = Bytes>,
-) -> Result<(Bytes, Reservation), ApiError> {
-    let mut limits = cx.bodies.limits(&head.headers);
-    limits.max_bytes = limits.max_bytes.min(subscription_body::BYTES_MAX);
-    body::collect(body, limits, &cx.bodies.budget).await
-}
-
-fn public_url(cx: &Context) -> Option<&str> {
-    cx.node.config.subscriptions.base_url()
 }
 
 /// The scheme and host to which the client sent a request. Of several proxies, the first is the one that it connected to.

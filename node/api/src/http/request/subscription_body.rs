@@ -1,15 +1,20 @@
-//! Parser of the JSON bodies of requests to subscriptions. Unknown fields are ignored, and `null` counts as absent.
+//! Parser of the JSON bodies of requests to subscriptions. Except in a PATCH, unknown fields are ignored, and `null` counts as absent.
 
 use std::fmt::Display;
 
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde_json::{Map, Value};
 
 use crate::{
     admin_api::SubscriptionType,
     http::errors::{ApiError, ErrorCode},
+    service::subscriptions::FailedStream,
     stream::{
-        Offset, ReadPosition, StreamName,
-        subscription::{BATCH_MAX, BadRequest, Config, Delivery, LEASE_TTL_MS_DEFAULT, Pattern},
+        IncarnationToken, Offset, ReadPosition, StreamName,
+        subscription::{
+            BATCH_MAX, BadRequest, Changes, Config, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits, StreamFailure,
+            pattern_warning,
+        },
     },
 };
 
@@ -27,9 +32,64 @@ struct CreateBody {
     streams: Option<Vec<String>>,
     webhook: Option<WebhookBody>,
     wake_stream: Option<String>,
-    /// Any number, so that the error for a negative or fractional one names the field.
-    lease_ttl_ms: Option<serde_json::Number>,
+    // Any values, so that an error gives the valid range.
+    lease_ttl_ms: Option<Value>,
+    concurrency: Option<Value>,
+    max_streams: Option<Value>,
+    max_attempts: Option<Value>,
     description: Option<String>,
+}
+
+/// The body of a PUT.
+pub(in crate::http) struct Creation {
+    pub(in crate::http) config: Config,
+    pub(in crate::http) limits: PoolLimits,
+    pub(in crate::http) streams: Vec<StreamName>,
+    /// Why the pattern is probably a mistake.
+    pub(in crate::http) warning: Option<String>,
+}
+
+/// The body of a PATCH. `null` restores the default of a field.
+#[derive(Deserialize)]
+struct ChangeBody {
+    webhook: Option<WebhookBody>,
+    #[serde(default, deserialize_with = "nullable")]
+    lease_ttl_ms: Option<Option<Value>>,
+    #[serde(default, deserialize_with = "nullable")]
+    concurrency: Option<Option<Value>>,
+    #[serde(default, deserialize_with = "nullable")]
+    max_streams: Option<Option<Value>>,
+    #[serde(default, deserialize_with = "nullable")]
+    max_attempts: Option<Option<Value>>,
+    #[serde(default, deserialize_with = "nullable")]
+    description: Option<Option<String>>,
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+/// Tells `null` from an absent field.
+fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<Option<T>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}
+
+#[derive(Deserialize)]
+struct SeekBody {
+    stream: String,
+    offset: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RetryBody {
+    streams: Option<Vec<String>>,
+}
+
+/// The new cursor of a stream, spelled as in a read.
+pub(in crate::http) struct Cursor {
+    pub(in crate::http) stream: StreamName,
+    pub(in crate::http) position: ReadPosition,
+    /// That of a qualified offset.
+    pub(in crate::http) incarnation: Option<IncarnationToken>,
 }
 
 #[derive(Deserialize)]
@@ -54,6 +114,7 @@ pub(in crate::http) struct WakeBody {
     generation: Option<u64>,
     acks: Option<Vec<AckBody>>,
     done: Option<bool>,
+    failed: Option<Vec<FailedStream>>,
 }
 
 #[derive(Deserialize)]
@@ -63,8 +124,7 @@ struct AckBody {
     offset: String,
 }
 
-/// The configuration and the explicit streams of a PUT.
-pub(in crate::http) fn create(body: &[u8]) -> Result<(Config, Vec<StreamName>), ApiError> {
+pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
     let body: CreateBody = object(body)?;
     let present = |text: Option<String>| text.filter(|text| !text.is_empty());
     let delivery = match body.kind {
@@ -80,18 +140,98 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<(Config, Vec<StreamName>), 
             Delivery::PullWake { wake_stream }
         }
     };
-    let pattern = present(body.pattern).map(|text| Pattern::parse(&text));
-    let lease_ttl_ms = match body.lease_ttl_ms {
-        None => LEASE_TTL_MS_DEFAULT,
-        Some(number) => number.as_u64().ok_or_else(|| invalid(BadRequest::LeaseTtl))?,
-    };
+    let text = present(body.pattern);
+    let warning = text.as_deref().and_then(pattern_warning);
+    let pattern = text
+        .as_deref()
+        .map(Pattern::parse)
+        .transpose()
+        .map_err(|bad| match &warning {
+            Some(warning) if warning.len() < 2 * ERROR_CHARS_MAX => invalid(format!("{bad}; {warning}")),
+            _ => invalid(bad),
+        })?;
     let config = Config {
         delivery,
-        pattern: pattern.transpose().map_err(invalid)?,
-        lease_ttl_ms,
+        pattern,
+        lease_ttl_ms: lease_ttl_ms(body.lease_ttl_ms)?,
         description: body.description,
     };
-    Ok((config, stream_paths(&body.streams.unwrap_or_default())?))
+    let limits = PoolLimits {
+        concurrency: concurrency(body.concurrency)?,
+        max_streams: integer(body.max_streams, BadRequest::MaxStreams)?,
+        max_attempts: integer(body.max_attempts, BadRequest::MaxAttempts)?,
+    };
+    let streams = stream_paths(&body.streams.unwrap_or_default())?;
+    Ok(Creation {
+        config,
+        limits,
+        streams,
+        warning,
+    })
+}
+
+/// The changes of a PATCH. An unknown field is an error, because a misspelled one would silently change nothing.
+pub(in crate::http) fn changes(body: &[u8]) -> Result<Changes, ApiError> {
+    let body: ChangeBody = object(body)?;
+    if let Some(field) = body.others.keys().next() {
+        let field: String = field.chars().take(ERROR_CHARS_MAX).collect();
+        return Err(invalid(format!(
+            "{field} cannot be changed; only webhook.url, lease_ttl_ms, concurrency, max_streams, max_attempts and description can"
+        )));
+    }
+    Ok(Changes {
+        url: body.webhook.map(|webhook| webhook.url),
+        lease_ttl_ms: body.lease_ttl_ms.map(lease_ttl_ms).transpose()?,
+        description: body.description,
+        concurrency: body.concurrency.map(concurrency).transpose()?,
+        max_streams: body
+            .max_streams
+            .map(|value| integer(value, BadRequest::MaxStreams))
+            .transpose()?,
+        max_attempts: body
+            .max_attempts
+            .map(|value| integer(value, BadRequest::MaxAttempts))
+            .transpose()?,
+    })
+}
+
+fn lease_ttl_ms(value: Option<Value>) -> Result<u64, ApiError> {
+    Ok(integer(value, BadRequest::LeaseTtl)?.map_or(LEASE_TTL_MS_DEFAULT, u64::from))
+}
+
+fn concurrency(value: Option<Value>) -> Result<u32, ApiError> {
+    Ok(integer(value, BadRequest::Concurrency)?.unwrap_or(PoolLimits::default().concurrency))
+}
+
+/// The state machine checks its range.
+fn integer(value: Option<Value>, bad: BadRequest) -> Result<Option<u32>, ApiError> {
+    let parse = |value: Value| value.as_u64().and_then(|number| u32::try_from(number).ok());
+    value.map(|value| parse(value).ok_or_else(|| invalid(bad))).transpose()
+}
+
+/// The cursor that an operator sets.
+pub(in crate::http) fn seek(body: &[u8]) -> Result<Cursor, ApiError> {
+    let body: SeekBody = object(body)?;
+    let stream = stream_path("stream", &body.stream)?;
+    let (position, incarnation) =
+        Offset::parse_qualified(&body.offset).map_err(|bad| invalid(format!("offset: {bad}")))?;
+    Ok(Cursor {
+        stream,
+        position,
+        incarnation,
+    })
+}
+
+/// The streams to retry; `None` for all.
+pub(in crate::http) fn retry(body: &[u8]) -> Result<Option<Vec<StreamName>>, ApiError> {
+    if body.trim_ascii().is_empty() {
+        return Ok(None);
+    }
+    object::<RetryBody>(body)?
+        .streams
+        .as_deref()
+        .map(stream_paths)
+        .transpose()
 }
 
 /// The streams to link.
@@ -115,13 +255,25 @@ impl WakeBody {
         wake.ok_or_else(|| ErrorCode::Fenced.with_message("the request must name its wake with wake_id and generation"))
     }
 
-    /// Whether the wake ends.
-    pub(in crate::http) fn is_done(&self) -> bool {
-        self.done == Some(true)
+    /// If the wake ends, as it does with a release: the streams that have failed.
+    pub(in crate::http) fn failures(&mut self, is_release: bool) -> Result<Option<Vec<StreamFailure>>, ApiError> {
+        let failed = self.failed.take().unwrap_or_default();
+        match failed.len() {
+            count if count > BATCH_MAX => Err(invalid(format!("failed: {}", BadRequest::TooManyStreams))),
+            _ if is_release || self.done == Some(true) => failed
+                .into_iter()
+                .map(|one| one.parse().map_err(invalid))
+                .collect::<Result<_, _>>()
+                .map(Some),
+            0 => Ok(None),
+            _ => Err(invalid(
+                "failed needs \"done\": true; report failures when the wake ends",
+            )),
+        }
     }
 
     /// The new cursors.
-    pub(in crate::http) fn acks(&self) -> Result<Vec<(StreamName, Offset)>, ApiError> {
+    pub(in crate::http) fn acks(&self) -> Result<Vec<Cursor>, ApiError> {
         let acks = self.acks.as_deref().unwrap_or_default();
         if acks.len() > BATCH_MAX {
             return Err(invalid(BadRequest::TooManyStreams));
@@ -131,15 +283,16 @@ impl WakeBody {
 }
 
 impl AckBody {
-    fn cursor(&self) -> Result<(StreamName, Offset), ApiError> {
+    fn cursor(&self) -> Result<Cursor, ApiError> {
         let path = self.stream.as_deref().or(self.path.as_deref()).unwrap_or_default();
         let stream = stream_path("acks", path).map_err(|error| error.with_code(ErrorCode::InvalidOffset))?;
-        match Offset::parse(&self.offset) {
-            Ok(ReadPosition::At(offset)) => Ok((stream, offset)),
-            _ => Err(ErrorCode::InvalidOffset.with_message(format!(
-                "invalid acknowledgement for {}: expected an unqualified offset returned by this server",
-                stream.path()
-            ))),
+        match Offset::parse_qualified(&self.offset) {
+            Ok((position, incarnation)) => Ok(Cursor {
+                stream,
+                position,
+                incarnation,
+            }),
+            Err(bad) => Err(ErrorCode::InvalidOffset.with_message(format!("{}: {bad}", stream.path()))),
         }
     }
 }
@@ -149,10 +302,15 @@ fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(invalid("request body must be a JSON object"));
     }
-    serde_json::from_slice(body).map_err(|error| {
+    let malformed = |error: &dyn Display| {
         let error: String = error.to_string().chars().take(ERROR_CHARS_MAX).collect();
         invalid(format!("invalid request body: {error}"))
-    })
+    };
+    let mut json = serde_json::Deserializer::from_slice(body);
+    // Its errors begin with the path of the field.
+    let value = serde_path_to_error::deserialize(&mut json).map_err(|error| malformed(&error))?;
+    json.end().map_err(|error| malformed(&error))?;
+    Ok(value)
 }
 
 fn stream_paths(paths: &[String]) -> Result<Vec<StreamName>, ApiError> {

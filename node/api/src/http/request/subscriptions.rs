@@ -37,6 +37,26 @@ pub(in crate::http) enum SubscriptionRequest {
     Claim,
     /// A POST that a wake token authorizes, instead of the access rules.
     Wake(WakeRequest),
+    /// GET or HEAD of `status`.
+    Status {
+        /// The page of its deferred streams starts after this time and stream.
+        after: Option<(u64, StreamName)>,
+    },
+    /// A change that requires the permissions of the subscription's creation.
+    Operator(OperatorRequest),
+}
+
+/// A request of an operator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) enum OperatorRequest {
+    /// PATCH.
+    Change,
+    /// POST of `seek`.
+    Seek,
+    /// POST of `retry`.
+    Retry,
+    /// DELETE of `wakes/{generation}`.
+    EndWake(u64),
 }
 
 /// A request of the worker that was given a wake.
@@ -57,11 +77,26 @@ pub(super) fn request(
         (SubscriptionResource::Root, &Method::PUT) => SubscriptionRequest::Create,
         (SubscriptionResource::Root, &Method::GET | &Method::HEAD) => SubscriptionRequest::Get { after: after(head)? },
         (SubscriptionResource::Root, &Method::DELETE) => SubscriptionRequest::Delete,
-        (SubscriptionResource::Root, _) => return Err(not_allowed("GET, HEAD, PUT, DELETE, OPTIONS")),
+        (SubscriptionResource::Root, &Method::PATCH) => SubscriptionRequest::Operator(OperatorRequest::Change),
+        (SubscriptionResource::Root, _) => return Err(not_allowed("GET, HEAD, PUT, PATCH, DELETE, OPTIONS")),
+        (SubscriptionResource::Status, &Method::GET | &Method::HEAD) => SubscriptionRequest::Status {
+            after: deferred_after(head)?,
+        },
+        (SubscriptionResource::Status, _) => return Err(not_allowed("GET, HEAD, OPTIONS")),
+        (SubscriptionResource::Seek, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Seek),
+        (SubscriptionResource::Retry, &Method::POST) => SubscriptionRequest::Operator(OperatorRequest::Retry),
+        (SubscriptionResource::Wake(generation), &Method::DELETE) => {
+            let generation = generation
+                .parse()
+                .map_err(|_| invalid("generation must be an integer"))?;
+            SubscriptionRequest::Operator(OperatorRequest::EndWake(generation))
+        }
         (SubscriptionResource::Stream(path), &Method::DELETE) => {
             SubscriptionRequest::Unlink(stream_path("path", &segment(path)?)?)
         }
-        (SubscriptionResource::Stream(_), _) => return Err(not_allowed("DELETE, OPTIONS")),
+        (SubscriptionResource::Stream(_) | SubscriptionResource::Wake(_), _) => {
+            return Err(not_allowed("DELETE, OPTIONS"));
+        }
         (SubscriptionResource::Streams, &Method::POST) => SubscriptionRequest::Link,
         (SubscriptionResource::Claim, &Method::POST) => SubscriptionRequest::Claim,
         (SubscriptionResource::Ack, &Method::POST) => SubscriptionRequest::Wake(WakeRequest::Ack),
@@ -82,4 +117,18 @@ fn after(head: &Parts) -> Result<Option<PageCursor>, ApiError> {
     let after = after.filter(|after| !after.is_empty());
     let after = after.map(|text| PageCursor::parse(&text)).transpose();
     after.map_err(|bad| ErrorCode::BadQuery.with_message(format!("after: {bad}")))
+}
+
+/// The cursor of a page of `status`: `TIME/PATH`.
+fn deferred_after(head: &Parts) -> Result<Option<(u64, StreamName)>, ApiError> {
+    let [after] = parameters(&head.uri, ["after"])?;
+    let position = |text: &str| {
+        let (time_ms, path) = text.split_once('/')?;
+        Some((time_ms.parse().ok()?, StreamName::flat(path).ok()?))
+    };
+    let bad = || ErrorCode::BadQuery.with_message("after: expected the next_cursor of an earlier page");
+    after
+        .filter(|after| !after.is_empty())
+        .map(|text| position(&text).ok_or_else(bad))
+        .transpose()
 }

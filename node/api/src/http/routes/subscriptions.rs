@@ -26,6 +26,14 @@ pub(in crate::http) enum SubscriptionResource<'a> {
     Callback,
     /// `release`
     Release,
+    /// `status`
+    Status,
+    /// `seek`
+    Seek,
+    /// `retry`
+    Retry,
+    /// `wakes/{generation}`
+    Wake(&'a str),
 }
 
 impl<'a> ReservedPath<'a> {
@@ -44,6 +52,10 @@ impl<'a> ReservedPath<'a> {
             (Some("ack"), None) => SubscriptionResource::Ack,
             (Some("callback"), None) => SubscriptionResource::Callback,
             (Some("release"), None) => SubscriptionResource::Release,
+            (Some("status"), None) => SubscriptionResource::Status,
+            (Some("seek"), None) => SubscriptionResource::Seek,
+            (Some("retry"), None) => SubscriptionResource::Retry,
+            (Some("wakes"), Some(generation)) => SubscriptionResource::Wake(generation),
             _ => return None,
         };
         Some(Self::Subscription(id, resource))
@@ -67,6 +79,8 @@ mod tests {
                 "subscriptions/a/streams/b/c",
                 of("a", SubscriptionResource::Stream("b/c")),
             ),
+            ("subscriptions/a/wakes/7", of("a", SubscriptionResource::Wake("7"))),
+            ("subscriptions/a/wakes", None),
             ("subscriptions/a/claim/b", None),
             ("subscriptions/a/", None),
             ("subscriptions/", None),

@@ -36,7 +36,7 @@ fn is_offset_by_retention(row: &StreamRow, len: u64) -> bool {
 /// Decides by a dry run of the state machine on the current state of the stream.
 pub(super) fn decide(state: StateRead<'_>, command: &Command, now_ms: u64) -> Verdict {
     let is_offset = |row| is_offset_by_retention(row, command.body_len());
-    if matches!(command.op, Op::Append(_)) && state.row.is_some_and(is_offset) {
+    if matches!(command.op, Op::Append(_) | Op::WakeEvent) && state.row.is_some_and(is_offset) {
         return Verdict::Admit;
     }
     let position = LogPosition {

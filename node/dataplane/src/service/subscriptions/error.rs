@@ -16,6 +16,16 @@ pub enum SubscriptionError {
     Refused(#[from] SubscriptionRefusal),
     #[error("no stream of the subscription has unacknowledged data")]
     NoPendingWork,
+    #[error(
+        "no stream is ready: those with unacknowledged data are in other wakes, wait after a failure, or are parked"
+    )]
+    NoReadyWork { pending: u64, parked: u64 },
+    #[error(
+        "the quota of {limit} {key} is full; nothing was changed: delete some, or raise `{key}` in the access rules"
+    )]
+    QuotaFull { key: &'static str, limit: u64 },
+    #[error("not all nodes support worker pools")]
+    PoolsUnsupported,
     #[error("the token is not a wake token of this subscription")]
     TokenInvalid,
     #[error("after is not a cursor of this subscription; start again at the first page")]

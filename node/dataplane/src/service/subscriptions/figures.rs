@@ -12,9 +12,14 @@ use crate::{
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Figures {
     pub subscriptions: u64,
-    /// Subscriptions whose last delivery failed.
+    /// Subscriptions whose last delivery or wake failed, or that of one of their streams.
     pub failing: u64,
     pub pending_links: u64,
+    pub pending_bytes: u64,
+    pub parked_links: u64,
+    /// How long the oldest pending data has waited.
+    pub backlog_age_ms: u64,
+    pub leases: u64,
     pub outbox_rows: u64,
     /// The age of the oldest entry of an outbox.
     pub outbox_age_ms: u64,
@@ -77,11 +82,17 @@ impl Counters {
         };
         for group in groups.ids().filter(|group| groups.leader(*group) == Leader::ThisNode) {
             let since_ms = self.outbox_since_ms[group.index()].load(Relaxed);
-            let age_ms = groups.now_ms(group).saturating_sub(since_ms);
+            let now_ms = groups.now_ms(group);
+            let age_ms = now_ms.saturating_sub(since_ms);
             groups.view(group).subscription_catalog(|catalog| {
                 figures.subscriptions += catalog.subscriptions();
                 figures.failing += catalog.failing();
                 figures.pending_links += catalog.pending_links();
+                figures.pending_bytes += catalog.pending_bytes();
+                figures.parked_links += catalog.parked_links();
+                figures.leases += catalog.lease_count();
+                let backlog_age_ms = now_ms.saturating_sub(catalog.backlog_since_ms().unwrap_or(now_ms));
+                figures.backlog_age_ms = figures.backlog_age_ms.max(backlog_age_ms);
                 figures.outbox_rows += catalog.outbox_rows();
                 if catalog.outbox_rows() > 0 {
                     figures.outbox_age_ms = figures.outbox_age_ms.max(age_ms);

@@ -3,7 +3,7 @@
 //! A stream that matches a pattern has no link until it is appended to. So a page of streams merges the links with a
 //! listing of the streams under the pattern's literal prefix.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
@@ -12,9 +12,10 @@ use super::{
     Subscriptions,
     error::SubscriptionError,
     queries::{BucketNames, Changes, EXAMINED_MAX, Links, SubscriptionPage},
-    router::by_group,
+    router::{Freshness, by_group},
 };
 use crate::{
+    ids::GroupId,
     service::{
         ReadError, ReadFailure,
         listing::{Listing, gather},
@@ -30,6 +31,18 @@ use crate::{
 
 /// Groups that are asked for their subscriptions at once.
 const GROUPS_AT_ONCE: Quantum = Quantum::new(1..=4);
+
+/// How long a list waits for a group's leader, and then for any of its replicas.
+const GROUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A page of subscriptions in any phase, by id.
+#[derive(Default)]
+pub struct Listed {
+    pub rows: Vec<Subscription>,
+    pub has_more: bool,
+    /// The groups whose rows are missing or may be out of date.
+    pub unavailable: Vec<GroupId>,
+}
 
 /// A subscription, and a page of its streams.
 pub struct Description {
@@ -102,41 +115,92 @@ impl Subscriptions {
         })
     }
 
-    /// Up to `limit` subscriptions in any phase whose ids begin with `prefix` and follow `after`, by id; and whether there
-    /// are more. Each group is read at a moment of its own.
+    /// Up to `limit` subscriptions whose ids begin with `prefix` and follow `after`. Each group is read at a moment of its own.
     ///
     /// # Errors
-    /// See [`SubscriptionError`].
+    /// If no group is available.
     pub async fn list(
         &self,
         prefix: String,
         after: Option<SubscriptionId>,
         limit: usize,
         deadline: Instant,
-    ) -> Result<(Vec<Subscription>, bool), SubscriptionError> {
+    ) -> Result<Listed, SubscriptionError> {
         self.require_upgrade().await?;
-        let views = self.router.views(deadline).await?;
-        let query = SubscriptionPage {
-            prefix,
-            after,
-            limit: limit + 1,
-        };
-        let mut page = Vec::new();
-        for views in views.chunks(GROUPS_AT_ONCE.get()) {
-            let mut reads = Vec::new();
-            for (view, _) in views {
-                reads.push(subscriptions_in(view, query.clone()));
-            }
-            for found in join_all(reads).await {
-                page.extend(found.map_err(ReadError::from)?);
-            }
-            page.sort_by(|a, b| a.id.cmp(&b.id));
-            page.truncate(limit + 1);
+        let mut views = Vec::new();
+        let mut unavailable = Vec::new();
+        let patience = || deadline.min(Instant::now() + GROUP_TIMEOUT);
+        let barriers = self
+            .router
+            .groups()
+            .map(|group| self.router.view(group, Freshness::Linearizable, patience()));
+        let barriers = join_all(barriers).await;
+        if barriers.iter().all(Result::is_err) {
+            return self.list_all(prefix, after, limit, deadline).await;
         }
-        let has_more = page.len() > limit;
-        page.truncate(limit);
-        Ok((page, has_more))
+        for (group, barrier) in self.router.groups().zip(barriers) {
+            unavailable.extend(barrier.is_err().then_some(group));
+            let deadline = if barrier.is_ok() { deadline } else { patience() };
+            views.push(self.router.view(group, Freshness::Monotonic, deadline).await?);
+        }
+        let (mut listed, _) = list_in(&views, prefix, after, limit).await;
+        listed.unavailable.extend(unavailable);
+        listed.unavailable.sort();
+        listed.unavailable.dedup();
+        Ok(listed)
     }
+
+    /// The same, but it fails unless all groups are available.
+    pub(super) async fn list_all(
+        &self,
+        prefix: String,
+        after: Option<SubscriptionId>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<Listed, SubscriptionError> {
+        let views = self.router.views(deadline).await?;
+        match list_in(&views, prefix, after, limit).await {
+            (listed, None) => Ok(listed),
+            (_, Some(failure)) => Err(ReadError::from(failure).into()),
+        }
+    }
+}
+
+/// A page from the views of all groups, and the failure of one that is missing from it.
+async fn list_in(
+    views: &[(View, u64)],
+    prefix: String,
+    after: Option<SubscriptionId>,
+    limit: usize,
+) -> (Listed, Option<ReadFailure>) {
+    let query = SubscriptionPage {
+        prefix,
+        after,
+        limit: limit + 1,
+    };
+    let mut listed = Listed::default();
+    let mut failure = None;
+    let mut groups = GroupId::all(views.len() as u32);
+    for views in views.chunks(GROUPS_AT_ONCE.get()) {
+        let mut reads = Vec::new();
+        for (view, _) in views {
+            reads.push(subscriptions_in(view, query.clone()));
+        }
+        for (found, group) in join_all(reads).await.into_iter().zip(&mut groups) {
+            match found {
+                Ok(rows) => listed.rows.extend(rows),
+                Err(error) => {
+                    listed.unavailable.push(group);
+                    failure = Some(error);
+                }
+            }
+        }
+        listed.rows.sort_by(|a, b| a.id.cmp(&b.id));
+        listed.rows.truncate(limit + 1);
+    }
+    listed.has_more = listed.rows.len() > limit;
+    listed.rows.truncate(limit);
+    (listed, failure)
 }
 
 /// Repeats a query whose limit exceeds [`BATCH_MAX`].
@@ -307,6 +371,7 @@ mod tests {
             explicit: None,
             since_index: 1,
             queued: None,
+            progress: None,
         }
     }
 

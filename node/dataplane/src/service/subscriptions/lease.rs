@@ -5,33 +5,62 @@
 
 use net::rt::Instant;
 
-use super::{Subscriptions, error::SubscriptionError, queries::Claimable};
+use super::{
+    Found, StreamInfo, Subscriptions,
+    error::SubscriptionError,
+    queries::{Claimable, Granted, InFlight},
+    router::Freshness,
+};
 use crate::expect_outcome;
 use crate::stream::{
-    Offset, StreamName,
+    StreamName,
     subscription::{
-        Ack, Action, BadRequest, Link, Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal,
-        WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
+        Ack, Action, BadRequest, Claimant, Link, Operation, PoolAction, StreamFailure, Subscription, SubscriptionId,
+        SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
     },
 };
+
+/// A wake that a worker has claimed.
+pub struct Claimed {
+    /// The subscription, as of just before the claim.
+    row: Subscription,
+    pub wake: WakeView,
+    pub streams: Vec<StreamInfo>,
+}
+
+impl Claimed {
+    /// Makes the wake token valid only as long as this credential is. Nodes before log format 9 would reject such a token.
+    pub fn bind(&mut self, claimant: &Claimant) {
+        if self.row.pool.is_some() {
+            self.wake.token = claimant.bind(&self.wake.token, &self.row.secret);
+        }
+    }
+}
 
 /// A worker whose wake token is verified. Its wake may have ended.
 pub struct Bearer {
     /// The subscription, as of the verification.
     pub row: Subscription,
+    /// The credential with which it claimed the wake, under access rules.
+    pub claimant: Option<Claimant>,
     claims: WakeClaims,
+    is_in_flight: bool,
 }
 
 impl Bearer {
-    /// The claims of the token, if the request names the same wake and that has not ended.
-    fn claims(&self, wake_id: &str, generation: u64) -> Result<WakeClaims, SubscriptionRefusal> {
-        let claims = self.claims;
-        let is_named = claims.generation == generation && claims.wake_id.to_string() == wake_id;
-        if is_named && self.row.claims() == Some(claims) {
-            Ok(claims)
-        } else {
-            Err(SubscriptionRefusal::Fenced)
+    /// # Errors
+    /// `Fenced`, unless a request names the wake of the token, and that has not ended.
+    pub fn check(&self, (wake_id, generation): (&str, u64)) -> Result<(), SubscriptionError> {
+        let is_named = self.claims.generation == generation && self.claims.wake_id.to_string() == wake_id;
+        match is_named && self.is_in_flight {
+            true => Ok(()),
+            false => Err(SubscriptionRefusal::Fenced.into()),
         }
+    }
+
+    /// Whether the subscription records the failures of streams. Before its upgrade it ignores them.
+    pub fn takes_failures(&self) -> bool {
+        self.row.pool.is_some()
     }
 }
 
@@ -45,19 +74,32 @@ impl Subscriptions {
         id: &SubscriptionId,
         worker: String,
         deadline: Instant,
-    ) -> Result<WakeView, SubscriptionError> {
+    ) -> Result<Claimed, SubscriptionError> {
         if worker.is_empty() || worker.len() > WORKER_BYTES_MAX {
             return Err(BadRequest::Worker.into());
         }
         self.require_upgrade().await?;
-        let (row, candidates) = self.claimable(id, deadline).await?;
-        if let Some(wake) = self.try_claim(id, &worker, &candidates, deadline).await? {
-            return Ok(wake);
+        let (mut row, mut candidates) = self.claimable(id, deadline).await?;
+        let mut wake = self.try_claim(id, &worker, &candidates, deadline).await?;
+        if wake.is_none() {
+            self.flush_outboxes(&row, deadline).await?;
+            (row, candidates) = self.claimable(id, deadline).await?;
+            wake = self.try_claim(id, &worker, &candidates, deadline).await?;
         }
-        self.flush_outboxes(&row, deadline).await?;
-        let (_, candidates) = self.claimable(id, deadline).await?;
-        let wake = self.try_claim(id, &worker, &candidates, deadline).await?;
-        wake.ok_or(SubscriptionError::NoPendingWork)
+        if let Some(wake) = wake {
+            let streams = StreamInfo::of(&wake.streams, self.router.identify(&wake.streams).await);
+            return Ok(Claimed { row, wake, streams });
+        }
+        if !candidates.is_empty() {
+            row = self.router.subscription(id, deadline).await?;
+        }
+        Err(match row.pool.filter(|_| row.pending_links > 0) {
+            Some(pool) => SubscriptionError::NoReadyWork {
+                pending: row.pending_links,
+                parked: pool.parked_links,
+            },
+            None => SubscriptionError::NoPendingWork,
+        })
     }
 
     async fn claimable(
@@ -68,7 +110,7 @@ impl Subscriptions {
         Ok(self.router.read_subscription(id, Claimable, deadline).await??)
     }
 
-    /// Proposes a claim, unless there are no candidates. `None`: no link is pending.
+    /// Proposes a claim, unless there are no candidates. `None`: no link is ready.
     async fn try_claim(
         &self,
         id: &SubscriptionId,
@@ -104,49 +146,89 @@ impl Subscriptions {
     ) -> Result<Bearer, SubscriptionError> {
         self.require_upgrade().await?;
         let row = self.router.subscription(id, deadline).await?;
-        let claims = WakeClaims::verify(token, &row.secret).ok_or(SubscriptionError::TokenInvalid)?;
-        Ok(Bearer { row, claims })
+        let (claims, claimant) = Claimant::verify(token, &row.secret).ok_or(SubscriptionError::TokenInvalid)?;
+        let is_in_flight = match row.pool {
+            Some(_) => {
+                self.router
+                    .read_detail(id, InFlight(claims), Freshness::Monotonic, deadline)
+                    .await?
+            }
+            None => row.claims() == Some(claims),
+        };
+        Ok(Bearer {
+            row,
+            claimant,
+            claims,
+            is_in_flight,
+        })
     }
 
-    /// Moves cursors, and ends the wake if `done`, or else extends its lease. Returns whether another wake follows.
+    /// The present state of streams, in their order.
+    ///
+    /// # Errors
+    /// If one of their groups is unavailable.
+    pub async fn streams(
+        &self,
+        streams: &[&StreamName],
+        deadline: Instant,
+    ) -> Result<Vec<Option<Found>>, SubscriptionError> {
+        let found = self.router.streams(streams, Freshness::Linearizable, deadline).await;
+        Ok(found.into_iter().collect::<Result<_, _>>()?)
+    }
+
+    /// Whether a worker's wake lists another incarnation of a stream than this one, as far as can be told.
+    pub async fn lists_other_incarnation(
+        &self,
+        bearer: &Bearer,
+        stream: &StreamName,
+        incarnation: u64,
+        deadline: Instant,
+    ) -> bool {
+        let granted = self
+            .router
+            .read_detail(&bearer.row.id, Granted(bearer.claims), Freshness::Monotonic, deadline);
+        let mut entries = granted
+            .await
+            .ok()
+            .flatten()
+            .into_iter()
+            .flat_map(|(_, wake)| wake.streams);
+        entries.any(|entry| entry.stream == *stream && entry.incarnation != incarnation)
+    }
+
+    /// Moves cursors. With `failures` the wake ends, and otherwise its lease is extended. Returns whether another wake follows.
     ///
     /// # Errors
     /// See [`SubscriptionError`].
     pub async fn ack(
         &self,
         bearer: &Bearer,
-        (wake_id, generation): (&str, u64),
-        offsets: Vec<(StreamName, Offset)>,
-        done: bool,
+        acks: Vec<Ack>,
+        failures: Option<Vec<StreamFailure>>,
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
-        let claims = bearer.claims(wake_id, generation)?;
-        let tails = self.router.tails(&offsets, |(stream, _)| stream, deadline).await;
-        let mut acks = Vec::with_capacity(offsets.len());
-        for ((stream, offset), current) in offsets.into_iter().zip(tails) {
-            acks.push(Ack {
-                stream,
-                offset,
-                current: current?,
-            });
-        }
-        let ack = Action::Ack { claims, acks, done };
-        let acked = self.router.act(&bearer.row.id, ack, deadline).await?;
+        let claims = bearer.claims;
+        let action = match failures {
+            Some(failures) if !failures.is_empty() && bearer.takes_failures() => {
+                Action::Pool(PoolAction::Finish { claims, acks, failures })
+            }
+            failures => Action::Ack {
+                claims,
+                acks,
+                done: failures.is_some(),
+            },
+        };
+        let acked = self.router.act(&bearer.row.id, action, deadline).await?;
         Ok(expect_outcome!(acked, SubscriptionOutcome::Acked { next_wake } => next_wake)?)
     }
 
-    /// Ends a wake without moving a cursor.
-    ///
-    /// # Errors
-    /// See [`SubscriptionError`].
-    pub async fn release(
-        &self,
-        bearer: &Bearer,
-        (wake_id, generation): (&str, u64),
-        deadline: Instant,
-    ) -> Result<(), SubscriptionError> {
-        let claims = bearer.claims(wake_id, generation)?;
-        let releasing = self.router.act(&bearer.row.id, Action::Release { claims }, deadline);
-        releasing.await.map(drop)
+    /// Ends the wake of a worker whose credential is no longer valid. If that fails, its lease expires.
+    pub async fn revoke(&self, bearer: &Bearer, deadline: Instant) {
+        let ending = self.operate(&bearer.row, Operation::EndWake(bearer.claims.generation), deadline);
+        if bearer.is_in_flight
+            && let Err(error) = ending.await
+        {
+            tracing::debug!(subscription = %bearer.row.id, %error, "failed to end the wake of a revoked worker");
+        }
     }
 }

@@ -8,12 +8,13 @@ use std::time::Duration;
 use net::rt::{self, Instant};
 
 use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
+use crate::access::SubscriptionQuota;
 use crate::expect_outcome;
 use crate::stream::{
     StreamName,
     subscription::{
-        Action, Config, CreateSubscription, Delivery, Limit, Phase, Registration, RegistrationState, Secret,
-        SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, Target,
+        Action, Config, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolAction, PoolLimits,
+        Registration, RegistrationState, Secret, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, Target,
     },
 };
 
@@ -22,6 +23,17 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The pause between attempts to create a subscription whose predecessor is still being deleted.
 const DELETING_PAUSE: Duration = Duration::from_millis(25);
+
+/// What a client asks to create.
+pub struct NewSubscription {
+    pub config: Config,
+    pub limits: PoolLimits,
+    /// The explicit streams.
+    pub streams: Vec<StreamName>,
+    /// The beginning of its callback URL.
+    pub base_url: String,
+    pub owner: Option<Owner>,
+}
 
 impl Subscriptions {
     /// Creates a subscription, or confirms one with the same configuration. Returns whether it was created. Every append
@@ -32,11 +44,17 @@ impl Subscriptions {
     pub async fn create(
         &self,
         id: &SubscriptionId,
-        config: Config,
-        streams: Vec<StreamName>,
-        base_url: String,
+        new: NewSubscription,
+        quota: Option<&SubscriptionQuota>,
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
+        let NewSubscription {
+            config,
+            limits,
+            streams,
+            base_url,
+            owner,
+        } = new;
         let create = CreateSubscription {
             config,
             streams,
@@ -44,16 +62,30 @@ impl Subscriptions {
             secret: Secret(self.entropy.bytes()),
         };
         create.check()?;
+        limits.check()?;
         if let Delivery::Webhook { url } = &create.config.delivery {
             self.sender.check_url(url)?;
         }
         self.require_upgrade().await?;
+        if limits != PoolLimits::default() {
+            self.require_pools().await?;
+        }
         if create.config.is_webhook() {
             // The first key is created now, when a failure has no effect yet.
             self.keys.kid(deadline).await?;
         }
+        let turn = self.admit_subscription(quota, id, &create.streams, deadline).await?;
+        let action = if self.has_pools() {
+            let origin = Origin {
+                is_direct: self.is_direct(&create.base_url),
+                owner,
+            };
+            Action::Pool(PoolAction::Create { create, limits, origin })
+        } else {
+            Action::Create(create)
+        };
         let (incarnation, is_new) = loop {
-            match self.router.act_once(id, Action::Create(create.clone()), deadline).await {
+            match self.router.act_once(id, action.clone(), deadline).await {
                 Ok(outcome) => {
                     break expect_outcome!(
                         outcome,
@@ -70,6 +102,7 @@ impl Subscriptions {
                 Err(error) => return Err(error),
             }
         };
+        drop(turn);
         let activated = self.activate(id, incarnation, deadline).await;
         self.conclude(id, activated, deadline).await?;
         Ok(is_new)
@@ -118,13 +151,16 @@ impl Subscriptions {
         &self,
         id: &SubscriptionId,
         streams: Vec<StreamName>,
+        quota: Option<&SubscriptionQuota>,
         deadline: Instant,
     ) -> Result<(), SubscriptionError> {
         self.require_upgrade().await?;
         let mut targets: Vec<Target> = streams.iter().cloned().map(Target::Stream).collect();
         targets.sort();
         targets.dedup();
+        let turn = self.admit_links(quota, id, &targets, deadline).await?;
         let outcome = self.router.act_once(id, Action::Link { streams }, deadline).await?;
+        drop(turn);
         let incarnation = expect_outcome!(outcome, SubscriptionOutcome::Linked { incarnation } => incarnation)?;
         let installed = self.install(id, incarnation, &targets, deadline).await;
         self.conclude(id, installed, deadline).await

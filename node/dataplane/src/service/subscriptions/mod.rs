@@ -4,26 +4,34 @@
 //! | file | contents |
 //! |---|---|
 //! | `lifecycle`, `lease`, `inspect` | requests: create, delete and link; claim, acknowledge and release; describe and list |
+//! | `operator`, `quota`, `turns` | requests of operators; quotas on subscriptions and links; their locks |
 //! | `scheduler`, `jobs` | which tasks a group's leader runs, and when |
 //! | `watches` | installing, checking and removing watches |
 //! | `outbox` | notifying subscriptions of changed streams |
-//! | `wakes`, `payload` | issuing, delivering and expiring wakes; their JSON |
+//! | `wakes`, `timers` | issuing and expiring wakes; their timers while the time of a group stands still |
+//! | `delivery`, `payload`, `base_url` | delivering wakes; their JSON; the URL for callbacks |
 //! | `keys` | the keys that sign webhooks |
 //! | `router`, `queries` | reads and writes in any group; the reads themselves |
 //! | `figures`, `error` | metrics; why a request fails |
 
+mod base_url;
+mod delivery;
 mod error;
 pub mod figures;
 pub mod inspect;
 mod jobs;
 pub mod keys;
-pub(crate) mod lease;
+pub mod lease;
 mod lifecycle;
+mod operator;
 mod outbox;
 mod payload;
 mod queries;
+mod quota;
 mod router;
 mod scheduler;
+mod timers;
+mod turns;
 mod wakes;
 mod watches;
 
@@ -32,17 +40,25 @@ use std::sync::Arc;
 use net::{entropy::Entropy, rt::Instant};
 
 pub use error::SubscriptionError;
-pub use payload::StreamInfo;
+pub use lifecycle::NewSubscription;
+pub use payload::{FailedStream, StreamInfo};
 pub(super) use queries::QUERIES;
+pub use queries::Status;
+pub use router::Found;
 pub(crate) use scheduler::run;
 
 use super::{
     leaders::Leaders,
     log_format::{self, UpgradeUnfinished},
-    view::Views,
-    write::Writer,
+    quotas::Quotas,
+    reader::Reader,
 };
-use crate::{cluster::ClusterMembership, stream::LOG_FORMAT_SUBSCRIPTIONS, webhook::Sender};
+use crate::{
+    access::Access,
+    cluster::ClusterMembership,
+    stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionId},
+    webhook::Sender,
+};
 use figures::{Counters, Figures};
 use keys::Keys;
 use router::Router;
@@ -54,27 +70,34 @@ pub struct Subscriptions {
     router: Router,
     membership: ClusterMembership,
     sender: Sender,
+    access: Arc<Access>,
+    quotas: Arc<Quotas>,
+    turns: turns::Turns,
     entropy: Arc<dyn Entropy>,
     counters: Counters,
 }
 
 impl Subscriptions {
     pub(super) fn new(
-        leaders: Arc<Leaders>,
-        views: Arc<Views>,
-        writer: Arc<Writer>,
+        reader: Arc<Reader>,
         membership: ClusterMembership,
         keys: Keys,
         sender: Sender,
+        access: Arc<Access>,
+        quotas: Arc<Quotas>,
         entropy: Arc<dyn Entropy>,
     ) -> Self {
+        let leaders = reader.leaders.clone();
         Self {
             keys,
-            router: Router::new(leaders.clone(), views, writer),
+            router: Router::new(leaders.clone(), reader.views.clone(), reader.writer.clone()),
             counters: Counters::new(leaders.groups.count()),
             leaders,
             membership,
             sender,
+            access,
+            quotas,
+            turns: turns::Turns::default(),
             entropy,
         }
     }
@@ -85,6 +108,21 @@ impl Subscriptions {
     /// If some member cannot.
     pub async fn require_upgrade(&self) -> Result<(), UpgradeUnfinished> {
         log_format::wait_for(&self.membership, LOG_FORMAT_SUBSCRIPTIONS).await
+    }
+
+    /// Whether all members can read the commands of pools.
+    fn has_pools(&self) -> bool {
+        self.membership.log_format() >= LOG_FORMAT_POOLS
+    }
+
+    async fn require_pools(&self) -> Result<(), SubscriptionError> {
+        let upgraded = log_format::wait_for(&self.membership, LOG_FORMAT_POOLS).await;
+        upgraded.map_err(|UpgradeUnfinished| SubscriptionError::PoolsUnsupported)
+    }
+
+    /// The time of a subscription's group, as far as this node knows it, in Unix milliseconds.
+    pub fn now_ms(&self, id: &SubscriptionId) -> u64 {
+        self.leaders.groups.now_ms(self.router.home_of(id))
     }
 
     /// The present figures. Reads no rows.

@@ -1,10 +1,13 @@
-//! The JSON that tells workers of a wake: the body of a webhook, and the event in a wake stream.
+//! The JSON of wakes: the body of a webhook, the event in a wake stream, and the failures that consumers report.
 
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::stream::subscription::{SnapshotEntry, SubscriptionId, WakeView};
+use crate::stream::{
+    IncarnationToken, StreamName,
+    subscription::{BadRequest, DELAY_MS_MAX, ERROR_BYTES_MAX, SnapshotEntry, StreamFailure, SubscriptionId, WakeView},
+};
 
 /// All but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -17,17 +20,51 @@ pub struct StreamInfo {
     acked_offset: String,
     tail_offset: String,
     has_pending: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incarnation: Option<String>,
 }
 
-impl From<&SnapshotEntry> for StreamInfo {
-    fn from(entry: &SnapshotEntry) -> Self {
-        Self {
+impl StreamInfo {
+    /// The streams of a wake, with the token of each.
+    pub(super) fn of(entries: &[SnapshotEntry], tokens: Vec<Option<IncarnationToken>>) -> Vec<Self> {
+        let info = |(entry, token): (&SnapshotEntry, Option<IncarnationToken>)| Self {
             path: entry.stream.path(),
             link_type: if entry.is_explicit { "explicit" } else { "glob" },
             acked_offset: entry.acked.to_string(),
             tail_offset: entry.tail.to_string(),
             has_pending: entry.tail > entry.acked,
+            incarnation: token.map(|token| token.to_string()),
+        };
+        entries.iter().zip(tokens).map(info).collect()
+    }
+}
+
+/// An element of `failed`, in the request that ends a wake or in the response to a webhook.
+#[derive(Debug, Deserialize)]
+pub struct FailedStream {
+    #[serde(alias = "path")]
+    pub stream: Option<String>,
+    pub delay_ms: Option<u64>,
+    pub error: Option<String>,
+}
+
+impl FailedStream {
+    /// # Errors
+    /// The field that is invalid, and why.
+    pub fn parse(self) -> Result<StreamFailure, String> {
+        if self.delay_ms > Some(DELAY_MS_MAX) {
+            return Err(BadRequest::Delay.to_string());
         }
+        let stream = self
+            .stream
+            .map(|path| StreamName::flat(path.trim_matches('/')))
+            .transpose();
+        Ok(StreamFailure {
+            stream: stream.map_err(|bad| format!("failed: {bad}"))?,
+            delay_ms: self.delay_ms,
+            // The rest would not be stored, and need not be in the log.
+            error: self.error.map(|error| error.chars().take(ERROR_BYTES_MAX).collect()),
+        })
     }
 }
 
@@ -52,13 +89,18 @@ struct WakeEvent<'a> {
 }
 
 /// The body of a webhook. `base_url` has no trailing slash.
-pub(super) fn webhook(id: &SubscriptionId, base_url: &str, wake: &WakeView) -> Bytes {
+pub(super) fn webhook(
+    id: &SubscriptionId,
+    base_url: &str,
+    wake: &WakeView,
+    tokens: Vec<Option<IncarnationToken>>,
+) -> Bytes {
     let segment = utf8_percent_encode(id.as_str(), ESCAPED);
     let body = Webhook {
         subscription_id: id.as_str(),
         wake_id: wake.claims.wake_id.to_string(),
         generation: wake.claims.generation,
-        streams: wake.streams.iter().map(StreamInfo::from).collect(),
+        streams: StreamInfo::of(&wake.streams, tokens),
         callback_url: format!("{base_url}/v1/stream/__ds/subscriptions/{segment}/callback"),
         callback_token: &wake.token,
     };
@@ -91,7 +133,7 @@ mod tests {
 
     use super::*;
     use crate::stream::{
-        Offset, StreamName,
+        Offset,
         subscription::{WakeClaims, WakeId},
     };
 
@@ -117,7 +159,13 @@ mod tests {
     #[test]
     fn a_webhook_lists_the_snapshot_and_escapes_the_id_in_its_callback_url() {
         let id = SubscriptionId::parse("a/b ?-1").unwrap();
-        let body: Value = serde_json::from_slice(&webhook(&id, "https://example.com", &wake())).unwrap();
+        let body: Value = serde_json::from_slice(&webhook(
+            &id,
+            "https://example.com",
+            &wake(),
+            vec!["4503599627370496".parse().ok()],
+        ))
+        .unwrap();
         let expected = json!({
             "subscription_id": "a/b ?-1",
             "wake_id": "w_abababababababababababab",
@@ -128,6 +176,7 @@ mod tests {
                 "acked_offset": "00000000000000000002",
                 "tail_offset": "00000000000000000010",
                 "has_pending": true,
+                "incarnation": "4503599627370496",
             }],
             "callback_url": "https://example.com/v1/stream/__ds/subscriptions/a%2Fb%20%3F-1/callback",
             "callback_token": "token",

@@ -16,8 +16,9 @@ use crate::{
     stream::{
         StreamName, group_of,
         subscription::{
-            BATCH_MAX, BadRequest, Change, Link, Notification, Phase, Registration, StreamTail, Subscription,
-            SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeStep, WakeView, Watch, WatchStep,
+            BATCH_MAX, Change, Lease, Link, Notification, Phase, Queue, Registration, StreamTail, Subscription,
+            SubscriptionCatalog, SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeStep,
+            WakeView, Watch, WatchStep,
         },
     },
 };
@@ -28,6 +29,10 @@ pub(in crate::service) const QUERIES: &[Handler] = &[
     Handler::of::<OfSubscription<Registrations>>(),
     Handler::of::<OfSubscription<Claimable>>(),
     Handler::of::<OfSubscription<Undelivered>>(),
+    Handler::of::<OfSubscription<InFlight>>(),
+    Handler::of::<OfSubscription<Granted>>(),
+    Handler::of::<OfSubscription<StatusAfter>>(),
+    Handler::of::<OfSubscription<ExplicitStreams>>(),
     Handler::of::<Unsettled>(),
     Handler::of::<WatchedGroups>(),
     Handler::of::<Verdicts>(),
@@ -41,14 +46,24 @@ pub(in crate::service) const QUERIES: &[Handler] = &[
 /// The most names of streams and buckets that are examined for one page of a subscription's streams.
 pub(super) const EXAMINED_MAX: usize = 10_000;
 
+/// The most pending streams in a [`Status`].
+const OLDEST_MAX: usize = 100;
+
+/// The state of a group besides its rows.
+#[derive(Clone, Copy)]
+pub(super) struct Moment<'a> {
+    catalog: &'a SubscriptionCatalog,
+    /// The group's time.
+    now_ms: u64,
+}
+
 /// A read that begins with the row of a subscription.
 pub(super) trait Detail: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// See [`Query::NAME`].
     const NAME: &'static str;
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
-    /// `now_ms` is the group's time.
-    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, now_ms: u64) -> io::Result<Self::Output>;
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, moment: Moment<'_>) -> io::Result<Self::Output>;
 }
 
 /// A [`Detail`] of a subscription, if that exists for clients.
@@ -66,9 +81,10 @@ impl<D: Detail> Query for OfSubscription<D> {
 
     fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         let now_ms = self.now_ms.max(replica.now_ms());
-        Ok(replica.subscriptions(|rows, _| {
+        Ok(replica.subscriptions(|rows, catalog| {
             let row = rows.subscription(&self.id)?.filter(|row| row.phase != Phase::Deleting);
-            row.map(|row| self.detail.read(rows, row, now_ms)).transpose()
+            row.map(|row| self.detail.read(rows, row, Moment { catalog, now_ms }))
+                .transpose()
         })?)
     }
 }
@@ -81,7 +97,7 @@ impl Detail for Row {
     const NAME: &'static str = "subscription";
     type Output = Subscription;
 
-    fn read(&self, _: &SubscriptionView<'_>, row: Subscription, _: u64) -> io::Result<Subscription> {
+    fn read(&self, _: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<Subscription> {
         Ok(row)
     }
 }
@@ -96,7 +112,7 @@ impl Detail for Links {
     const NAME: &'static str = "subscription-links";
     type Output = (Subscription, Vec<Link>);
 
-    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: u64) -> io::Result<Self::Output> {
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<Self::Output> {
         let links = rows.links(&row.id, self.after.as_ref(), BATCH_MAX + 1)?;
         Ok((row, links))
     }
@@ -110,14 +126,14 @@ impl Detail for Registrations {
     const NAME: &'static str = "subscription-registrations";
     type Output = (Subscription, Vec<Option<Registration>>);
 
-    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: u64) -> io::Result<Self::Output> {
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<Self::Output> {
         let registrations = batch(&self.0)?.iter().map(|target| rows.registration(&row.id, target));
         let registrations = registrations.collect::<io::Result<_>>()?;
         Ok((row, registrations))
     }
 }
 
-/// A pull-wake subscription whose lease is free, and the links that a claim would list: none if none is pending.
+/// A pull-wake subscription that has room for a wake, and the links that a claim would list: none if none is ready.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Claimable;
 
@@ -125,26 +141,13 @@ impl Detail for Claimable {
     const NAME: &'static str = "subscription-claimable";
     type Output = Result<(Subscription, Vec<Link>), SubscriptionRefusal>;
 
-    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, now_ms: u64) -> io::Result<Self::Output> {
-        if row.config.is_webhook() {
-            return Ok(Err(SubscriptionRefusal::Invalid(BadRequest::NotPullWake)));
-        }
-        let current = row.wake.as_ref().filter(|wake| !wake.is_expired(now_ms));
-        if let Some(holder) = current.and_then(|wake| wake.holder.as_ref()) {
-            return Ok(Err(SubscriptionRefusal::AlreadyClaimed {
-                holder: holder.worker.clone(),
-                generation: row.generation,
-            }));
-        }
-        let candidates = match row.pending_links {
-            0 => Vec::new(),
-            _ => rows.candidates(&row)?,
-        };
-        Ok(Ok((row, candidates)))
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, moment: Moment<'_>) -> io::Result<Self::Output> {
+        let candidates = rows.claimable(moment.catalog, &row, moment.now_ms)?;
+        Ok(candidates.map(|candidates| (row, candidates)))
     }
 }
 
-/// The wake in flight, if it is to be delivered.
+/// The wake in the row, if it is to be delivered.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Undelivered;
 
@@ -152,11 +155,92 @@ impl Detail for Undelivered {
     const NAME: &'static str = "subscription-undelivered";
     type Output = Option<WakeView>;
 
-    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, now_ms: u64) -> io::Result<Self::Output> {
-        match row.wake_step(now_ms) {
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, moment: Moment<'_>) -> io::Result<Self::Output> {
+        match row.wake_step(moment.now_ms) {
             Some(WakeStep::Deliver) => rows.wake(&row),
             _ => Ok(None),
         }
+    }
+}
+
+/// Whether a wake has a lease, which may have expired.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct InFlight(pub(super) WakeClaims);
+
+impl Detail for InFlight {
+    const NAME: &'static str = "subscription-in-flight";
+    type Output = bool;
+
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<bool> {
+        Ok(rows.lease_of(&row, &self.0)?.is_some())
+    }
+}
+
+/// The lease of a wake, and what it lists.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Granted(pub(super) WakeClaims);
+
+impl Detail for Granted {
+    const NAME: &'static str = "subscription-granted";
+    type Output = Option<(Lease, WakeView)>;
+
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<Self::Output> {
+        let with_wake = |lease| rows.granted(&row, &lease).map(|wake| (lease, wake));
+        rows.lease_of(&row, &self.0)?.map(with_wake).transpose()
+    }
+}
+
+/// What an operator needs to know of a subscription.
+#[derive(Serialize, Deserialize)]
+pub struct Status {
+    pub row: Subscription,
+    /// Oldest first.
+    pub leases: Vec<Lease>,
+    /// The pending links that have waited longest.
+    pub oldest: Vec<Link>,
+    /// A page of the links that wait after a failure, by the time of their next attempt. Parked ones come last.
+    pub deferred: Vec<Link>,
+    /// The position after that page, if more follow.
+    pub next: Option<(u64, StreamName)>,
+}
+
+/// The [`Status`] whose deferred links follow this position.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct StatusAfter(pub(super) Option<(u64, StreamName)>);
+
+impl Detail for StatusAfter {
+    const NAME: &'static str = "subscription-status";
+    type Output = Status;
+
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<Status> {
+        let mut deferred = rows.queued(&row, Queue::Deferred, self.0.as_ref(), BATCH_MAX + 1)?;
+        let has_more = deferred.len() > BATCH_MAX;
+        deferred.truncate(BATCH_MAX);
+        let last = deferred.last().filter(|_| has_more);
+        let mut oldest = rows.pending(&row, OLDEST_MAX)?;
+        // Those without a history are from before the upgrade, and so the oldest.
+        oldest.retain(|link| link.progress.is_none());
+        oldest.extend(rows.queued(&row, Queue::Backlog, None, OLDEST_MAX - oldest.len())?);
+        Ok(Status {
+            next: last.and_then(|link| Some((link.rank(Queue::Deferred)?, link.stream.clone()))),
+            leases: rows.leases(&row)?,
+            oldest,
+            deferred,
+            row,
+        })
+    }
+}
+
+/// A page of the streams that are linked explicitly, after this one. An empty page is the last.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ExplicitStreams(pub(super) Option<StreamName>);
+
+impl Detail for ExplicitStreams {
+    const NAME: &'static str = "subscription-explicit-streams";
+    type Output = Vec<StreamName>;
+
+    fn read(&self, rows: &SubscriptionView<'_>, row: Subscription, _: Moment<'_>) -> io::Result<Self::Output> {
+        rows.explicit_streams(&row.id, self.0.as_ref())
     }
 }
 
@@ -260,9 +344,9 @@ impl Query for Changes {
     }
 }
 
-/// The present state of each of up to [`BATCH_MAX`] streams.
+/// The present state of each of up to [`BATCH_MAX`] streams. Only nodes before log format 9 ask for it.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Tails(pub(super) Vec<StreamName>);
+struct Tails(Vec<StreamName>);
 
 impl Query for Tails {
     const NAME: &'static str = "stream-tails";
@@ -275,6 +359,7 @@ impl Query for Tails {
 }
 
 /// The first subscriptions, in any phase, whose ids begin with `prefix` and follow `after`: `limit` of them, or [`BATCH_MAX`].
+/// The `wake` of an upgraded one is that of its oldest lease, as it is before the upgrade.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SubscriptionPage {
     pub(super) prefix: String,
@@ -308,6 +393,10 @@ impl Query for SubscriptionPage {
             found.extend(page.into_iter().filter(|row| row.id.as_str().starts_with(prefix)));
             if after.is_none() || found.len() >= limit {
                 found.truncate(limit);
+                for row in found.iter_mut().filter(|row| row.pool.is_some()) {
+                    row.wake =
+                        replica.subscription_catalog(|catalog| Some(catalog.leases(&row.id).next()?.wake.clone()));
+                }
                 return Ok(found);
             }
         }

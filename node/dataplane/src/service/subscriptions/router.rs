@@ -1,6 +1,6 @@
 //! Reads and writes of subscriptions, in any group.
 //!
-//! Writes go to the leader of their group. Reads are linearizable, and run on any replica. Apart from the tasks of a group's
+//! Writes go to the leader of their group. Reads are linearizable by default, and run on any replica. Apart from the tasks of a group's
 //! leader, which read that group here, nothing else in this module depends on where replicas are.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     error::SubscriptionError,
-    queries::{Detail, OfSubscription, Row, Tails},
+    queries::{Detail, OfSubscription, Row},
 };
 use crate::expect_outcome;
 use crate::{
@@ -24,10 +24,10 @@ use crate::{
         write::Writer,
     },
     stream::{
-        Command, Outcome, StreamName, group_of,
+        Command, IncarnationToken, Outcome, StreamName, StreamRow, group_of,
         subscription::{
-            Action, Link, Observation, StreamTail, Subscription, SubscriptionId, SubscriptionOp, SubscriptionOutcome,
-            SubscriptionRefusal,
+            Action, Link, Observation, PoolAction, SnapshotEntry, StreamTail, Subscription, SubscriptionId,
+            SubscriptionOp, SubscriptionOutcome, SubscriptionRefusal,
         },
     },
 };
@@ -37,6 +37,35 @@ const WRITES_MAX: Quantum = Quantum::new(4..=128);
 
 /// How long a wake waits for the present tails of its streams. Without them it lists the tails that were notified.
 const OBSERVE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// How long a wake waits for the incarnation token of a stream that the nearest replica does not know yet.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A stream that exists.
+#[derive(Clone)]
+pub struct Found {
+    pub row: Arc<StreamRow>,
+    pub token: IncarnationToken,
+}
+
+impl Found {
+    /// What the state machine needs to know of it.
+    pub fn tail(&self) -> StreamTail {
+        StreamTail {
+            incarnation: self.row.incarnation,
+            tail: self.row.tail,
+        }
+    }
+}
+
+/// Which writes a read observes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Freshness {
+    /// All that were committed before it.
+    Linearizable,
+    /// Those that earlier reads of this node have observed. It needs no leader.
+    Monotonic,
+}
 
 /// Routes the reads and writes of subscriptions.
 pub(super) struct Router {
@@ -87,15 +116,27 @@ impl Router {
         id.group(self.leaders.groups.count())
     }
 
-    /// A view of a group that shows everything committed before this call, and its leader's time.
-    async fn view(&self, group: GroupId, deadline: Instant) -> Result<(View, u64), ReadError> {
-        let leaders_ms = self.leaders.barrier(group, deadline).await?;
+    /// A view of a group, and its leader's time if it is linearizable; otherwise 0.
+    pub(super) async fn view(
+        &self,
+        group: GroupId,
+        freshness: Freshness,
+        deadline: Instant,
+    ) -> Result<(View, u64), ReadError> {
+        let leaders_ms = match freshness {
+            Freshness::Linearizable => self.leaders.barrier(group, deadline).await?,
+            Freshness::Monotonic => 0,
+        };
         Ok((self.views.of(group).until(deadline), leaders_ms))
     }
 
-    /// [`Router::view`] of all groups, in their order.
+    /// Linearizable views of all groups, in their order.
     pub(super) async fn views(&self, deadline: Instant) -> Result<Vec<(View, u64)>, ReadError> {
-        let views = join_all(self.groups().map(|group| self.view(group, deadline))).await;
+        let views = join_all(
+            self.groups()
+                .map(|group| self.view(group, Freshness::Linearizable, deadline)),
+        )
+        .await;
         views.into_iter().collect()
     }
 
@@ -106,7 +147,7 @@ impl Router {
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Output, ReadError> {
-        let (view, _) = self.view(group, deadline).await?;
+        let (view, _) = self.view(group, Freshness::Linearizable, deadline).await?;
         Ok(view.query(query).await?)
     }
 
@@ -117,7 +158,18 @@ impl Router {
         detail: D,
         deadline: Instant,
     ) -> Result<D::Output, SubscriptionError> {
-        let (view, now_ms) = self.view(self.home_of(id), deadline).await?;
+        self.read_detail(id, detail, Freshness::Linearizable, deadline).await
+    }
+
+    /// The same, with any freshness.
+    pub(super) async fn read_detail<D: Detail>(
+        &self,
+        id: &SubscriptionId,
+        detail: D,
+        freshness: Freshness,
+        deadline: Instant,
+    ) -> Result<D::Output, SubscriptionError> {
+        let (view, now_ms) = self.view(self.home_of(id), freshness, deadline).await?;
         let id = id.clone();
         let found = view.query(OfSubscription { id, now_ms, detail }).await;
         Ok(found.map_err(ReadError::from)?.ok_or(SubscriptionRefusal::NotFound)?)
@@ -132,40 +184,96 @@ impl Router {
         self.read_subscription(id, Row, deadline).await
     }
 
-    /// The present state of the stream of each of up to [`BATCH_MAX`](crate::stream::subscription::BATCH_MAX) items, in their order.
-    pub(super) async fn tails<T>(
+    /// The state of streams, in their order. A stream counts until its expiry is applied.
+    pub(super) async fn streams(
         &self,
-        items: &[T],
-        stream_of: fn(&T) -> &StreamName,
+        streams: &[&StreamName],
+        freshness: Freshness,
         deadline: Instant,
-    ) -> Vec<Result<Option<StreamTail>, ReadError>> {
+    ) -> Vec<Result<Option<Found>, ReadError>> {
         let mut groups = Vec::new();
         let mut reads = Vec::new();
-        for (group, streams) in by_group(items.iter().map(stream_of).cloned(), |stream| self.group_of(stream)) {
+        for (group, streams) in by_group(streams.iter().copied().cloned(), |stream| self.group_of(stream)) {
             groups.push(group);
-            reads.push(self.read(group, Tails(streams), deadline));
+            reads.push(self.streams_in(group, streams, freshness, deadline));
         }
-        let tails = join_all(reads).await.into_iter().map(|tails| tails.map(Vec::into_iter));
-        let mut tails: BTreeMap<_, _> = groups.into_iter().zip(tails).collect();
-        let tail = |stream: &StreamName| {
-            let next = match tails.get_mut(&self.group_of(stream)) {
-                Some(Err(error)) => return Err(error.clone()),
-                Some(Ok(tails)) => tails.next(),
-                None => None,
-            };
-            next.ok_or_else(|| failure("a replica returned too few streams"))
+        let found = join_all(reads).await.into_iter().map(|found| found.map(Vec::into_iter));
+        let mut found: BTreeMap<_, _> = groups.into_iter().zip(found).collect();
+        let next = |stream: &&StreamName| match found.get_mut(&self.group_of(stream)) {
+            Some(Err(error)) => Err(error.clone()),
+            Some(Ok(found)) => Ok(found.next().flatten()),
+            None => Ok(None),
         };
-        items.iter().map(stream_of).map(tail).collect()
+        streams.iter().map(next).collect()
+    }
+
+    async fn streams_in(
+        &self,
+        group: GroupId,
+        streams: Vec<StreamName>,
+        freshness: Freshness,
+        deadline: Instant,
+    ) -> Result<Vec<Option<Found>>, ReadError> {
+        let (view, _) = self.view(group, freshness, deadline).await?;
+        let (rows, _) = view.timed_rows(&streams).await?;
+        let found = |(stream, row): (&StreamName, Option<Arc<StreamRow>>)| {
+            let row = row.filter(|row| !row.is_tombstone)?;
+            Some(Found {
+                token: IncarnationToken::of(stream, &row, view.restores()),
+                row,
+            })
+        };
+        Ok(streams.iter().zip(rows).map(found).collect())
     }
 
     /// Observes the streams of links for the snapshot of a wake, except those whose group is unavailable.
     pub(super) async fn observe(&self, links: &[Link]) -> Vec<Observation> {
-        let deadline = Instant::now() + OBSERVE_TIMEOUT;
-        let tails = self.tails(links, |link| &link.stream, deadline).await;
-        let observed = links.iter().zip(tails);
+        let streams: Vec<_> = links.iter().map(|link| &link.stream).collect();
+        let found = self
+            .streams(&streams, Freshness::Linearizable, Instant::now() + OBSERVE_TIMEOUT)
+            .await;
+        let observed = links.iter().zip(found);
         observed
-            .filter_map(|(link, current)| Some(Observation::of(link, current.ok()?)))
+            .filter_map(|(link, found)| Some(Observation::of(link, found.ok()?.as_ref().map(Found::tail))))
             .collect()
+    }
+
+    /// The token of each incarnation that a wake lists. It never changes, so any replica that knows the incarnation will do.
+    /// `None` for an idle link to a missing stream, or if no such replica responds.
+    pub(super) async fn identify(&self, entries: &[SnapshotEntry]) -> Vec<Option<IncarnationToken>> {
+        let mut tokens = vec![None; entries.len()];
+        let mut unknown: Vec<usize> = (0..entries.len()).collect();
+        for (freshness, timeout) in [
+            (Freshness::Monotonic, OBSERVE_TIMEOUT),
+            (Freshness::Linearizable, IDENTIFY_TIMEOUT),
+        ] {
+            let streams: Vec<_> = unknown.iter().map(|at| &entries[*at].stream).collect();
+            let found = self.streams(&streams, freshness, Instant::now() + timeout).await;
+            for (at, found) in unknown.iter().copied().zip(found) {
+                let SnapshotEntry {
+                    stream, incarnation, ..
+                } = &entries[at];
+                tokens[at] = match found {
+                    Ok(Some(found)) if found.row.incarnation == *incarnation => Some(found.token),
+                    Ok(_) if freshness == Freshness::Linearizable => {
+                        Some(IncarnationToken::of_deleted(stream, *incarnation))
+                    }
+                    _ => None,
+                };
+            }
+            unknown.retain(|at| tokens[*at].is_none() && entries[*at].tail > entries[*at].acked);
+        }
+        tokens
+    }
+
+    /// [`Router::act`] for an action of log format 9.
+    pub(super) async fn act_in_pool(
+        &self,
+        id: &SubscriptionId,
+        action: PoolAction,
+        deadline: Instant,
+    ) -> Result<SubscriptionOutcome, SubscriptionError> {
+        self.act(id, Action::Pool(action), deadline).await
     }
 
     /// Proposes an action once: a repetition might apply to a subscription that another client has created since.

@@ -8,11 +8,11 @@ use std::{iter, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use net::rt::{self, Quantum};
 
-use super::{Subscriptions, jobs::Jobs};
+use super::{Subscriptions, jobs::Jobs, wakes::Reserved};
 use crate::{
     ids::GroupId,
     replication::Leader,
-    stream::subscription::{SubscriptionCatalog, SubscriptionId},
+    stream::subscription::{SubscriptionCatalog, SubscriptionId, Timer},
 };
 
 /// How often a follower of a group with unfinished work checks whether it has become the leader.
@@ -36,23 +36,39 @@ enum Job {
     Drain,
     CheckWatches,
     Settle(SubscriptionId),
-    Wake(SubscriptionId),
-    Timer(SubscriptionId),
+    Upgrade(SubscriptionId),
+    /// A timer is due.
+    Due(SubscriptionId, Timer),
+    /// A timer is running, and the group's time stands still.
+    Frozen(SubscriptionId, Timer),
 }
 
 /// The tasks that the state of a group calls for at this time.
-fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item = Job> {
+fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64, has_pools: bool) -> impl Iterator<Item = Job> {
+    let due = catalog.timers().take_while(move |(due_ms, ..)| *due_ms <= now_ms);
     iter::empty()
         .chain((catalog.outbox_rows() > 0).then_some(Job::Drain))
         .chain(catalog.unconfirmed().next().map(|_| Job::CheckWatches))
         .chain(catalog.unsettled().cloned().map(Job::Settle))
-        .chain(catalog.due(now_ms).cloned().map(Job::Wake))
+        .chain(due.map(|(_, id, timer)| Job::Due(id.clone(), timer)))
+        .chain(
+            catalog
+                .outdated()
+                .take_while(move |_| has_pools)
+                .cloned()
+                .map(Job::Upgrade),
+        )
 }
 
 /// The leases and backoffs that end after this time.
 fn timer_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item = Job> {
-    let future = catalog.timers().skip_while(move |(due_ms, _)| *due_ms <= now_ms);
-    future.map(|(_, id)| Job::Timer(id.clone()))
+    let future = catalog.timers().skip_while(move |(due_ms, ..)| *due_ms <= now_ms);
+    future.map(|(_, id, timer)| Job::Frozen(id.clone(), timer))
+}
+
+/// Whether a leader has nothing to do, now or later. An outdated subscription waits for the negotiation of its log format.
+fn is_idle(catalog: &SubscriptionCatalog) -> bool {
+    due_jobs(catalog, u64::MAX, true).next().is_none()
 }
 
 /// Runs the tasks of subscriptions, until it is dropped.
@@ -67,7 +83,7 @@ impl Subscriptions {
         let view = groups.view(group);
         loop {
             let seen = view.subscription_writes();
-            if view.subscription_catalog(|catalog| due_jobs(catalog, u64::MAX).next().is_none()) {
+            if view.subscription_catalog(is_idle) {
                 view.wait_for_subscription_writes(seen).await;
             } else if groups.leader(group) == Leader::ThisNode {
                 self.lead(group).await;
@@ -82,14 +98,16 @@ impl Subscriptions {
         let groups = &self.leaders.groups;
         let view = groups.view(group);
         let mut jobs = Jobs::new();
+        let reserved = Reserved::default();
         while groups.leader(group) == Leader::ThisNode {
             jobs.reap();
             let seen = view.subscription_writes();
             let now_ms = groups.now_ms(group);
             let is_frozen = now_ms > groups.wall_clock_ms().saturating_add(FROZEN_AHEAD_MS);
+            let has_pools = self.has_pools();
             let (due, next_ms) = view.subscription_catalog(|catalog| {
                 let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
-                let due = due_jobs(catalog, now_ms).chain(timers);
+                let due = due_jobs(catalog, now_ms, has_pools).chain(timers);
                 let due = due.filter(|job| !jobs.is_running(job));
                 (
                     due.take(STARTS_MAX.get()).collect::<Vec<_>>(),
@@ -97,10 +115,17 @@ impl Subscriptions {
                 )
             });
             let is_complete = due.len() < STARTS_MAX.get();
+            let issuers = reserved
+                .subscriptions()
+                .into_iter()
+                .filter(|id| !jobs.is_running(&Job::Due(id.clone(), Timer::Wake)));
+            let finished: Vec<_> = issuers.filter(|_| is_complete).collect();
             for job in due {
-                self.start(&mut jobs, group, job);
+                self.start(&mut jobs, group, job, &reserved);
             }
-            if jobs.count() == 0 && next_ms.is_none() {
+            // Each wake of these has taken its slot by now, unless it was never issued or has ended.
+            finished.iter().for_each(|id| reserved.release(id));
+            if jobs.count() == 0 && view.subscription_catalog(is_idle) {
                 return;
             }
             if jobs.count() >= TASKS_PER_PAUSE_MS {
@@ -115,14 +140,20 @@ impl Subscriptions {
         }
     }
 
-    fn start(self: &Arc<Self>, jobs: &mut Jobs<Job>, group: GroupId, job: Job) {
+    fn start(self: &Arc<Self>, jobs: &mut Jobs<Job>, group: GroupId, job: Job, reserved: &Reserved) {
         let this = self.clone();
         match job.clone() {
             Job::Drain => jobs.start(job, "subscriptions: drain", this.drain(group)),
             Job::CheckWatches => jobs.start(job, "subscriptions: check watches", this.check_watches(group)),
             Job::Settle(id) => jobs.start(job, "subscriptions: settle", this.take_over(id)),
-            Job::Wake(id) => jobs.start(job, "subscriptions: wake", this.advance(id)),
-            Job::Timer(id) => jobs.start(job, "subscriptions: timer", this.time_out(id)),
+            Job::Upgrade(id) => jobs.start(job, "subscriptions: upgrade", this.upgrade(id)),
+            Job::Due(id, Timer::Wake) => jobs.start(job, "subscriptions: wake", this.advance(id, reserved.clone())),
+            Job::Due(id, Timer::Lease(generation)) => {
+                let slot = reserved.take(&id, generation);
+                jobs.start(job, "subscriptions: lease", this.attend(id, generation, slot));
+            }
+            Job::Due(id, Timer::Retry) => jobs.start(job, "subscriptions: requeue", this.requeue(id)),
+            Job::Frozen(id, timer) => jobs.start(job, "subscriptions: timer", this.time_out(id, timer)),
         }
     }
 }

@@ -1,71 +1,119 @@
-//! Issues, delivers and expires wakes, on the leader of a subscription's group.
+//! Issues and expires wakes, on the leader of a subscription's group.
 //!
 //! A wake is committed before it is delivered, and its delivery is recorded afterwards. So a new leader delivers it again,
-//! with the same id and generation.
+//! with the same id and generation. The wakes of a webhook are delivered by a task each, once the subscription is upgraded.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
-use net::rt::{self, Instant};
+use futures_util::FutureExt;
+use net::rt::{self, Mutex, Quantum};
 
-use super::{Subscriptions, error::SubscriptionError, payload, queries::Undelivered, router::failure};
+use super::{
+    Subscriptions,
+    error::SubscriptionError,
+    queries::{Granted, Undelivered},
+    router::failure,
+};
 use crate::{
-    replication::GroupView,
-    stream::{
-        Command, Op, Outcome, Refusal, StreamName,
-        subscription::{
-            Action, Delivery, Link, Subscription, SubscriptionId, SubscriptionOutcome, WakeClaims, WakeId, WakeStep,
-            WakeView,
-        },
+    replication::{GroupView, SubscriptionView},
+    stream::subscription::{
+        Action, BATCH_MAX, Delivery, Lease, Link, PoolAction, Subscription, SubscriptionId, SubscriptionOutcome,
+        WakeId, WakeStep, WakeView,
     },
-    webhook::{Reply, Slot, WebhookUrl},
+    webhook::Slot,
 };
 
-/// How often a task that waits for the end of a lease checks whether a worker has extended or ended it.
-const LEASE_CHECK_EVERY: Duration = Duration::from_secs(1);
-
-/// How often a subscription that waits for a delivery slot is checked for deletion.
-const SLOT_CHECK_EVERY: Duration = Duration::from_secs(5);
+/// How often a waiting task checks whether its subscription or its lease has changed.
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The pause after a step that changed nothing, so that a stale replica or a clock that went back causes no busy loop.
 const IDLE_PAUSE: Duration = Duration::from_millis(20);
 
-/// The result of a delivery: whether the receiver has finished the work, or an error for operators.
-type Delivered = Result<bool, String>;
+/// The most wakes that one command issues.
+const ISSUED_MAX: Quantum = Quantum::new(1..=64);
+
+/// Delivery slots on their way from the task that issues wakes to the tasks that deliver them, by generation. A wake is issued only
+/// once it has a slot, so that the wait does not use up its lease.
+#[derive(Clone, Default)]
+pub(super) struct Reserved(Arc<Mutex<BTreeMap<SubscriptionId, BTreeMap<u64, Slot>>>>);
+
+impl Reserved {
+    pub(super) fn subscriptions(&self) -> Vec<SubscriptionId> {
+        self.0.acquire().keys().cloned().collect()
+    }
+
+    pub(super) fn take(&self, id: &SubscriptionId, generation: u64) -> Option<Slot> {
+        self.0.acquire().get_mut(id)?.remove(&generation)
+    }
+
+    pub(super) fn release(&self, id: &SubscriptionId) {
+        let unused = self.0.acquire().remove(id);
+        drop(unused);
+    }
+}
 
 impl Subscriptions {
     /// The leader's task for a subscription with a due [`WakeStep`].
-    pub(super) async fn advance(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
+    pub(super) async fn advance(
+        self: Arc<Self>,
+        id: SubscriptionId,
+        reserved: Reserved,
+    ) -> Result<(), SubscriptionError> {
         let has_advanced = match self.due(&id)? {
             None => false,
-            Some((_, WakeStep::Expire)) => Box::pin(self.expire(&id)).await?,
-            Some((row, _)) => {
-                // Many subscriptions may wait here, so the rest is boxed.
-                let _slot = self.wait_for_slot(&row).await?;
-                Box::pin(self.wake(&id, row.incarnation)).await?
-            }
+            Some((_, WakeStep::Expire)) => Box::pin(self.expire(&id, Action::Expire { jitter: self.jitter() })).await?,
+            Some((row, _)) if !row.config.is_webhook() => Box::pin(self.wake(&row)).await?,
+            // Many subscriptions may wait here, so the rest is boxed.
+            Some((row, _)) => match self
+                .wait_for_slot(&row, |now| Ok(has_leases(now) == has_leases(&row)))
+                .await?
+            {
+                Some(slot) if row.pool.is_some() => Box::pin(self.issue_webhooks(&row, slot, &reserved)).await?,
+                Some(_slot) => Box::pin(self.wake(&row)).await?,
+                None => false,
+            },
         };
-        if !has_advanced {
-            rt::sleep(IDLE_PAUSE).await;
-        }
+        pause_unless(has_advanced).await;
         Ok(())
     }
 
-    /// The leader's task for a lease or backoff while the group's time stands still, because an earlier leader's clock was
-    /// ahead: times it on the monotonic clock.
-    pub(super) async fn time_out(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
-        let timer = |row: Subscription| Some((row.timer_index, row.due_ms()?));
-        let Some((timer_index, due_ms)) = self.row(&id)?.and_then(timer) else {
-            return Ok(());
-        };
-        let end = Instant::now() + Duration::from_millis(due_ms.saturating_sub(self.now_ms(&id)));
-        while Instant::now() < end {
-            rt::sleep_until(end.min(Instant::now() + LEASE_CHECK_EVERY)).await;
-            if self.row(&id)?.and_then(timer) != Some((timer_index, due_ms)) {
-                return Ok(());
+    /// The leader's task for a lease that is to be delivered, or has expired.
+    pub(super) async fn attend(
+        self: Arc<Self>,
+        id: SubscriptionId,
+        generation: u64,
+        slot: Option<Slot>,
+    ) -> Result<(), SubscriptionError> {
+        let has_advanced = match self.lease(&id, generation)? {
+            Some((_, lease)) if lease.wake.is_expired(self.now_ms(&id)) => {
+                drop(slot);
+                Box::pin(self.expire(&id, Action::Pool(PoolAction::Expire { generation }))).await?
             }
-        }
-        let elapse = Action::Elapse { timer_index };
-        self.router.act(&id, elapse, self.step_deadline()).await.map(drop)
+            Some((row, lease)) if !lease.wake.is_delivered => Box::pin(self.deliver_lease(&row, &lease, slot)).await?,
+            _ => false,
+        };
+        pause_unless(has_advanced).await;
+        Ok(())
+    }
+
+    /// The leader's task for a subscription with deferred links that are due.
+    pub(super) async fn requeue(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
+        let requeue = PoolAction::Requeue {
+            until_ms: self.now_ms(&id),
+        };
+        self.router.act_in_pool(&id, requeue, self.step_deadline()).await?;
+        // Links that become due meanwhile share the next command.
+        rt::sleep(IDLE_PAUSE).await;
+        Ok(())
+    }
+
+    /// The leader's task for a subscription of an earlier log format.
+    pub(super) async fn upgrade(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
+        let is_direct = self.row(&id)?.is_some_and(|row| self.is_direct(&row.base_url));
+        self.router
+            .act_in_pool(&id, PoolAction::Upgrade { is_direct }, self.step_deadline())
+            .await
+            .map(drop)
     }
 
     /// This node's replica of a subscription's group, which it leads.
@@ -73,13 +121,30 @@ impl Subscriptions {
         self.leaders.groups.view(self.router.home_of(id))
     }
 
-    fn now_ms(&self, id: &SubscriptionId) -> u64 {
-        self.leaders.groups.now_ms(self.router.home_of(id))
+    /// Reads a subscription and more of its rows from that replica.
+    fn read_home<T>(
+        &self,
+        id: &SubscriptionId,
+        read: impl FnOnce(&SubscriptionView<'_>, Subscription) -> std::io::Result<Option<T>>,
+    ) -> Result<Option<T>, SubscriptionError> {
+        let found = self
+            .home(id)
+            .subscriptions(|rows, _| rows.subscription(id)?.map_or(Ok(None), |row| read(rows, row)));
+        Ok(found.map_err(failure)?)
     }
 
-    fn row(&self, id: &SubscriptionId) -> Result<Option<Subscription>, SubscriptionError> {
-        let row = self.home(id).subscriptions(|rows, _| rows.subscription(id));
-        Ok(row.map_err(failure)?)
+    pub(super) fn row(&self, id: &SubscriptionId) -> Result<Option<Subscription>, SubscriptionError> {
+        self.read_home(id, |_, row| Ok(Some(row)))
+    }
+
+    pub(super) fn lease(
+        &self,
+        id: &SubscriptionId,
+        generation: u64,
+    ) -> Result<Option<(Subscription, Lease)>, SubscriptionError> {
+        self.read_home(id, |rows, row| {
+            Ok(rows.lease(&row, generation)?.map(|lease| (row, lease)))
+        })
     }
 
     fn due(&self, id: &SubscriptionId) -> Result<Option<(Subscription, WakeStep)>, SubscriptionError> {
@@ -88,12 +153,18 @@ impl Subscriptions {
         Ok(row.and_then(|row| row.wake_step(now_ms).map(|step| (row, step))))
     }
 
-    fn jitter(&self) -> u16 {
+    /// [`Subscriptions::due`], unless the subscription was recreated, upgraded or given another receiver since `earlier` was read.
+    fn still_due(&self, earlier: &Subscription) -> Result<Option<(Subscription, WakeStep)>, SubscriptionError> {
+        Ok(self
+            .due(&earlier.id)?
+            .filter(|(row, _)| has_same_receiver(row, earlier)))
+    }
+
+    pub(super) fn jitter(&self) -> u16 {
         u16::from_be_bytes(self.entropy.bytes())
     }
 
-    async fn expire(&self, id: &SubscriptionId) -> Result<bool, SubscriptionError> {
-        let expire = Action::Expire { jitter: self.jitter() };
+    async fn expire(&self, id: &SubscriptionId, expire: Action) -> Result<bool, SubscriptionError> {
         let has_expired = self.router.act(id, expire, self.step_deadline()).await? == SubscriptionOutcome::Expired;
         if has_expired {
             self.counters.count_expired_lease();
@@ -101,62 +172,53 @@ impl Subscriptions {
         Ok(has_expired)
     }
 
-    /// Waits until a webhook may be sent, so that the wait does not use up its lease. `None` if no request will be sent.
-    async fn wait_for_slot(&self, row: &Subscription) -> Result<Option<Slot>, SubscriptionError> {
-        let Delivery::Webhook { url } = &row.config.delivery else {
-            return Ok(None);
-        };
-        let Ok(url) = url.parse::<WebhookUrl>() else {
-            return Ok(None);
-        };
-        let mut slot = pin!(self.sender.slot(&url));
+    /// Waits until a webhook may be sent. `None` if the subscription has changed meanwhile, or `is_wanted` no longer holds for it.
+    async fn wait_for_slot(
+        &self,
+        row: &Subscription,
+        is_wanted: impl Fn(&Subscription) -> Result<bool, SubscriptionError>,
+    ) -> Result<Option<Slot>, SubscriptionError> {
+        let mut slot = pin!(self.sender.slot(url_of(row), has_leases(row)));
         loop {
-            if let Ok(slot) = rt::timeout(SLOT_CHECK_EVERY, &mut slot).await {
+            if let Ok(slot) = rt::timeout(CHECK_EVERY, &mut slot).await {
                 return Ok(Some(slot));
             }
-            if self.row(&row.id)?.is_none_or(|now| now.incarnation != row.incarnation) {
-                return Ok(None);
+            match self.row(&row.id)? {
+                Some(now) if has_same_receiver(&now, row) && is_wanted(&now)? => {}
+                _ => return Ok(None),
             }
         }
     }
 
-    /// Issues a wake unless one is in flight, delivers it, and records the result. Returns whether there was a wake.
-    async fn wake(&self, id: &SubscriptionId, incarnation: u64) -> Result<bool, SubscriptionError> {
-        let Some((row, step)) = self.due(id)?.filter(|(row, _)| row.incarnation == incarnation) else {
+    /// Issues the wake in a subscription's row unless one is in flight, and delivers it. Returns whether there was a wake.
+    async fn wake(&self, earlier: &Subscription) -> Result<bool, SubscriptionError> {
+        let Some((row, step)) = self.still_due(earlier)? else {
             return Ok(false);
         };
         let wake = match step {
             WakeStep::Issue => self.issue(&row).await?,
-            WakeStep::Deliver => self.undelivered(id).await?,
+            // A new leader's replica may not show yet that it was delivered.
+            WakeStep::Deliver => {
+                self.router
+                    .read_subscription(&row.id, Undelivered, self.step_deadline())
+                    .await?
+            }
             WakeStep::Expire => None,
         };
         // The wake of a recreated subscription must not go to the receiver of its predecessor.
-        let Some(wake) = wake.filter(|wake| wake.claims.incarnation == incarnation) else {
+        let Some(wake) = wake.filter(|wake| wake.claims.incarnation == row.incarnation) else {
             return Ok(false);
         };
-        let delivered = match &row.config.delivery {
-            Delivery::Webhook { url } => self.send_webhook(&row, url, &wake).await?,
-            Delivery::PullWake { wake_stream } => Some(self.append_event(id, wake_stream, &wake).await),
-        };
-        if let Some(delivered) = delivered {
-            self.record(&row, wake.claims, delivered).await?;
-        }
-        Ok(true)
+        self.deliver(&row, &wake).await.map(|()| true)
     }
 
     async fn issue(&self, row: &Subscription) -> Result<Option<WakeView>, SubscriptionError> {
         // The snapshot of a pull-wake is taken by its claim.
-        let candidates: Vec<Link> = if row.config.is_webhook() {
-            let candidates = self.home(&row.id).subscriptions(|rows, _| rows.candidates(row));
-            candidates.map_err(failure)?
-        } else {
-            Vec::new()
-        };
-        let observed = self.router.observe(&candidates).await;
+        let candidates = self.upcoming(&row.id, usize::from(row.config.is_webhook()))?;
         let issue = Action::Issue {
             after_generation: row.generation,
             wake_id: WakeId(self.entropy.bytes()),
-            observed,
+            observed: self.router.observe(&candidates).await,
         };
         match self.router.act(&row.id, issue, self.step_deadline()).await {
             Ok(SubscriptionOutcome::Wake(wake)) => Ok(Some(*wake)),
@@ -166,90 +228,94 @@ impl Subscriptions {
         }
     }
 
-    /// The wake in flight, if it is to be delivered. A new leader's replica may not show yet that it was.
-    async fn undelivered(&self, id: &SubscriptionId) -> Result<Option<WakeView>, SubscriptionError> {
-        self.router
-            .read_subscription(id, Undelivered, self.step_deadline())
-            .await
-    }
-
-    /// Sends a webhook, and waits for the response as long as the lease lasts. `None`: the wake has ended meanwhile.
-    async fn send_webhook(
+    /// Issues as many wakes as are due and get a slot at once. Returns whether there was one.
+    async fn issue_webhooks(
         &self,
-        row: &Subscription,
-        url: &str,
-        wake: &WakeView,
-    ) -> Result<Option<Delivered>, SubscriptionError> {
-        let mut request = pin!(self.post(row, url, wake));
-        let lease = Duration::from_millis(wake.lease_ttl_ms);
-        let mut timer_index = None;
-        // Also by the monotonic clock: the group's time stands still while it is ahead of this node's.
-        let mut give_up = Instant::now() + lease;
-        loop {
-            let Some(current) = self.row(&row.id)?.filter(|now| now.claims() == Some(wake.claims)) else {
-                return Ok(None);
-            };
-            if timer_index.replace(current.timer_index) != Some(current.timer_index) {
-                let deadline_ms = current.wake.and_then(|wake| wake.lease_deadline_ms);
-                let left_ms = deadline_ms.unwrap_or(0).saturating_sub(self.now_ms(&row.id));
-                give_up = Instant::now() + Duration::from_millis(left_ms).min(lease);
-            }
-            if Instant::now() >= give_up {
-                return Ok(Some(Err("no response before the lease expired".into())));
-            }
-            let check_at = give_up.min(Instant::now() + LEASE_CHECK_EVERY);
-            if let Ok(delivered) = rt::timeout_at(check_at, &mut request).await {
-                return Ok(Some(delivered));
-            }
-        }
-    }
-
-    async fn post(&self, row: &Subscription, url: &str, wake: &WakeView) -> Delivered {
-        let url = url.parse::<WebhookUrl>().map_err(|error| error.to_string())?;
-        let public_url = self.leaders.config.subscriptions.base_url();
-        let body = payload::webhook(&row.id, public_url.unwrap_or(&row.base_url), wake);
-        let signature = self.keys.sign(&body, self.step_deadline()).await;
-        let signature = signature.map_err(|error| error.to_string())?;
-        match self.sender.post(&url, &signature, body).await {
-            Ok(reply) => Ok(matches!(reply, Reply::Done)),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
-    /// Appends a wake event. A duplicate is harmless, because the claim decides who works.
-    async fn append_event(&self, id: &SubscriptionId, wake_stream: &StreamName, wake: &WakeView) -> Delivered {
-        let event = payload::wake_event(id, wake, self.now_ms(id));
-        let command = Command::new(wake_stream.clone(), Op::WakeEvent, event);
-        let group = self.router.group_of(wake_stream);
-        match self.router.repeat(group, command, self.step_deadline()).await.0 {
-            Ok(Outcome::Appended { .. }) => Ok(false),
-            Ok(Outcome::Refused(Refusal::NotFound)) => Err("the wake stream does not exist".into()),
-            Ok(Outcome::Refused(Refusal::Closed { .. })) => Err("the wake stream is closed".into()),
-            Ok(Outcome::Refused(Refusal::ContentType { .. })) => Err("the wake stream is not a JSON stream".into()),
-            Ok(_) => Err("the wake stream is deleted, or does not accept appends".into()),
-            Err(error) => Err(format!("failed to append to the wake stream: {error}")),
-        }
-    }
-
-    async fn record(
-        &self,
-        row: &Subscription,
-        claims: WakeClaims,
-        delivered: Delivered,
-    ) -> Result<(), SubscriptionError> {
-        self.counters.count_delivery(&row.config.delivery, delivered.is_ok());
-        let action = match delivered {
-            Ok(done) => Action::Delivered { claims, done },
-            Err(error) => {
-                tracing::debug!(subscription = %row.id, error, "failed to deliver a wake; will retry");
-                let jitter = self.jitter();
-                Action::Failed { claims, error, jitter }
-            }
+        earlier: &Subscription,
+        first: Slot,
+        reserved: &Reserved,
+    ) -> Result<bool, SubscriptionError> {
+        let Some((row, WakeStep::Issue)) = self.still_due(earlier)? else {
+            return Ok(false);
         };
-        match self.router.act(&row.id, action, self.step_deadline()).await {
-            // A refusal means that the wake has ended meanwhile.
-            Ok(_) | Err(SubscriptionError::Refused(_)) => Ok(()),
+        let possible = row.pool.as_ref().map_or(1, |pool| pool.possible_wakes() as usize);
+        let further =
+            (1..possible.min(ISSUED_MAX.get())).map_while(|_| self.sender.slot(url_of(&row), true).now_or_never());
+        let slots: BTreeMap<u64, Slot> = (row.generation + 1..).zip([first].into_iter().chain(further)).collect();
+        let wake_ids: Vec<WakeId> = slots.keys().map(|_| WakeId(self.entropy.bytes())).collect();
+        let observed = self.router.observe(&self.upcoming(&row.id, wake_ids.len())?).await;
+        reserved.0.acquire().entry(row.id.clone()).or_default().extend(slots);
+        let issue = PoolAction::Issue {
+            after_generation: row.generation,
+            wake_ids,
+            observed,
+        };
+        match self.router.act_in_pool(&row.id, issue, self.step_deadline()).await {
+            Ok(outcome) => Ok(outcome == SubscriptionOutcome::Done),
+            Err(SubscriptionError::Refused(_)) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// The links that so many wakes would list now.
+    fn upcoming(&self, id: &SubscriptionId, wakes: usize) -> Result<Vec<Link>, SubscriptionError> {
+        let links = self.read_home(id, |rows, row| match (wakes, &row.pool) {
+            (0, _) => Ok(None),
+            (2.., Some(pool)) => rows
+                .pending(&row, BATCH_MAX.min(wakes * pool.next_wake_size()))
+                .map(Some),
+            _ => rows.candidates(&row).map(Some),
+        })?;
+        Ok(links.unwrap_or_default())
+    }
+
+    /// Delivers a wake of an upgraded subscription. It has no slot yet if an earlier leader issued it.
+    async fn deliver_lease(
+        &self,
+        row: &Subscription,
+        lease: &Lease,
+        mut slot: Option<Slot>,
+    ) -> Result<bool, SubscriptionError> {
+        if slot.is_none() {
+            let is_running = |_: &Subscription| {
+                let found = self.lease(&row.id, lease.generation)?;
+                Ok(found.is_some_and(|(_, lease)| !lease.wake.is_expired(self.now_ms(&row.id))))
+            };
+            slot = self.wait_for_slot(row, is_running).await?;
+        }
+        let Some(_slot) = slot else { return Ok(false) };
+        // A new leader's replica may not show yet that it was delivered.
+        let granted = Granted(lease.claims(row.incarnation));
+        match self
+            .router
+            .read_subscription(&row.id, granted, self.step_deadline())
+            .await?
+        {
+            Some((lease, wake)) if !lease.wake.is_delivered => self.deliver(row, &wake).await.map(|()| true),
+            _ => Ok(false),
+        }
+    }
+}
+
+async fn pause_unless(has_advanced: bool) {
+    if !has_advanced {
+        rt::sleep(IDLE_PAUSE).await;
+    }
+}
+
+fn has_leases(row: &Subscription) -> bool {
+    row.pool.as_ref().is_some_and(|pool| pool.leases > 0)
+}
+
+fn has_same_receiver(row: &Subscription, earlier: &Subscription) -> bool {
+    let is_same = row.incarnation == earlier.incarnation && row.pool.is_some() == earlier.pool.is_some();
+    is_same && row.config.delivery == earlier.config.delivery
+}
+
+/// Empty for a pull-wake subscription.
+fn url_of(row: &Subscription) -> &str {
+    match &row.config.delivery {
+        Delivery::Webhook { url } => url,
+        Delivery::PullWake { .. } => "",
     }
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::key::Key;
-use super::row::{Subscription, SubscriptionRow, Target, Watch};
+use super::pool::Lease;
+use super::row::{Phase, Subscription, SubscriptionRow, Target, Watch};
 use super::trie::Trie;
 use super::view::{RowSource, View};
 
@@ -18,13 +19,30 @@ pub struct SubscriptionCatalog {
     failing: u64,
     pending_links: u64,
     pending_bytes: u64,
-    timers: BTreeSet<(u64, SubscriptionId)>,
+    parked_links: u64,
+    /// The subscriptions with pending links, by [`Subscription::backlog_since_ms`].
+    backlogs: BTreeSet<(u64, SubscriptionId)>,
+    timers: BTreeSet<(u64, SubscriptionId, Timer)>,
+    leases: BTreeMap<(SubscriptionId, u64), Lease>,
+    /// The subscriptions that have no pool yet.
+    outdated: BTreeSet<SubscriptionId>,
     unsettled: BTreeSet<SubscriptionId>,
     pub(super) stream_watches: u64,
     pub(super) pattern_watches: u64,
     pub(super) patterns: Trie,
     unconfirmed: BTreeMap<(SubscriptionRef, Target), Watch>,
     outbox_rows: u64,
+}
+
+/// What the leader has to do for a subscription at some time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Timer {
+    /// Take its [`Subscription::wake_step`].
+    Wake,
+    /// Deliver or expire the lease of this generation.
+    Lease(u64),
+    /// Make its deferred links ready.
+    Retry,
 }
 
 /// Whether a row enters or leaves the catalog.
@@ -59,7 +77,7 @@ impl SubscriptionCatalog {
     pub fn load<S: RowSource>(source: &S) -> Result<Self, S::Error> {
         let view = View::new(source);
         let mut catalog = Self::default();
-        for table in [Key::subscriptions(), Key::watches(), Key::changes()] {
+        for table in [Key::subscriptions(), Key::watches(), Key::changes(), Key::leases()] {
             let mut after = None;
             loop {
                 let rows = view.page(&table, after, PAGE_ROWS)?;
@@ -85,23 +103,47 @@ impl SubscriptionCatalog {
         self.timers.is_empty() && self.unsettled.is_empty() && self.unconfirmed.is_empty() && self.outbox_rows == 0
     }
 
-    /// The subscriptions that have a [`Subscription::due_ms`], by that time.
-    pub fn timers(&self) -> impl Iterator<Item = (u64, &SubscriptionId)> {
-        self.timers.iter().map(|(due_ms, id)| (*due_ms, id))
+    /// All timers, by their time.
+    pub fn timers(&self) -> impl Iterator<Item = (u64, &SubscriptionId, Timer)> {
+        self.timers.iter().map(|(due_ms, id, timer)| (*due_ms, id, *timer))
     }
 
-    /// The subscriptions that have a [`Subscription::wake_step`] at this time.
-    pub fn due(&self, now_ms: u64) -> impl Iterator<Item = &SubscriptionId> {
-        let due = self.timers().take_while(move |(due_ms, _)| *due_ms <= now_ms);
-        due.map(|(_, id)| id)
-    }
-
-    /// The first time after this one at which a subscription becomes due.
+    /// The first time after this one at which a timer is due.
     #[must_use]
     pub fn next_due_ms(&self, after_ms: u64) -> Option<u64> {
         self.timers()
-            .map(|(due_ms, _)| due_ms)
+            .map(|(due_ms, ..)| due_ms)
             .find(|due_ms| *due_ms > after_ms)
+    }
+
+    /// The leases of an upgraded subscription, oldest first.
+    pub fn leases<'a>(&'a self, id: &SubscriptionId) -> impl Iterator<Item = &'a Lease> + use<'a> {
+        self.leases
+            .range((id.clone(), 0)..=(id.clone(), u64::MAX))
+            .map(|(_, lease)| lease)
+    }
+
+    /// The number of leases.
+    #[must_use]
+    pub fn lease_count(&self) -> u64 {
+        self.leases.len() as u64
+    }
+
+    /// The subscriptions that are yet to be upgraded to log format 9.
+    pub fn outdated(&self) -> impl Iterator<Item = &SubscriptionId> {
+        self.outdated.iter()
+    }
+
+    /// The earliest [`Subscription::backlog_since_ms`].
+    #[must_use]
+    pub fn backlog_since_ms(&self) -> Option<u64> {
+        self.backlogs.first().map(|(since_ms, _)| *since_ms)
+    }
+
+    /// The number of parked links.
+    #[must_use]
+    pub fn parked_links(&self) -> u64 {
+        self.parked_links
     }
 
     /// The subscriptions for which [`Subscription::is_unsettled`] holds.
@@ -120,7 +162,7 @@ impl SubscriptionCatalog {
         self.subscriptions
     }
 
-    /// The number of subscriptions whose last delivery failed.
+    /// The number of subscriptions that [are failing](Subscription::is_failing).
     #[must_use]
     pub fn failing(&self) -> u64 {
         self.failing
@@ -155,7 +197,21 @@ impl SubscriptionCatalog {
             SubscriptionRow::Subscription(subscription) => self.record_subscription(subscription, direction),
             SubscriptionRow::Watch(watch) => self.record_watch(watch, direction),
             SubscriptionRow::Change(_) => direction.count(&mut self.outbox_rows, 1),
+            SubscriptionRow::Lease(lease) => {
+                let key = (lease.id.clone(), lease.generation);
+                direction.update(
+                    &mut self.timers,
+                    (lease.due_ms(), lease.id.clone(), Timer::Lease(lease.generation)),
+                );
+                match direction {
+                    Direction::Add => self.leases.insert(key, (**lease).clone()),
+                    Direction::Remove => self.leases.remove(&key),
+                };
+            }
             SubscriptionRow::Registration(_)
+            | SubscriptionRow::Listing { .. }
+            | SubscriptionRow::Hold { .. }
+            | SubscriptionRow::Place { .. }
             | SubscriptionRow::Link(_)
             | SubscriptionRow::Pending { .. }
             | SubscriptionRow::Snapshot { .. } => {}
@@ -164,11 +220,24 @@ impl SubscriptionCatalog {
 
     fn record_subscription(&mut self, subscription: &Subscription, direction: Direction) {
         direction.count(&mut self.subscriptions, 1);
-        direction.count(&mut self.failing, u64::from(subscription.attempts > 0));
+        direction.count(&mut self.failing, u64::from(subscription.is_failing()));
         direction.count(&mut self.pending_links, subscription.pending_links);
         direction.count(&mut self.pending_bytes, subscription.pending_bytes);
         if let Some(due_ms) = subscription.due_ms() {
-            direction.update(&mut self.timers, (due_ms, subscription.id.clone()));
+            direction.update(&mut self.timers, (due_ms, subscription.id.clone(), Timer::Wake));
+        }
+        if let Some(since_ms) = subscription.backlog_since_ms() {
+            direction.update(&mut self.backlogs, (since_ms, subscription.id.clone()));
+        }
+        match &subscription.pool {
+            _ if subscription.phase == Phase::Deleting => {}
+            None => direction.update(&mut self.outdated, subscription.id.clone()),
+            Some(pool) => {
+                direction.count(&mut self.parked_links, pool.parked_links);
+                if let Some(retry_ms) = pool.retry_ms() {
+                    direction.update(&mut self.timers, (retry_ms, subscription.id.clone(), Timer::Retry));
+                }
+            }
         }
         if subscription.is_unsettled() {
             direction.update(&mut self.unsettled, subscription.id.clone());

@@ -5,12 +5,6 @@
 
 use std::fmt;
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ring::{
-    aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
-    hmac,
-};
-
 use super::token::Secret;
 use crate::stream::{BadName, StreamName};
 
@@ -41,30 +35,22 @@ impl PageCursor {
         }
     }
 
-    /// A cursor that hides its name. The nonce is a MAC of the name, so it repeats only for the same name.
+    /// A cursor that hides its name.
     #[must_use]
     pub fn seal(name: &StreamName, secret: &Secret) -> Self {
         let mut bytes = name.to_string().into_bytes();
         bytes.resize(bytes.len().next_multiple_of(PADDING), 0);
-        let nonce_key = hmac::Key::new(hmac::HMAC_SHA256, secret.derive("cursor nonce").as_ref());
-        let mac = hmac::sign(&nonce_key, &bytes);
-        let nonce: [u8; NONCE_LEN] = *mac.as_ref().first_chunk().expect("a MAC is longer than a nonce");
-        cipher(secret)
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)
-            .expect("a name is short");
-        Self::Sealed(URL_SAFE_NO_PAD.encode([&nonce[..], &bytes].concat()))
+        Self::Sealed(secret.seal("cursor", bytes))
     }
 
     /// The name; `None` if the cursor was not sealed with this secret.
     #[must_use]
     pub fn open(self, secret: &Secret) -> Option<StreamName> {
-        let mut bytes = match self {
+        let padded = match self {
             Self::Path(name) => return Some(name),
-            Self::Sealed(text) => URL_SAFE_NO_PAD.decode(text).ok()?,
+            Self::Sealed(text) => secret.open("cursor", &text)?,
         };
-        let (nonce, sealed) = bytes.split_first_chunk_mut()?;
-        let padded = cipher(secret).open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed);
-        let text = str::from_utf8(padded.ok()?).ok()?;
+        let text = str::from_utf8(&padded).ok()?;
         let (bucket, name) = text.trim_end_matches('\0').split_once('/')?;
         Some(StreamName::from_parts(bucket, name))
     }
@@ -79,13 +65,10 @@ impl fmt::Display for PageCursor {
     }
 }
 
-fn cipher(secret: &Secret) -> LessSafeKey {
-    let key = UnboundKey::new(&aead::CHACHA20_POLY1305, secret.derive("cursor key").as_ref());
-    LessSafeKey::new(key.expect("both have 32 bytes"))
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+
     use super::*;
 
     const SECRET: Secret = Secret([1; 32]);

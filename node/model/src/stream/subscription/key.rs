@@ -4,6 +4,7 @@
 //! are read together have a common prefix. Keys are never decoded, since each row contains the fields of its key.
 
 use super::id::{SubscriptionId, SubscriptionRef};
+use super::pool::Queue;
 use super::row::{RegistrationState, SubscriptionRow, Target};
 use crate::stream::name::StreamName;
 
@@ -17,6 +18,11 @@ enum Table {
     Snapshot = 5,
     Watch = 6,
     Change = 7,
+    Lease = 8,
+    Listing = 9,
+    Hold = 10,
+    Deferred = 11,
+    Backlog = 12,
 }
 
 /// A key, or a prefix of keys.
@@ -42,10 +48,19 @@ impl Key {
                 Self::registration(&row.id, row.state == RegistrationState::Installed, &row.target)
             }
             SubscriptionRow::Link(row) => Self::link(&row.id, &row.stream),
-            SubscriptionRow::Pending { id, index, stream } => Self::pending(id, *index, stream),
+            SubscriptionRow::Pending { id, index, stream } => Self::place(id, Queue::Ready, *index, stream),
             SubscriptionRow::Snapshot { id, .. } => Self::snapshot(id),
             SubscriptionRow::Watch(row) => Self::watch(&row.subscription, &row.target),
             SubscriptionRow::Change(row) => Self::change(&row.subscription, &row.stream),
+            SubscriptionRow::Lease(row) => Self::lease(&row.id, row.generation),
+            SubscriptionRow::Listing { id, generation, .. } => Self::listing(id, *generation),
+            SubscriptionRow::Hold { id, stream, .. } => Self::hold(id, stream),
+            SubscriptionRow::Place {
+                id,
+                queue,
+                rank,
+                stream,
+            } => Self::place(id, *queue, *rank, stream),
         }
     }
 
@@ -81,16 +96,41 @@ impl Key {
         Self::links(id).stream(stream)
     }
 
-    pub(super) fn queue(id: &SubscriptionId) -> Self {
-        Self::table(Table::Pending).text(id.as_str())
+    pub(super) fn queue(id: &SubscriptionId, queue: Queue) -> Self {
+        let table = match queue {
+            Queue::Ready => Table::Pending,
+            Queue::Deferred => Table::Deferred,
+            Queue::Backlog => Table::Backlog,
+        };
+        Self::table(table).text(id.as_str())
     }
 
-    pub(super) fn queue_at(id: &SubscriptionId, index: u64) -> Self {
-        Self::queue(id).number(index)
+    pub(super) fn queue_at(id: &SubscriptionId, queue: Queue, rank: u64) -> Self {
+        Self::queue(id, queue).number(rank)
     }
 
-    pub(super) fn pending(id: &SubscriptionId, index: u64, stream: &StreamName) -> Self {
-        Self::queue_at(id, index).stream(stream)
+    pub(super) fn place(id: &SubscriptionId, queue: Queue, rank: u64, stream: &StreamName) -> Self {
+        Self::queue_at(id, queue, rank).stream(stream)
+    }
+
+    pub(super) fn leases() -> Self {
+        Self::table(Table::Lease)
+    }
+
+    pub(super) fn leases_of(id: &SubscriptionId) -> Self {
+        Self::leases().text(id.as_str())
+    }
+
+    pub(super) fn lease(id: &SubscriptionId, generation: u64) -> Self {
+        Self::leases_of(id).number(generation)
+    }
+
+    pub(super) fn listing(id: &SubscriptionId, generation: u64) -> Self {
+        Self::table(Table::Listing).text(id.as_str()).number(generation)
+    }
+
+    pub(super) fn hold(id: &SubscriptionId, stream: &StreamName) -> Self {
+        Self::table(Table::Hold).text(id.as_str()).stream(stream)
     }
 
     pub(super) fn snapshot(id: &SubscriptionId) -> Self {
@@ -123,7 +163,7 @@ impl Key {
 
     /// Whether the catalog summarizes the row with this key.
     pub(super) fn is_cataloged(&self) -> bool {
-        let tables = [Table::Subscription, Table::Watch, Table::Change];
+        let tables = [Table::Subscription, Table::Watch, Table::Change, Table::Lease];
         tables.into_iter().any(|table| self.0.first() == Some(&(table as u8)))
     }
 

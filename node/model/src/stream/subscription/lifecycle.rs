@@ -9,9 +9,12 @@ use sha2::{Digest, Sha256};
 
 use super::id::SubscriptionId;
 use super::key::Key;
-use super::limits::{BATCH_MAX, DESCRIPTION_BYTES_MAX, LEASE_TTL_MS, SUBSCRIPTIONS_MAX, URL_BYTES_MAX};
+use super::limits::{
+    BATCH_MAX, DESCRIPTION_BYTES_MAX, LEASE_TTL_MS, SUBSCRIPTIONS_MAX, URL_BYTES_MAX, WORKER_BYTES_MAX,
+};
 use super::op::{CreateSubscription, Settlement};
 use super::outcome::{BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WatchResult};
+use super::pool::{Origin, Pool, PoolLimits};
 use super::row::{Config, Delivery, Phase, Registration, RegistrationState, Subscription, SubscriptionRow, Target};
 use super::transaction::{Attempt, Transaction, refuse};
 use super::view::RowSource;
@@ -24,34 +27,62 @@ impl CreateSubscription {
     /// # Errors
     /// When it subscribes to nothing or to its own wake stream, or a field is out of bounds.
     pub fn check(&self) -> Result<(), BadRequest> {
-        let config = &self.config;
-        let url_bytes = match &config.delivery {
-            Delivery::Webhook { url } => url.len(),
-            Delivery::PullWake { .. } => 0,
-        };
-        if config.pattern.is_none() && self.streams.is_empty() {
+        if self.config.pattern.is_none() && self.streams.is_empty() {
             return Err(BadRequest::NoStreams);
         }
-        if !LEASE_TTL_MS.contains(&config.lease_ttl_ms) {
-            return Err(BadRequest::LeaseTtl);
-        }
-        if url_bytes.max(self.base_url.len()) > URL_BYTES_MAX {
+        self.config.check()?;
+        if self.base_url.len() > URL_BYTES_MAX {
             return Err(BadRequest::Url);
         }
-        if config.description.as_ref().map_or(0, String::len) > DESCRIPTION_BYTES_MAX {
-            return Err(BadRequest::Description);
-        }
-        config.check_streams(&self.streams)
+        self.config.check_streams(&self.streams)
     }
 
-    /// The hash of the normalized request. It is stored, so its input is a format.
-    fn hash(&self) -> [u8; 32] {
+    /// Whether it asks for what a subscription was created with, or for what an operator has changed that to.
+    fn confirms(&self, found: &Subscription, limits: PoolLimits) -> bool {
+        let present = (found.config.clone(), found.limits());
+        let original = found
+            .pool
+            .as_ref()
+            .and_then(|pool| pool.original.as_ref())
+            .unwrap_or(&present);
+        let as_created = Config {
+            pattern: self.config.pattern.clone(),
+            ..original.0.clone()
+        };
+        [original, &present].contains(&&(self.config.clone(), limits)) && self.hash(&as_created) == found.config_hash
+    }
+
+    /// The hash of the normalized request, with this configuration. It is stored, so its input is a format.
+    fn hash(&self, config: &Config) -> [u8; 32] {
         let streams: BTreeSet<&StreamName> = self.streams.iter().collect();
-        Sha256::digest(versioned::encode(1, &(&self.config, streams))).into()
+        Sha256::digest(versioned::encode(1, &(config, streams))).into()
     }
 }
 
 impl Config {
+    /// Checks the bounds of its fields.
+    pub(super) fn check(&self) -> Result<(), BadRequest> {
+        if !LEASE_TTL_MS.contains(&self.lease_ttl_ms) {
+            return Err(BadRequest::LeaseTtl);
+        }
+        if matches!(&self.delivery, Delivery::Webhook { url } if url.len() > URL_BYTES_MAX) {
+            return Err(BadRequest::Url);
+        }
+        match self.description.as_ref().map_or(0, String::len) > DESCRIPTION_BYTES_MAX {
+            true => Err(BadRequest::Description),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks a claim by a worker of this name.
+    pub(super) fn check_claim(&self, worker: &str) -> Result<(), BadRequest> {
+        match worker.len() {
+            _ if self.is_webhook() => Err(BadRequest::NotPullWake),
+            1..=WORKER_BYTES_MAX => Ok(()),
+            _ => Err(BadRequest::Worker),
+        }
+    }
+
     /// Checks the explicit streams of a request.
     pub(super) fn check_streams(&self, streams: &[StreamName]) -> Result<(), BadRequest> {
         if streams.len() > BATCH_MAX {
@@ -69,17 +100,18 @@ impl<S: RowSource> Transaction<'_, S> {
         &mut self,
         id: &SubscriptionId,
         create: &CreateSubscription,
+        pool: Option<(PoolLimits, &Origin)>,
         found: Option<&Subscription>,
     ) -> Attempt<S> {
-        if let Err(bad) = create.check() {
+        let limits = pool.map(|(limits, _)| limits).unwrap_or_default();
+        if let Err(bad) = create.check().and(limits.check()) {
             return refuse(SubscriptionRefusal::Invalid(bad));
         }
-        let config_hash = create.hash();
         if let Some(found) = found {
             let incarnation = found.incarnation;
             return match found.phase {
                 Phase::Deleting => refuse(SubscriptionRefusal::Deleting),
-                _ if found.config_hash != config_hash => refuse(SubscriptionRefusal::AlreadyExists),
+                _ if !create.confirms(found, limits) => refuse(SubscriptionRefusal::AlreadyExists),
                 _ if found.secret == create.secret => Ok(SubscriptionOutcome::Created { incarnation }),
                 _ => Ok(SubscriptionOutcome::Exists { incarnation }),
             };
@@ -92,7 +124,7 @@ impl<S: RowSource> Transaction<'_, S> {
             id: id.clone(),
             incarnation,
             config: create.config.clone(),
-            config_hash,
+            config_hash: create.hash(&create.config),
             base_url: create.base_url.clone(),
             secret: create.secret,
             created_ms: self.now_ms,
@@ -111,17 +143,22 @@ impl<S: RowSource> Transaction<'_, S> {
             unsettled: 0,
             queue_head: incarnation,
             purged: None,
+            pool: pool.map(|(limits, origin)| Box::new(Pool::new(limits, origin.clone(), self.now_ms))),
         };
-        if let Some(pattern) = &create.config.pattern {
-            self.register(&mut subscription, Target::Pattern(pattern.clone()))?;
+        if pool.is_some() {
+            subscription.config.pattern = subscription.config.pattern.map(|pattern| pattern.with_default_bucket());
+        }
+        if let Some(pattern) = subscription.config.pattern.clone() {
+            self.register(&mut subscription, Target::Pattern(pattern))?;
         }
         self.link(&mut subscription, &create.streams)?;
-        self.save(subscription);
+        self.save(subscription)?;
         Ok(SubscriptionOutcome::Created { incarnation })
     }
 
     pub(super) fn delete(&mut self, subscription: &mut Subscription) -> Result<(), S::Error> {
         subscription.phase = Phase::Deleting;
+        self.cancel_leases(subscription)?;
         subscription.reset_backoff();
         self.discard_wake(subscription);
         for registration in self.view().registrations(&subscription.id)? {
@@ -139,12 +176,12 @@ impl<S: RowSource> Transaction<'_, S> {
             .links(&subscription.id, subscription.purged.as_ref(), BATCH_MAX)?;
         let is_finished = links.len() < BATCH_MAX && subscription.unsettled == 0;
         for link in links {
-            self.replace_link(&mut subscription, Some(&link), None);
+            self.replace_link(&mut subscription, Some(&link), None)?;
             subscription.purged = Some(link.stream);
         }
         match is_finished {
             true => self.remove(Key::subscription(&subscription.id)),
-            false => self.save(subscription),
+            false => self.save(subscription)?,
         }
         Ok(SubscriptionOutcome::Purged { is_finished })
     }

@@ -26,6 +26,12 @@ pub const LINKS_PER_STREAM_MAX: usize = 64;
 /// The most streams or acknowledgements in a request, and the most links in the snapshot of a wake.
 pub const BATCH_MAX: usize = 1000;
 
+/// The most wakes of a subscription in flight.
+pub const CONCURRENCY_MAX: u32 = 1024;
+
+/// The most streams in all wakes of a subscription. One log entry may end all of them.
+pub const HELD_MAX: u32 = 16_384;
+
 /// The largest snapshot of a wake, in bytes of its JSON form.
 pub const SNAPSHOT_BYTES_MAX: usize = 256 << 10;
 
@@ -52,6 +58,12 @@ pub const BACKOFF_MS_MIN: u64 = 1000;
 
 /// The longest delay after a failed delivery, before jitter, in milliseconds.
 pub const BACKOFF_MS_MAX: u64 = 60_000;
+
+/// The longest delay that a worker or a receiver may ask for, in milliseconds: one day.
+pub const DELAY_MS_MAX: u64 = 86_400_000;
+
+/// The delay before an unclaimed wake is first announced again, in milliseconds, unless the lease is shorter.
+pub const ANNOUNCE_AGAIN_MS: u64 = 4000;
 
 /// How long a watch may stay unconfirmed before it is checked in its subscription's group, in milliseconds.
 pub const UNCONFIRMED_WATCH_MS: u64 = 10_000;

@@ -27,6 +27,7 @@ impl Link {
             explicit: None,
             since_index: index,
             queued: None,
+            progress: None,
         }
     }
 
@@ -61,6 +62,9 @@ impl Subscription {
         direction.count(&mut self.links, 1);
         direction.count(&mut self.pending_links, u64::from(link.is_pending()));
         direction.count(&mut self.pending_bytes, link.tail.0.saturating_sub(link.acked.0));
+        if let Some(pool) = &mut self.pool {
+            pool.count(link, direction);
+        }
         match direction {
             Direction::Add => self.explicit_links += u32::from(link.explicit.is_some()),
             Direction::Remove => self.explicit_links -= u32::from(link.explicit.is_some()),
@@ -80,7 +84,7 @@ impl<S: RowSource> Transaction<'_, S> {
                 .unwrap_or_else(|| Link::new(subscription, stream, self.index));
             if link.explicit.is_none() {
                 link.explicit = Some(self.index);
-                self.replace_link(subscription, old.as_ref(), Some(link));
+                self.replace_link(subscription, old.as_ref(), Some(link))?;
                 self.register(subscription, Target::Stream(stream.clone()))?;
             }
         }
@@ -101,7 +105,7 @@ impl<S: RowSource> Transaction<'_, S> {
                 explicit: None,
                 ..old.clone()
             });
-            self.replace_link(subscription, Some(&old), kept);
+            self.replace_link(subscription, Some(&old), kept)?;
         }
         Ok(())
     }
@@ -116,7 +120,7 @@ impl<S: RowSource> Transaction<'_, S> {
         if let Some(old) = self.view().link(&subscription.id, stream)? {
             let (incarnation, from) = start.unwrap_or_default();
             let link = old.clone().updated(incarnation, from, start.map(|_| from), self.index);
-            self.replace_link(subscription, Some(&old), Some(link));
+            self.replace_link(subscription, Some(&old), Some(link))?;
         }
         Ok(())
     }
@@ -131,7 +135,7 @@ impl<S: RowSource> Transaction<'_, S> {
                 for notification in run {
                     self.notify_one(&mut subscription, notification)?;
                 }
-                self.save(subscription);
+                self.save(subscription)?;
             }
         }
         Ok(())
@@ -153,7 +157,7 @@ impl<S: RowSource> Transaction<'_, S> {
                 .clone()
                 .unwrap_or_else(|| Link::new(subscription, stream, self.index));
             let link = link.updated(*incarnation, notification.from, *tail, self.index);
-            self.replace_link(subscription, old.as_ref(), Some(link));
+            self.replace_link(subscription, old.as_ref(), Some(link))?;
         }
         Ok(())
     }
@@ -166,41 +170,42 @@ impl<S: RowSource> Transaction<'_, S> {
             let link = old
                 .clone()
                 .updated(observed.incarnation, Offset(0), observed.tail, self.index);
-            self.replace_link(subscription, Some(&old), Some(link));
+            self.replace_link(subscription, Some(&old), Some(link))?;
         }
         Ok(())
     }
 
-    /// Writes or deletes a link, and updates the queue and the subscription's counts. A pending link without a place in
-    /// the queue goes to its end.
-    pub(super) fn replace_link(&mut self, subscription: &mut Subscription, old: Option<&Link>, new: Option<Link>) {
+    /// Writes or deletes a link, and updates the queues and the subscription's counts. A ready link without a place in the queue
+    /// goes to its end.
+    pub(super) fn replace_link(
+        &mut self,
+        subscription: &mut Subscription,
+        old: Option<&Link>,
+        new: Option<Link>,
+    ) -> Result<(), S::Error> {
         let mut new = new.filter(Link::is_needed);
         if let Some(new) = &mut new {
-            new.queued = new.is_pending().then(|| new.queued.unwrap_or(self.index));
+            let is_ready = match &subscription.pool {
+                Some(pool) => self.track(pool, old, new)?,
+                None => new.is_pending(),
+            };
+            new.queued = is_ready.then(|| new.queued.unwrap_or(self.index));
         }
         if old == new.as_ref() {
-            return;
+            return Ok(());
         }
         if subscription.pending_links == 0 {
             subscription.queue_head = self.index;
         }
+        self.reorder(subscription.pool.as_deref_mut(), old, new.as_ref());
         if let Some(old) = old {
             subscription.count(old, Direction::Remove);
             self.remove(Key::link(&old.id, &old.stream));
-            if let Some(index) = old.queued {
-                self.remove(Key::pending(&old.id, index, &old.stream));
-            }
         }
         if let Some(new) = new {
             subscription.count(&new, Direction::Add);
-            if let Some(index) = new.queued {
-                self.put(SubscriptionRow::Pending {
-                    id: new.id.clone(),
-                    index,
-                    stream: new.stream.clone(),
-                });
-            }
             self.put(SubscriptionRow::Link(new));
         }
+        Ok(())
     }
 }

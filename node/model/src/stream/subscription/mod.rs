@@ -3,8 +3,8 @@
 //!
 //! A subscription lives in the group of its id, and its streams in any group. So there are two sides:
 //!
-//! - The **subscription's group** holds the [`Subscription`], a [`Link`] with a cursor for each stream, the queue of
-//!   pending links, the snapshot of the current wake, and a [`Registration`] for each watch that it needs.
+//! - The **subscription's group** holds the [`Subscription`], a [`Link`] with a cursor for each stream, the queues of
+//!   pending links, a [`Lease`] for each wake in flight, and a [`Registration`] for each watch that it needs.
 //! - A **stream's group** holds the [`Watch`]es, and an outbox with a [`Change`] for each watched stream that has
 //!   changed since its subscription was last notified.
 //!
@@ -16,16 +16,21 @@
 //! | file | contents |
 //! |---|---|
 //! | `op`, `outcome` | commands and their outcomes |
-//! | `row`, `key` | what is stored, and in which order |
-//! | `view` | reading rows |
-//! | `transaction`, `catalog` | writing rows; what is derived from them in memory |
-//! | `lifecycle`, `link`, `wake` | transitions in the subscription's group |
+//! | `row`, `key`, `extension` | what is stored, and in which order; fields that were added to it |
+//! | `view`, `wake_view` | reading rows |
+//! | `transaction`, `catalog`, `audit` | writing rows; what is derived from them in memory; their consistency |
+//! | `lifecycle`, `link`, `ack`, `backoff` | transitions in the subscription's group |
+//! | `pool`, `single_wake` | those of wakes: since log format 9, and before |
 //! | `watch` | transitions in a stream's group |
 //! | `restore` | transitions after groups were restored from different moments |
-//! | `id`, `pattern`, `trie`, `token`, `cursor`, `limits` | ids; patterns and their matching; wake tokens; cursors of pages; bounds |
+//! | `id`, `pattern`, `spelling`, `trie`, `token`, `cursor`, `limits` | ids; patterns and their matching; wake tokens; cursors of pages; bounds |
 
+mod ack;
+mod audit;
+mod backoff;
 mod catalog;
 mod cursor;
+mod extension;
 mod id;
 mod key;
 mod lifecycle;
@@ -34,18 +39,22 @@ mod link;
 mod op;
 mod outcome;
 mod pattern;
+mod pool;
 mod restore;
 mod row;
+mod single_wake;
+mod spelling;
 #[cfg(test)]
 mod tests;
 mod token;
 mod transaction;
 mod trie;
 mod view;
-mod wake;
+mod wake_view;
 mod watch;
 
-pub use catalog::SubscriptionCatalog;
+pub use audit::inconsistency;
+pub use catalog::{SubscriptionCatalog, Timer};
 pub use cursor::PageCursor;
 pub use id::{BadId, SubscriptionId, SubscriptionRef};
 pub use limits::*;
@@ -55,10 +64,15 @@ pub use op::{
 };
 pub use outcome::{BadAck, BadRequest, Limit, SubscriptionOutcome, SubscriptionRefusal, WakeView, WatchResult};
 pub use pattern::{BadPattern, Pattern};
+pub use pool::{
+    Cause, Changes, Lease, Operation, Origin, Owner, PARKED, Pool, PoolAction, PoolLimits, Progress, Queue, QueueState,
+    StreamFailure,
+};
 pub use row::{
     Change, Config, Delivery, Holder, Link, Phase, Registration, RegistrationState, SnapshotEntry, Subscription,
     SubscriptionRow, Target, Wake, WakeStep, Watch,
 };
-pub use token::{Secret, WakeClaims, WakeId};
+pub use spelling::pattern_warning;
+pub use token::{Claimant, Secret, WakeClaims, WakeId};
 pub use transaction::{RowWrites, Transaction};
 pub use view::{RowSource, StreamTail, View};

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::outcome::WatchResult;
+use super::pool::PoolAction;
 use super::row::{Config, Link, Registration, RegistrationState, Subscription, Target, Watch};
 use super::token::{Secret, WakeClaims, WakeId};
 use super::view::StreamTail;
@@ -114,6 +115,8 @@ pub enum Action {
         /// The [`Subscription::timer_index`] that the leader has waited for. A later timer is left alone.
         timer_index: u64,
     },
+    /// An action that needs log format 9.
+    Pool(PoolAction),
 }
 
 /// [`Action::Create`].
@@ -334,6 +337,12 @@ impl SubscriptionOp {
         let name = self.names().next();
         let name = name.unwrap_or_else(|| StreamName::reserved("subscriptions"));
         Command::new(name, Op::Subscription(self), Bytes::new())
+    }
+
+    /// Whether only a node that reads log format 9 can apply it.
+    #[must_use]
+    pub fn needs_pools(&self) -> bool {
+        matches!(self, Self::Act(_, action) if matches!(**action, Action::Pool(_)))
     }
 
     /// Whether it may go into the log of this group, of so many.

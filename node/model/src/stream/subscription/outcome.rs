@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::limits::{
-    BATCH_MAX, DESCRIPTION_BYTES_MAX, EXPLICIT_LINKS_MAX, LEASE_TTL_MS, LINKS_PER_STREAM_MAX, PATTERNS_MAX,
-    SUBSCRIPTIONS_MAX, URL_BYTES_MAX, WORKER_BYTES_MAX,
+    BATCH_MAX, CONCURRENCY_MAX, DELAY_MS_MAX, DESCRIPTION_BYTES_MAX, EXPLICIT_LINKS_MAX, LEASE_TTL_MS,
+    LINKS_PER_STREAM_MAX, PATTERNS_MAX, SUBSCRIPTIONS_MAX, URL_BYTES_MAX, WORKER_BYTES_MAX,
 };
+use super::pool::Lease;
 use super::row::SnapshotEntry;
 use super::token::WakeClaims;
 use crate::stream::name::StreamName;
@@ -56,6 +57,11 @@ pub enum SubscriptionOutcome {
     Expired,
     /// The result of each step for a watch.
     Watched(Vec<WatchResult>),
+    /// Failing streams are ready again.
+    Retried {
+        /// How many.
+        streams: u64,
+    },
 }
 
 /// A wake, as a worker is given it.
@@ -114,7 +120,7 @@ pub enum SubscriptionRefusal {
     #[error("the wake has ended, or its lease has expired")]
     Fenced,
     /// `INVALID_OFFSET`.
-    #[error("invalid acknowledgement for {}: {reason}", .stream.path())]
+    #[error("invalid offset for {}: {reason}", .stream.path())]
     InvalidOffset {
         /// The stream.
         stream: StreamName,
@@ -124,6 +130,16 @@ pub enum SubscriptionRefusal {
     /// `INVALID_REQUEST`.
     #[error("{0}")]
     Invalid(BadRequest),
+}
+
+impl SubscriptionRefusal {
+    pub(super) fn claimed_by(lease: &Lease) -> Self {
+        let holder = lease.wake.holder.as_ref();
+        Self::AlreadyClaimed {
+            holder: holder.map(|holder| holder.worker.clone()).unwrap_or_default(),
+            generation: lease.generation,
+        }
+    }
 }
 
 /// What is wrong with a request, whatever the state of its streams.
@@ -153,6 +169,21 @@ pub enum BadRequest {
     /// It claims or releases a webhook's wake.
     #[error("this route is only for subscriptions of type pull-wake")]
     NotPullWake,
+    /// It changes the URL of a pull-wake subscription.
+    #[error("webhook.url is only for subscriptions of type webhook")]
+    NotWebhook,
+    /// The concurrency is out of bounds.
+    #[error("concurrency must be an integer from 1 to {CONCURRENCY_MAX}")]
+    Concurrency,
+    /// The most streams in a wake are out of bounds.
+    #[error("max_streams must be an integer from 1 to {BATCH_MAX}")]
+    MaxStreams,
+    /// The most attempts are out of bounds.
+    #[error("max_attempts must be an integer from 1 to {}", u32::MAX)]
+    MaxAttempts,
+    /// The delay of a failed stream is out of bounds.
+    #[error("delay_ms must be an integer from 0 to {DELAY_MS_MAX}")]
+    Delay,
 }
 
 /// What is wrong with an acknowledgement.
@@ -167,6 +198,12 @@ pub enum BadAck {
     /// The offset is past the tail.
     #[error("the offset is beyond the tail")]
     BeyondTail,
+    /// The wake does not list the stream, which another wake may hold.
+    #[error("the stream is not in this wake")]
+    NotInWake,
+    /// The stream was deleted while an operator moved its cursor.
+    #[error("the stream has been deleted")]
+    Deleted,
 }
 
 /// A limit that is reached.

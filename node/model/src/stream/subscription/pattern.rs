@@ -25,9 +25,11 @@ type States = [u64; (PATTERN_BYTES_MAX.div_ceil(2) + 1).div_ceil(64)];
 #[serde(try_from = "String", into = "String")]
 pub struct Pattern(Arc<Automaton>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Automaton {
     text: String,
+    /// See [`Pattern::with_default_bucket`].
+    names_default_bucket: bool,
     /// The states that each literal segment leads to.
     literals: BTreeMap<String, States>,
     /// The states that any segment leads to.
@@ -82,6 +84,19 @@ impl Pattern {
         Ok(Self(Arc::new(automaton)))
     }
 
+    /// The same pattern, except that one that begins with the default bucket also matches the streams whose path omits it:
+    /// `_default/**` then matches `a`, and not only `_default/a/b`. It needs log format 9, and is stored with a leading slash.
+    #[must_use]
+    pub(super) fn with_default_bucket(self) -> Self {
+        match self.as_str().split_once('/') {
+            Some((DEFAULT_BUCKET, _)) => Self(Arc::new(Automaton {
+                names_default_bucket: true,
+                ..(*self.0).clone()
+            })),
+            _ => self,
+        }
+    }
+
     /// The normalized text.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -107,7 +122,8 @@ impl Pattern {
         let automaton = &*self.0;
         let mut states = States::default();
         states[0] = 1;
-        for segment in stream.segments() {
+        let bucket = (automaton.names_default_bucket && stream.has_implicit_bucket()).then_some(DEFAULT_BUCKET);
+        for segment in bucket.into_iter().chain(stream.segments()) {
             let literal = automaton.literals.get(segment);
             let mut carry = 0;
             for (at, word) in states.iter_mut().enumerate().take(automaton.last / 64 + 1) {
@@ -129,13 +145,19 @@ impl TryFrom<String> for Pattern {
     type Error = BadPattern;
 
     fn try_from(text: String) -> Result<Self, BadPattern> {
-        Self::parse(&text)
+        let pattern = Self::parse(&text)?;
+        Ok(if text.starts_with('/') {
+            pattern.with_default_bucket()
+        } else {
+            pattern
+        })
     }
 }
 
 impl From<Pattern> for String {
     fn from(pattern: Pattern) -> Self {
-        pattern.as_str().to_owned()
+        let mark = if pattern.0.names_default_bucket { "/" } else { "" };
+        format!("{mark}{pattern}")
     }
 }
 

@@ -44,9 +44,11 @@ impl<S: RowSource> Transaction<'_, S> {
                 if let Some(mut subscription) = self.restored(id)? {
                     subscription.secret = *secret;
                     subscription.generation = subscription.generation.max(*generation);
-                    subscription.reset_backoff();
+                    self.cancel_leases(&mut subscription)?;
+                    subscription.resume();
+                    subscription.last_error = None;
                     self.discard_wake(&mut subscription);
-                    self.save(subscription);
+                    self.save(subscription)?;
                 }
             }
             RestoreStep::SetLink {
@@ -57,7 +59,7 @@ impl<S: RowSource> Transaction<'_, S> {
             } => {
                 if let Some(mut subscription) = self.restored(id)? {
                     self.set_link(&mut subscription, stream, *current, *acked)?;
-                    self.save(subscription);
+                    self.save(subscription)?;
                 }
             }
         }
@@ -87,7 +89,7 @@ impl<S: RowSource> Transaction<'_, S> {
             };
             let incarnation = current.map_or(0, |current| current.incarnation);
             let link = blank.updated(incarnation, acked, current.map(|current| current.tail), self.index);
-            self.replace_link(subscription, old.as_ref(), Some(link));
+            self.replace_link(subscription, old.as_ref(), Some(link))?;
         }
         Ok(())
     }

@@ -4,13 +4,21 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::extension::extended;
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::outcome::Limit;
 use super::pattern::Pattern;
+use super::pool::{Lease, Pool, PoolLimits, Progress, Queue};
 use super::token::{Secret, WakeClaims, WakeId};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
-use crate::stream::versioned::stored;
+use crate::stream::versioned::{self, BadFormat};
+
+/// Version byte of a row.
+const VERSION: u8 = 1;
+
+/// Version byte of a row that [needs log format 9](SubscriptionRow::needs_pools).
+const VERSION_POOLS: u8 = 2;
 
 /// Any row of this module. It is stored under [`SubscriptionRow::key`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +29,7 @@ pub enum SubscriptionRow {
     Registration(Registration),
     /// A cursor.
     Link(Link),
-    /// A place in the queue of a subscription's pending links.
+    /// A place in [`Queue::Ready`].
     Pending {
         /// The subscription.
         id: SubscriptionId,
@@ -30,7 +38,7 @@ pub enum SubscriptionRow {
         /// The link's stream.
         stream: StreamName,
     },
-    /// The snapshot of a subscription's current wake.
+    /// The snapshot of the wake of a subscription that is not upgraded.
     Snapshot {
         /// The subscription.
         id: SubscriptionId,
@@ -41,11 +49,90 @@ pub enum SubscriptionRow {
     Watch(Watch),
     /// An entry of the outbox, in a stream's group.
     Change(Change),
+    /// A wake in flight of an upgraded subscription.
+    Lease(Box<Lease>),
+    /// The snapshot of a [`Lease`].
+    Listing {
+        /// The subscription.
+        id: SubscriptionId,
+        /// The wake.
+        generation: u64,
+        /// The links as they were when it was taken.
+        entries: Vec<SnapshotEntry>,
+    },
+    /// Keeps a stream out of other wakes, even if it is recreated or linked again.
+    Hold {
+        /// The subscription.
+        id: SubscriptionId,
+        /// The stream.
+        stream: StreamName,
+        /// The wake that lists it.
+        generation: u64,
+    },
+    /// A place in another queue than [`Queue::Ready`].
+    Place {
+        /// The subscription.
+        id: SubscriptionId,
+        /// The queue.
+        queue: Queue,
+        /// [`Link::rank`].
+        rank: u64,
+        /// The link's stream.
+        stream: StreamName,
+    },
 }
 
-stored!(SubscriptionRow, 1, "subscription row");
+impl SubscriptionRow {
+    /// The subscription that it belongs to.
+    #[must_use]
+    pub fn owner(&self) -> &SubscriptionId {
+        match self {
+            Self::Subscription(row) => &row.id,
+            Self::Registration(row) => &row.id,
+            Self::Link(row) => &row.id,
+            Self::Lease(row) => &row.id,
+            Self::Watch(row) => &row.subscription.id,
+            Self::Change(row) => &row.subscription.id,
+            Self::Pending { id, .. }
+            | Self::Snapshot { id, .. }
+            | Self::Listing { id, .. }
+            | Self::Hold { id, .. }
+            | Self::Place { id, .. } => id,
+        }
+    }
 
-/// The configuration of a subscription, except for its explicit streams. It never changes.
+    /// Whether only a node that reads log format 9 can decode it.
+    #[must_use]
+    pub fn needs_pools(&self) -> bool {
+        match self {
+            Self::Subscription(subscription) => subscription.pool.is_some(),
+            Self::Link(link) => link.progress.is_some(),
+            Self::Registration(_) | Self::Pending { .. } | Self::Snapshot { .. } | Self::Watch(_) | Self::Change(_) => {
+                false
+            }
+            Self::Lease(_) | Self::Listing { .. } | Self::Hold { .. } | Self::Place { .. } => true,
+        }
+    }
+
+    /// The stored form.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        versioned::encode(if self.needs_pools() { VERSION_POOLS } else { VERSION }, self)
+    }
+
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// When the bytes are damaged or of an unknown version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
+        let version = bytes
+            .first()
+            .map_or(VERSION, |found| VERSION_POOLS.min(*found).max(VERSION));
+        versioned::decode("subscription row", version, bytes)
+    }
+}
+
+/// The configuration of a subscription, except for its explicit streams and its [`PoolLimits`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     /// How workers are woken.
@@ -109,6 +196,7 @@ pub enum Phase {
 
 /// A subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Subscription {
     /// Its id.
     pub id: SubscriptionId,
@@ -130,15 +218,15 @@ pub struct Subscription {
     pub exceeded: Option<Limit>,
     /// The generation of its latest wake; 0 before the first.
     pub generation: u64,
-    /// The wake in flight.
+    /// The unclaimed pull-wake; before the upgrade, any wake in flight.
     pub wake: Option<Wake>,
-    /// Failed deliveries since the last successful one. Its status is `failed` unless this is 0.
+    /// Failed deliveries since the last successful one.
     pub attempts: u32,
     /// No delivery is attempted before this time.
     pub next_attempt_ms: u64,
-    /// Log index of the entry that last set the lease deadline or `next_attempt_ms`.
+    /// Log index of the entry that last set `next_attempt_ms`, the pause of the pool, or the deadline of `wake`.
     pub timer_index: u64,
-    /// Why the last delivery failed, if it did.
+    /// Why the last delivery or wake failed, while it [is failing](Subscription::is_failing).
     pub last_error: Option<String>,
     /// How many links it has.
     pub links: u64,
@@ -150,13 +238,19 @@ pub struct Subscription {
     pub pending_bytes: u64,
     /// How many of its registrations are being installed or removed.
     pub unsettled: u32,
-    /// No link has a lower [`Link::queued`]. Scans begin here, and so skip the index's tombstones.
+    /// Before the upgrade: no link has a lower [`Link::queued`]. Scans begin here, and so skip the index's tombstones.
     pub queue_head: u64,
     /// While it is being deleted: the last link that is purged. The next page begins after it, for the same reason.
+    #[serde(skip)]
     pub purged: Option<StreamName>,
+    /// `None` until it is upgraded to log format 9.
+    #[serde(skip)]
+    pub pool: Option<Box<Pool>>,
 }
 
-/// A wake in flight. Its generation is the subscription's.
+extended!(Subscription, purged, pool);
+
+/// A wake in flight. Outside a [`Lease`], its generation is the subscription's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wake {
     /// Its id.
@@ -211,7 +305,35 @@ impl Subscription {
         }
     }
 
-    /// The claims of the wake in flight.
+    /// Its limits.
+    #[must_use]
+    pub fn limits(&self) -> PoolLimits {
+        self.pool.as_ref().map(|pool| pool.limits).unwrap_or_default()
+    }
+
+    /// Its failed deliveries and wakes since the last successful one.
+    #[must_use]
+    pub fn failures(&self) -> u32 {
+        self.attempts
+            .saturating_add(self.pool.as_ref().map_or(0, |pool| pool.failed_wakes))
+    }
+
+    /// Whether its last delivery or wake has failed, or that of one of its streams. Its status is `failed` then.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.failures() > 0 || self.pool.as_ref().is_some_and(|pool| pool.failing_links > 0)
+    }
+
+    /// A time before which none of its pending data was notified; `None` without any, or before the upgrade.
+    #[must_use]
+    pub fn backlog_since_ms(&self) -> Option<u64> {
+        let pool = self.pool.as_ref()?;
+        let tracked = pool.queue(Queue::Backlog);
+        let untracked = (tracked.len < self.pending_links).then_some(pool.since_ms);
+        untracked.or(tracked.head.as_ref().map(|(since_ms, _)| *since_ms))
+    }
+
+    /// The claims of [`Subscription::wake`].
     #[must_use]
     pub fn claims(&self) -> Option<WakeClaims> {
         self.wake.as_ref().map(|wake| WakeClaims {
@@ -221,9 +343,13 @@ impl Subscription {
         })
     }
 
-    /// The time from which there is a [`Subscription::wake_step`]; `None` if it waits for an append or a claim.
+    /// The time from which there is a [`Subscription::wake_step`]; `None` if it waits for an append or a worker.
     #[must_use]
     pub fn due_ms(&self) -> Option<u64> {
+        if let Some(pool) = &self.pool {
+            let has_work = self.phase == Phase::Active && pool.possible_wakes() > 0;
+            return has_work.then_some(self.next_attempt_ms.max(pool.paused_until_ms));
+        }
         match &self.wake {
             None => (self.phase == Phase::Active && self.pending_links > 0).then_some(self.next_attempt_ms),
             Some(wake) if wake.is_delivered => wake.lease_deadline_ms,
@@ -284,6 +410,7 @@ pub enum RegistrationState {
 
 /// A subscription's cursor in a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Link {
     /// The subscription.
     pub id: SubscriptionId,
@@ -301,9 +428,15 @@ pub struct Link {
     pub explicit: Option<u64>,
     /// Log index of the entry that created it, or moved it to this incarnation.
     pub since_index: u64,
-    /// While it is pending: log index of the entry that put it at the end of the queue.
+    /// While it is ready: log index of the entry that put it at the end of the queue.
+    #[serde(skip)]
     pub queued: Option<u64>,
+    /// While it is pending, if it has changed since the upgrade of its subscription.
+    #[serde(skip)]
+    pub progress: Option<Progress>,
 }
+
+extended!(Link, queued, progress);
 
 impl Link {
     /// Whether the stream has data that is not acknowledged.

@@ -1,14 +1,21 @@
 //! Wake tokens, with which a worker proves that it was given a wake.
 //!
 //! A token is its claims and their HMAC-SHA-256 under the subscription's secret, in base64url. It does not expire: the
-//! state machine fences the claims of a wake that has ended.
+//! state machine fences the claims of a wake that has ended. If the worker claimed the wake under access rules, that token is encrypted
+//! together with the worker's credential, so that each of its requests can be authorized again.
 
 use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
+
+use crate::stream::versioned;
+
+/// Begins a token with a [`Claimant`]. No other has a dot.
+const BOUND_PREFIX: &str = "c.";
 
 /// The key of a subscription's tokens: random bytes from the entropy source.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,13 +78,79 @@ impl WakeClaims {
     }
 }
 
+/// The credential with which a worker has claimed a wake.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claimant {
+    /// Its access token; `None` if it is anonymous.
+    pub token: Option<String>,
+    /// Whether that permitted it to read the streams of the wake. Otherwise it reads them with another token.
+    pub is_reader: bool,
+}
+
+impl fmt::Debug for Claimant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Claimant(..)")
+    }
+}
+
+impl Claimant {
+    /// A wake token that contains this credential, and reveals neither it nor `token`.
+    #[must_use]
+    pub fn bind(&self, token: &str, secret: &Secret) -> String {
+        format!(
+            "{BOUND_PREFIX}{}",
+            secret.seal("wake", versioned::encode(1, &(token, self)))
+        )
+    }
+
+    /// The claims of any wake token, and its credential if it has one; `None` unless it was made with this secret.
+    #[must_use]
+    pub fn verify(token: &str, secret: &Secret) -> Option<(WakeClaims, Option<Self>)> {
+        let Some(sealed) = token.strip_prefix(BOUND_PREFIX) else {
+            return Some((WakeClaims::verify(token, secret)?, None));
+        };
+        let (token, claimant): (String, Self) =
+            versioned::decode("wake token", 1, &secret.open("wake", sealed)?).ok()?;
+        Some((WakeClaims::verify(&token, secret)?, Some(claimant)))
+    }
+}
+
 impl Secret {
+    /// Encrypts bytes for a purpose, and returns them in base64url. The nonce is their MAC, so it repeats only for the same bytes.
+    pub(super) fn seal(&self, purpose: &str, mut bytes: Vec<u8>) -> String {
+        let nonce_key = hmac::Key::new(hmac::HMAC_SHA256, self.derive(&format!("{purpose} nonce")).as_ref());
+        let mac = hmac::sign(&nonce_key, &bytes);
+        let nonce: [u8; NONCE_LEN] = *mac.as_ref().first_chunk().expect("a MAC is longer than a nonce");
+        self.cipher(purpose)
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)
+            .expect("the bytes are few");
+        URL_SAFE_NO_PAD.encode([&nonce[..], &bytes].concat())
+    }
+
+    /// The bytes that were sealed with this secret for this purpose.
+    pub(super) fn open(&self, purpose: &str, text: &str) -> Option<Vec<u8>> {
+        let mut bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
+        let (nonce, sealed) = bytes.split_first_chunk_mut()?;
+        let opened = self
+            .cipher(purpose)
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed);
+        Some(opened.ok()?.to_vec())
+    }
+
+    fn cipher(&self, purpose: &str) -> LessSafeKey {
+        let key = UnboundKey::new(
+            &aead::CHACHA20_POLY1305,
+            self.derive(&format!("{purpose} key")).as_ref(),
+        );
+        LessSafeKey::new(key.expect("both have 32 bytes"))
+    }
+
     fn key(&self) -> hmac::Key {
         hmac::Key::new(hmac::HMAC_SHA256, &self.0)
     }
 
     /// A key for another purpose. The label is shorter than the claims of a token, so the key is never part of one.
-    pub(super) fn derive(&self, label: &str) -> hmac::Tag {
+    fn derive(&self, label: &str) -> hmac::Tag {
         hmac::sign(&self.key(), label.as_bytes())
     }
 }

@@ -7,6 +7,7 @@ use super::id::SubscriptionId;
 use super::key::Key;
 use super::op::{Action, SubscriptionOp};
 use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};
+use super::pool::PoolAction;
 use super::row::{Phase, Subscription, SubscriptionRow};
 use super::view::{RowSource, View};
 
@@ -107,15 +108,24 @@ impl<'a, S: RowSource> Transaction<'a, S> {
     fn act(&mut self, id: &SubscriptionId, action: &Action) -> Attempt<S> {
         let found = self.view().subscription(id)?;
         let mut subscription = match (action, found) {
-            (Action::Create(create), found) => return self.create(id, create, found.as_ref()),
+            (Action::Create(create), found) => return self.create(id, create, None, found.as_ref()),
+            (Action::Pool(PoolAction::Create { create, limits, origin }), found) => {
+                return self.create(id, create, Some((*limits, origin)), found.as_ref());
+            }
             (Action::Purge, found) => return Ok(self.purge(found)?),
             (Action::Settle { .. }, Some(found)) => found,
             (_, Some(found)) if found.phase != Phase::Deleting => found,
             (Action::Delete, _) => return Ok(SubscriptionOutcome::Done),
             _ => return refuse(SubscriptionRefusal::NotFound),
         };
+        if let (Action::Pool(action), None) = (action, &subscription.pool) {
+            self.upgrade(
+                &mut subscription,
+                matches!(action, PoolAction::Upgrade { is_direct: true }),
+            )?;
+        }
         let outcome = self.act_on(&mut subscription, action)?;
-        self.save(subscription);
+        self.save(subscription)?;
         Ok(outcome)
     }
 
@@ -130,22 +140,8 @@ impl<'a, S: RowSource> Transaction<'a, S> {
                 incarnation,
                 settlements,
             } => return self.settle(subscription, *incarnation, settlements),
-            Action::Issue {
-                after_generation,
-                wake_id,
-                observed,
-            } => return self.issue(subscription, *after_generation, *wake_id, observed),
-            Action::Claim {
-                worker,
-                wake_id,
-                observed,
-            } => return self.claim(subscription, worker, *wake_id, observed),
-            Action::Ack { claims, acks, done } => return self.ack(subscription, claims, acks, *done),
-            Action::Release { claims } => return self.release(subscription, claims),
-            Action::Delivered { claims, done } => return self.delivered(subscription, claims, *done),
-            Action::Failed { claims, error, jitter } => return self.failed(subscription, claims, error, *jitter),
-            Action::Expire { jitter } => return Ok(self.expire(subscription, *jitter)?),
-            Action::Elapse { timer_index } => self.elapse(subscription, *timer_index),
+            _ if subscription.pool.is_some() => return self.act_in_pool(subscription, action),
+            _ => return self.act_on_single_wake(subscription, action),
         }
         Ok(SubscriptionOutcome::Done)
     }
@@ -163,13 +159,21 @@ impl<'a, S: RowSource> Transaction<'a, S> {
         self.staged.0.insert(key, None);
     }
 
+    /// Whether this entry has deleted a row.
+    pub(super) fn has_removed(&self, key: &Key) -> bool {
+        self.staged.0.get(key).is_some_and(Option::is_none)
+    }
+
     /// Writes a subscription.
-    pub(super) fn save(&mut self, mut subscription: Subscription) {
-        // A worker that finds no work consumes the wake event. The next append needs a new one.
-        if subscription.pending_links == 0 {
+    pub(super) fn save(&mut self, mut subscription: Subscription) -> Result<(), S::Error> {
+        if subscription.pool.is_some() {
+            self.tidy_pool(&mut subscription)?;
+        } else if subscription.pending_links == 0 {
+            // A worker that finds no work consumes the wake event. The next append needs a new one.
             subscription.wake.take_if(|wake| wake.lease_deadline_ms.is_none());
         }
         self.put(SubscriptionRow::Subscription(Box::new(subscription)));
+        Ok(())
     }
 
     /// Moves the staged writes to the batch, and updates the catalog.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::id::SubscriptionRef;
 use super::pattern::{GLOBSTAR, Pattern, STAR};
 use super::row::{Target, Watch};
-use crate::stream::name::StreamName;
+use crate::stream::name::{DEFAULT_BUCKET, StreamName};
 
 /// The depth of the trie. It bounds recursion, and the nodes that a lookup visits.
 const DEPTH_MAX: usize = 8;
@@ -55,6 +55,14 @@ impl Trie {
     pub(super) fn matching(&self, stream: &StreamName) -> Vec<&Watch> {
         let mut found = Vec::new();
         self.collect(stream, stream.segments(), &mut found);
+        // The path omits the bucket, which a pattern may name.
+        if let Some(child) = self
+            .children
+            .get(DEFAULT_BUCKET)
+            .filter(|_| stream.has_implicit_bucket())
+        {
+            child.collect(stream, stream.segments(), &mut found);
+        }
         found
     }
 

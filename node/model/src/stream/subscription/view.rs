@@ -5,9 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::id::{SubscriptionId, SubscriptionRef};
 use super::key::Key;
-use super::limits::{BATCH_MAX, SNAPSHOT_BYTES_MAX};
 use super::op::{Notification, Observation};
-use super::outcome::WakeView;
 use super::row::{
     Change, Link, Registration, RegistrationState, SnapshotEntry, Subscription, SubscriptionRow, Target, Watch,
 };
@@ -16,9 +14,6 @@ use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::row::StreamRow;
 use crate::stream::versioned::BadFormat;
-
-/// Bytes of an entry of a snapshot in JSON, besides its path.
-const SNAPSHOT_ENTRY_BYTES: usize = 136;
 
 /// The stored rows of one group: an ordered map from [`SubscriptionRow::key`] to [`SubscriptionRow::encode`].
 pub trait RowSource {
@@ -81,6 +76,7 @@ macro_rules! only {
         }
     };
 }
+pub(super) use only;
 
 impl<'a, S: RowSource> View<'a, S> {
     /// A view of stored rows.
@@ -149,64 +145,6 @@ impl<'a, S: RowSource> View<'a, S> {
         let registration = self.registration(&watch.subscription.id, &watch.target)?;
         Ok(registration
             .is_some_and(|found| found.version == watch.version && found.state != RegistrationState::Removing))
-    }
-
-    /// The oldest pending links of a subscription.
-    pub fn pending(&self, subscription: &Subscription, limit: usize) -> Result<Vec<Link>, S::Error> {
-        let id = &subscription.id;
-        let limit = limit.min(usize::try_from(subscription.pending_links).unwrap_or(usize::MAX));
-        let head = Key::queue_at(id, subscription.queue_head);
-        let mut links = Vec::new();
-        for row in self.page(&Key::queue(id), Some(head), limit)? {
-            if let SubscriptionRow::Pending { stream, .. } = row {
-                links.extend(self.link(id, &stream)?);
-            }
-        }
-        Ok(links)
-    }
-
-    /// The links that a snapshot would list now: the oldest pending ones, then idle explicit ones.
-    pub fn candidates(&self, subscription: &Subscription) -> Result<Vec<Link>, S::Error> {
-        let mut links = self.pending(subscription, BATCH_MAX)?;
-        if links.len() < BATCH_MAX && subscription.explicit_links > 0 {
-            let installed = self.page(&Key::registrations_in(&subscription.id, true), None, BATCH_MAX)?;
-            for registration in installed.filter_map(only!(Registration)) {
-                if let Target::Stream(stream) = &registration.target {
-                    links.extend(self.link(&subscription.id, stream)?.filter(|link| !link.is_pending()));
-                }
-            }
-        }
-        let mut bytes = 0;
-        let fitting = links.into_iter().take(BATCH_MAX).take_while(|link| {
-            let path = link.stream.path();
-            bytes += SNAPSHOT_ENTRY_BYTES + path.len() + path.matches(['"', '\\']).count();
-            bytes <= SNAPSHOT_BYTES_MAX
-        });
-        Ok(fitting.collect())
-    }
-
-    /// The wake in flight of a subscription that was read from this view.
-    pub fn wake(&self, subscription: &Subscription) -> Result<Option<WakeView>, S::Error> {
-        let Some(claims) = subscription.claims() else {
-            return Ok(None);
-        };
-        let streams = match self.snapshot(&subscription.id)? {
-            Some(entries) => entries,
-            None => self.pending(subscription, 1)?.into_iter().map(Into::into).collect(),
-        };
-        Ok(Some(WakeView {
-            claims,
-            token: claims.sign(&subscription.secret),
-            lease_ttl_ms: subscription.config.lease_ttl_ms,
-            streams,
-        }))
-    }
-
-    pub(super) fn snapshot(&self, id: &SubscriptionId) -> Result<Option<Vec<SnapshotEntry>>, S::Error> {
-        Ok(match self.get(&Key::snapshot(id))? {
-            Some(SubscriptionRow::Snapshot { entries, .. }) => Some(entries),
-            _ => None,
-        })
     }
 
     /// A watch.
@@ -281,6 +219,16 @@ impl<'a, S: RowSource> View<'a, S> {
         limit: usize,
     ) -> Result<std::vec::IntoIter<SubscriptionRow>, S::Error> {
         let from = after.map_or_else(|| prefix.clone(), |after| after.successor().max(prefix.clone()));
+        self.page_from(prefix, from, limit)
+    }
+
+    /// The first `limit` rows whose keys begin with `prefix` and are at least `from`.
+    pub(super) fn page_from(
+        &self,
+        prefix: &Key,
+        from: Key,
+        limit: usize,
+    ) -> Result<std::vec::IntoIter<SubscriptionRow>, S::Error> {
         let to = prefix.end_of_prefix();
         if limit == 0 || from >= to {
             return Ok(Vec::new().into_iter());

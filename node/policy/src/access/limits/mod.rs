@@ -32,6 +32,10 @@ pub struct Limits {
     pub streams: Option<u64>,
     /// Bytes stored in these streams.
     pub stored: Option<u64>,
+    /// Subscriptions in the scopes of a token.
+    pub subscriptions: Option<u64>,
+    /// Streams that these link explicitly.
+    pub links: Option<u64>,
 }
 
 impl Limits {

@@ -12,6 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use crate::webhook::LoopbackWebhooks;
 
+const LIMITS: DeliveryLimits = DeliveryLimits {
+    per_node: 2,
+    per_receiver: 2,
+};
+
 const BODY: &str = r#"{"wake":1}"#;
 
 /// Resolves every name to 127.0.0.1, and records the calls. It does not encrypt.
@@ -37,7 +42,11 @@ impl Webhooks for Fake {
 }
 
 fn sender(webhooks: Arc<dyn Webhooks>) -> Sender {
-    Sender::new(AddressPolicy::new(vec!["127.0.0.0/8".parse().unwrap()]), webhooks)
+    Sender::new(
+        AddressPolicy::new(vec!["127.0.0.0/8".parse().unwrap()]),
+        LIMITS,
+        webhooks,
+    )
 }
 
 async fn listen(origin: &str) -> (TcpListener, WebhookUrl) {
@@ -74,7 +83,7 @@ fn each_attempt_resolves_the_name_and_sends_the_signed_body() {
         let sender = sender(fake.clone());
         let (listener, url) = listen("https://receiver.example").await;
         for _ in 0..2 {
-            let (reply, request) = join(sender.post(&url, "t=1", BODY.into()), respond(&listener, &ok(""))).await;
+            let (reply, request) = join(sender.post(&url, "t=1", BODY.into(), 0), respond(&listener, &ok(""))).await;
             assert_eq!(reply.unwrap(), Reply::Accepted);
             assert!(request.starts_with("POST /hook?a=1 HTTP/1.1\r\n"), "{request}");
             let host = format!("Host: receiver.example:{}", url.port);
@@ -97,6 +106,8 @@ fn the_response_determines_the_result() {
         (format!("HTTP/1.0 200 OK\r\n\r\n{done}"), Ok(Reply::Done)),
         (padded(RESPONSE_BYTES_MAX), Ok(Reply::Done)),
         (ok(r#"{"done":"true"}"#), Ok(Reply::Accepted)),
+        (ok(&format!("\u{feff}{done}")), Ok(Reply::Done)),
+        (ok(r#"{"done":true,"failed":7}"#), Ok(Reply::DoneExcept(7.into()))),
         (ok("[true]"), Ok(Reply::Accepted)),
         (ok("secret"), Ok(Reply::Accepted)),
         ("HTTP/1.1 204 No Content\r\n\r\n".to_owned(), Ok(Reply::Accepted)),
@@ -121,7 +132,7 @@ fn the_response_determines_the_result() {
         let sender = sender(Arc::new(Fake::default()));
         let (listener, url) = listen("http://localhost").await;
         for (case, (response, expected)) in cases.into_iter().enumerate() {
-            let (result, _) = join(sender.post(&url, "t=1", BODY.into()), respond(&listener, &response)).await;
+            let (result, _) = join(sender.post(&url, "t=1", BODY.into(), 0), respond(&listener, &response)).await;
             match (result.map_err(|error| error.to_string()), expected) {
                 (Ok(reply), Ok(expected)) => assert_eq!(reply, expected, "case {case}"),
                 (Err(error), Err(part)) => assert!(error.contains(part) && !error.contains("secret"), "{error}"),
@@ -135,10 +146,10 @@ fn the_response_determines_the_result() {
 #[test]
 fn an_address_that_is_not_admitted_gets_no_connection() {
     rt::block_on(async {
-        let sender = Sender::new(AddressPolicy::default(), Arc::new(Fake::default()));
+        let sender = Sender::new(AddressPolicy::default(), LIMITS, Arc::new(Fake::default()));
         for origin in ["https://receiver.example", "http://127.0.0.1"] {
             let (listener, url) = listen(origin).await;
-            match rt::race(sender.post(&url, "t=1", BODY.into()), listener.accept()).await {
+            match rt::race(sender.post(&url, "t=1", BODY.into(), 0), listener.accept()).await {
                 rt::Either::Left(result) => {
                     assert!(matches!(result, Err(DeliveryError::Rejected(UrlRejected::NotAdmitted))));
                 }
@@ -150,11 +161,35 @@ fn an_address_that_is_not_admitted_gets_no_connection() {
 }
 
 #[test]
+fn consecutive_turns_begin_with_each_address_of_the_host() {
+    struct Twins;
+    impl Webhooks for Twins {
+        fn resolve<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
+            future::ready(Ok(vec![[127, 0, 0, 1].into(), [127, 0, 0, 2].into()])).boxed()
+        }
+
+        fn encrypt<'a>(&'a self, _: &'a str, io: TcpStream) -> BoxFuture<'a, io::Result<TcpStream>> {
+            future::ready(Ok(io)).boxed()
+        }
+    }
+    rt::block_on(async {
+        let sender = sender(Arc::new(Twins));
+        let (first, url) = listen("http://receiver.example").await;
+        let second = TcpListener::bind(&format!("127.0.0.2:{}", url.port)).await.unwrap();
+        for (turn, listener) in [(0, &first), (1, &second), (2, &first)] {
+            let (reply, _) = join(sender.post(&url, "t=1", BODY.into(), turn), respond(listener, &ok(""))).await;
+            assert_eq!(reply.unwrap(), Reply::Accepted);
+        }
+    })
+    .unwrap();
+}
+
+#[test]
 fn a_cancelled_attempt_closes_its_connection() {
     rt::block_on(async {
         let sender = sender(Arc::new(Fake::default()));
         let (listener, url) = listen("http://127.0.0.1").await;
-        let raced = rt::race(sender.post(&url, "t=1", BODY.into()), receive(&listener)).await;
+        let raced = rt::race(sender.post(&url, "t=1", BODY.into(), 0), receive(&listener)).await;
         let rt::Either::Right((mut io, _)) = raced else {
             panic!("the attempt ended without a response");
         };
@@ -173,7 +208,7 @@ fn a_node_without_a_resolver_and_tls_reports_which_it_lacks() {
         ] {
             let (_listener, url) = listen(origin).await;
             let error = sender(Arc::new(LoopbackWebhooks))
-                .post(&url, "t=1", BODY.into())
+                .post(&url, "t=1", BODY.into(), 0)
                 .await
                 .unwrap_err();
             assert!(error.to_string().contains(expected), "{error}");

@@ -25,7 +25,9 @@ use crate::replication::{
     },
     transport::runs::{ColdRun, Run},
 };
-use crate::stream::{BadFormat, ImageRow, LOG_FORMAT_HISTORY, LOG_FORMAT_SUBSCRIPTIONS, ObjectId, Offset, decode_rows};
+use crate::stream::{
+    BadFormat, ImageRow, LOG_FORMAT_HISTORY, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, ObjectId, Offset, decode_rows,
+};
 
 /// A snapshot that is being received, or has been.
 pub(crate) struct IncomingSnapshot {
@@ -183,7 +185,11 @@ impl IncomingSnapshot {
                     batch.put(rows.history_key(), history.encode());
                 }
                 ImageRow::Subscription(row) => {
-                    self.require_log_format(LOG_FORMAT_SUBSCRIPTIONS)?;
+                    self.require_log_format(if row.needs_pools() {
+                        LOG_FORMAT_POOLS
+                    } else {
+                        LOG_FORMAT_SUBSCRIPTIONS
+                    })?;
                     batch.put(rows.subscription_key(&row.key()), row.encode());
                 }
             }

@@ -13,13 +13,24 @@ use crate::{
         log_format::UpgradeUnfinished,
         subscriptions::{SubscriptionError, keys::KeysError},
     },
-    stream::{LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
+    stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal},
 };
 
 pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
     match error {
         SubscriptionError::Refused(refusal) => refused(refusal),
         SubscriptionError::NoPendingWork => ErrorCode::NoPendingWork.with_message(error.to_string()),
+        SubscriptionError::NoReadyWork { pending, parked } => ErrorCode::NoPendingWork
+            .with_message(error.to_string())
+            .with_field("pending_streams", pending)
+            .with_field("parked_streams", parked),
+        SubscriptionError::QuotaFull { key, limit } => ErrorCode::QuotaExceeded
+            .with_message(error.to_string())
+            .with_field("quota", key)
+            .with_field("limit", limit),
+        SubscriptionError::PoolsUnsupported => {
+            unsupported("worker pools and changes of subscriptions", LOG_FORMAT_POOLS)
+        }
         SubscriptionError::TokenInvalid => invalid_wake_token(),
         SubscriptionError::CursorInvalid => ErrorCode::BadQuery.with_message(error.to_string()),
         SubscriptionError::UrlRejected(rejected) => ErrorCode::WebhookUrlRejected.with_message(rejected.to_string()),
@@ -67,8 +78,12 @@ pub(super) fn keys_failed(error: &KeysError) -> ApiError {
 }
 
 pub(super) fn upgrade_unfinished(_: UpgradeUnfinished) -> ApiError {
+    unsupported("subscriptions", LOG_FORMAT_SUBSCRIPTIONS)
+}
+
+fn unsupported(features: &str, log_format: u8) -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(format!(
-        "subscriptions are not supported until all nodes are upgraded and raft.log_format permits format \
-         {LOG_FORMAT_SUBSCRIPTIONS}; nothing was changed, retry after the upgrade"
+        "{features} are not supported until all nodes are upgraded and raft.log_format permits format {log_format}; nothing was \
+         changed, retry after the upgrade"
     ))
 }

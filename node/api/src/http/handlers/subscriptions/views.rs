@@ -4,44 +4,102 @@ use serde_json::{Value, json};
 
 use crate::{
     admin_api::{Extensible, SubscriptionPage, SubscriptionReport, SubscriptionStatus, SubscriptionType},
-    service::subscriptions::{StreamInfo, inspect::Description},
+    service::subscriptions::{
+        Status, Subscriptions,
+        inspect::{Description, Listed},
+        lease::Claimed,
+    },
     stream::{
         StreamName,
-        subscription::{Delivery, Pattern, Phase, SnapshotEntry, Subscription, WakeView},
+        subscription::{Delivery, Lease, Link, Pattern, Phase, SnapshotEntry, Subscription},
     },
     timestamp,
 };
 
-/// A subscription with a page of its streams. `public_url` takes precedence over the URL at which it was created.
-pub(super) fn subscription(description: &Description, public_url: Option<&str>) -> Value {
+/// A subscription with a page of its streams. Without limits, it has only the fields of the protocol.
+pub(super) fn subscription(subscriptions: &Subscriptions, description: &Description) -> Value {
     let row = &description.row;
-    let webhook = match &row.config.delivery {
-        Delivery::Webhook { url } => {
-            let jwks_url = format!("{}/v1/stream/__ds/jwks.json", public_url.unwrap_or(&row.base_url));
-            let signing = json!({ "alg": "ed25519", "kid": description.key_id, "jwks_url": jwks_url });
-            Some(json!({ "url": url, "signing": signing }))
-        }
-        Delivery::PullWake { .. } => None,
-    };
-    let mut view = json!({
+    let mut config = configuration(row);
+    if row.config.is_webhook() {
+        let jwks_url = format!("{}/v1/stream/__ds/jwks.json", subscriptions.base_url(row));
+        config["webhook"]["signing"] = json!({ "alg": "ed25519", "kid": description.key_id, "jwks_url": jwks_url });
+    }
+    let mut view = without_nulls(json!({
         "id": row.id.as_str(),
         "subscription_id": row.id.as_str(),
         "type": kind(row),
-        "pattern": row.config.pattern.as_ref().map(Pattern::as_str),
+        "pattern": config["pattern"],
         "streams": description.streams.iter().map(link).collect::<Value>(),
+    }));
+    config["status"] = json!(delivery_status(row));
+    config["description"] = json!(row.config.description);
+    config["concurrency"] = json!(Some(row.limits().concurrency).filter(|concurrency| *concurrency > 1));
+    extend(&mut view, config);
+    with_cursor(view, description.next.as_ref().map(ToString::to_string))
+}
+
+/// The wakes and the backlog of a subscription.
+pub(super) fn status(subscriptions: &Subscriptions, status: Status) -> Value {
+    let Status {
+        mut row,
+        leases,
+        oldest,
+        deferred,
+        next,
+    } = status;
+    let now_ms = subscriptions.now_ms(&row.id);
+    let config = configuration(&row);
+    let streams = |links: &[Link]| links.iter().map(|link| pending(link, now_ms)).collect::<Value>();
+    let details = json!({
+        "description": row.config.description,
+        "wake_size": row.pool.as_ref().map(|pool| pool.wake_size.min(pool.limits.streams_per_wake())),
+        "wakes": leases.iter().map(wake).collect::<Value>(),
+        "oldest_streams": streams(&oldest),
+        "deferred_streams": streams(&deferred),
+    });
+    row.wake = leases.into_iter().next().map(|lease| lease.wake);
+    let mut view = json!({});
+    for fields in [json!(report(row, now_ms)), config, details] {
+        extend(&mut view, fields);
+    }
+    with_cursor(
+        view,
+        next.map(|(retry_ms, stream)| format!("{retry_ms}/{}", stream.path())),
+    )
+}
+
+fn configuration(row: &Subscription) -> Value {
+    let webhook = match &row.config.delivery {
+        Delivery::Webhook { url } => Some(json!({ "url": url })),
+        Delivery::PullWake { .. } => None,
+    };
+    json!({
+        "pattern": row.config.pattern.as_ref().map(Pattern::as_str),
         "webhook": webhook,
         "wake_stream": row.config.wake_stream().map(StreamName::path),
         "lease_ttl_ms": row.config.lease_ttl_ms,
+        "max_streams": row.limits().max_streams,
+        "max_attempts": row.limits().max_attempts,
         "created_at": timestamp::format(row.created_ms),
-        "status": delivery_status(row),
-        "description": row.config.description,
-        "next_cursor": description.next.as_ref().map(ToString::to_string),
-        "has_more": description.next.is_some(),
-    });
-    if let Value::Object(fields) = &mut view {
-        // The protocol omits absent fields.
-        fields.retain(|name, value| !value.is_null() || name == "next_cursor");
+    })
+}
+
+/// Adds the fields of an object. The protocol omits absent ones.
+fn extend(view: &mut Value, fields: Value) {
+    if let (Value::Object(view), Value::Object(fields)) = (view, fields) {
+        view.extend(fields.into_iter().filter(|(_, value)| !value.is_null()));
     }
+}
+
+fn without_nulls(fields: Value) -> Value {
+    let mut view = json!({});
+    extend(&mut view, fields);
+    view
+}
+
+fn with_cursor(mut view: Value, next: Option<String>) -> Value {
+    view["next_cursor"] = json!(next);
+    view["has_more"] = next.is_some().into();
     view
 }
 
@@ -53,43 +111,98 @@ fn link(entry: &SnapshotEntry) -> Value {
     })
 }
 
+fn pending(link: &Link, now_ms: u64) -> Value {
+    let progress = link.progress.as_ref();
+    let is_parked = progress.is_some_and(|progress| progress.is_parked());
+    without_nulls(json!({
+        "path": link.stream.path(),
+        "acked_offset": link.acked.to_string(),
+        "tail_offset": link.tail.to_string(),
+        "pending_bytes": link.tail.0 - link.acked.0,
+        "age_ms": progress.map(|progress| now_ms.saturating_sub(progress.since_ms)),
+        "failed_attempts": progress.map_or(0, |progress| progress.attempts),
+        "last_error": progress.and_then(|progress| progress.last_error.as_ref()),
+        "next_attempt_at_ms": progress.and_then(|progress| progress.retry_ms).filter(|_| !is_parked),
+        "parked": is_parked,
+    }))
+}
+
+fn wake(lease: &Lease) -> Value {
+    without_nulls(json!({
+        "generation": lease.generation,
+        "worker": lease.wake.holder.as_ref().map(|holder| &holder.worker),
+        "started_at_ms": lease.wake.issued_ms,
+        "lease_expires_at_ms": lease.wake.lease_deadline_ms,
+        "streams": lease.streams,
+        "first_stream": lease.first.as_ref().map(StreamName::path),
+    }))
+}
+
 /// The response to a claim.
-pub(super) fn lease(wake: &WakeView) -> Value {
+pub(super) fn lease(claimed: &Claimed) -> Value {
+    let wake = &claimed.wake;
     json!({
         "wake_id": wake.claims.wake_id.to_string(),
         "generation": wake.claims.generation,
         "token": wake.token,
-        "streams": wake.streams.iter().map(StreamInfo::from).collect::<Vec<_>>(),
+        "streams": claimed.streams,
         "lease_ttl_ms": wake.lease_ttl_ms,
     })
 }
 
 /// A page of the list of subscriptions.
-pub(super) fn page(rows: Vec<Subscription>, has_more: bool) -> SubscriptionPage {
+pub(super) fn page(subscriptions: &Subscriptions, listed: Listed) -> SubscriptionPage {
+    let report = |row: Subscription| {
+        let now_ms = subscriptions.now_ms(&row.id);
+        report(row, now_ms)
+    };
     SubscriptionPage {
-        next_cursor: rows.last().map(|row| row.id.to_string()),
-        subscriptions: rows.into_iter().map(report).collect(),
-        has_more,
+        next_cursor: listed.rows.last().map(|row| row.id.to_string()),
+        subscriptions: listed.rows.into_iter().map(report).collect(),
+        unavailable_groups: listed.unavailable.into_iter().map(|group| group.0).collect(),
+        has_more: listed.has_more,
     }
 }
 
-fn report(row: Subscription) -> SubscriptionReport {
+/// `row.wake` is the wake of the oldest lease.
+fn report(row: Subscription, now_ms: u64) -> SubscriptionReport {
+    let pool = row.pool.as_deref();
+    let is_unclaimed = row.attempts == 0 && pool.is_some_and(|pool| pool.lacks_workers());
     let status = match row.phase {
         Phase::Installing => SubscriptionStatus::Installing,
+        Phase::Active if is_unclaimed => SubscriptionStatus::Unclaimed,
         Phase::Active => delivery_status(&row),
         Phase::Deleting => SubscriptionStatus::Deleting,
     };
+    let lease_expires_at_ms = row.wake.as_ref().and_then(|wake| wake.lease_deadline_ms);
+    let delivery_ms = (row.attempts > 0).then_some(row.next_attempt_ms);
+    let pause_ms = pool
+        .map(|pool| pool.paused_until_ms)
+        .filter(|until_ms| *until_ms > now_ms);
     SubscriptionReport {
         id: row.id.to_string(),
         kind: Extensible::Known(kind(&row)),
         status: Extensible::Known(status),
         pending_streams: row.pending_links,
+        pending_bytes: row.pending_bytes,
+        backlog_age_ms: row.backlog_since_ms().map(|since_ms| now_ms.saturating_sub(since_ms)),
+        failing_streams: pool.map_or(0, |pool| pool.failing_links),
+        parked_streams: pool.map_or(0, |pool| pool.parked_links),
+        wakes_in_flight: pool.map_or(lease_expires_at_ms.is_some().into(), |pool| pool.leases.into()),
+        concurrency: row.limits().concurrency.into(),
         generation: row.generation,
-        lease_expires_at_ms: row.wake.as_ref().and_then(|wake| wake.lease_deadline_ms),
+        lease_expires_at_ms,
+        failed_attempts: row.failures().into(),
+        next_attempt_at_ms: delivery_ms
+            .max(pause_ms)
+            .filter(|at_ms| *at_ms > 0)
+            .or(pool.and_then(|pool| pool.retry_ms())),
         lease_holder: row.wake.and_then(|wake| wake.holder).map(|holder| holder.worker),
-        failed_attempts: row.attempts.into(),
-        next_attempt_at_ms: (row.attempts > 0).then_some(row.next_attempt_ms),
-        last_error: row.last_error,
+        last_error: if is_unclaimed {
+            Some("no worker has claimed the wake".to_owned())
+        } else {
+            row.last_error
+        },
     }
 }
 
@@ -102,8 +215,8 @@ fn kind(row: &Subscription) -> SubscriptionType {
 
 /// The protocol knows only these two values of `status`.
 fn delivery_status(row: &Subscription) -> SubscriptionStatus {
-    match row.attempts {
-        0 => SubscriptionStatus::Active,
-        _ => SubscriptionStatus::Failed,
+    match row.is_failing() {
+        false => SubscriptionStatus::Active,
+        true => SubscriptionStatus::Failed,
     }
 }

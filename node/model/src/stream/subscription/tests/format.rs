@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ids::GroupId;
-use crate::stream::{Command, Op, Outcome, group_of};
+use crate::stream::{Command, ImageRow, Op, Outcome, decode_rows, encode_rows, group_of};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -134,6 +134,116 @@ fn commands_rows_and_outcomes_keep_their_format() {
     }
     let found = lines.join("\n");
     assert!(found == include_str!("golden.txt").trim_end(), "now:\n{found}");
+}
+
+fn pool_commands(claims: WakeClaims, current: StreamTail) -> Vec<Command> {
+    let failures = vec![pool::failed("e/1", Some(5))];
+    let owners = [
+        Owner::Anonymous,
+        Owner::Token("t".into()),
+        Owner::Scopes(vec![("b".into(), "p".into(), true)]),
+    ];
+    let causes = [
+        Cause::Unavailable { retry_after_ms: 5 },
+        Cause::TooLarge,
+        Cause::Handler,
+    ];
+    let changes = Changes {
+        url: Some("u".into()),
+        lease_ttl_ms: Some(1000),
+        description: Some(None),
+        concurrency: Some(2),
+        max_streams: Some(Some(3)),
+        max_attempts: None,
+    };
+    let operations = [
+        Operation::Change(changes),
+        Operation::Seek {
+            stream: name("e/1"),
+            offset: Offset(2),
+            current,
+        },
+        Operation::Retry(vec![name("e/1")]),
+        Operation::EndWake(3),
+    ];
+    let mut actions = vec![
+        PoolAction::Upgrade { is_direct: true },
+        PoolAction::Issue {
+            after_generation: 2,
+            wake_ids: vec![claims.wake_id],
+            observed: Vec::new(),
+        },
+        PoolAction::Finish {
+            claims,
+            acks: Vec::new(),
+            failures: failures.clone(),
+        },
+        PoolAction::Responded { claims, failures },
+        PoolAction::Expire { generation: 2 },
+        PoolAction::Elapse {
+            generation: 2,
+            timer_index: 3,
+        },
+        PoolAction::Requeue { until_ms: 4 },
+    ];
+    actions.extend(owners.map(|owner| PoolAction::Create {
+        create: webhook("e/*"),
+        limits: pool::limits(2, Some(3), Some(4)),
+        origin: Origin {
+            is_direct: true,
+            owner: Some(owner),
+        },
+    }));
+    actions.extend(causes.map(|cause| PoolAction::Rejected {
+        claims,
+        error: "e".into(),
+        cause,
+    }));
+    actions.extend(operations.map(|operation| PoolAction::Operate {
+        incarnation: 1,
+        operation,
+    }));
+    actions
+        .into_iter()
+        .map(|action| SubscriptionOp::act(id(), Action::Pool(action)))
+        .collect()
+}
+
+/// Golden: these bytes are in journals, indexes and backups, and held by workers.
+#[test]
+fn the_commands_and_rows_of_pools_keep_their_format() {
+    let mut cluster = Cluster::pool(
+        pull(Some("_default/**"), &[]),
+        pool::limits(2, None, None),
+        &["a", "b", "c"],
+    );
+    let (wake, failing) = (cluster.claim(), cluster.claim());
+    cluster.finish(&failing, vec![pool::failed("b", Some(5))]);
+    cluster.operate(Operation::Change(Changes {
+        concurrency: Some(3),
+        ..Changes::default()
+    }));
+    let mut lines = Vec::new();
+    for command in pool_commands(wake.claims, cluster.streams.current(&name("a")).expect("it exists")) {
+        let (meta, body) = command.encode();
+        lines.push(format!("command {}", hex(&meta)));
+        let held_back = Command::decode_up_to(8, &meta, body.clone());
+        assert!(matches!(held_back, Err(BadFormat::HeldBack { found: 9, .. })));
+        assert_eq!(Command::decode(&meta, body), Ok(command));
+    }
+    for (key, value) in &cluster.home.stored.rows {
+        lines.push(format!("row {} {}", hex(key), hex(value)));
+    }
+    let rows: Vec<ImageRow> = cluster.home.rows().into_iter().map(ImageRow::Subscription).collect();
+    let block = encode_rows(&rows);
+    assert_eq!((block[0], decode_rows(&block)), (4, Ok(rows)));
+    let claimant = Claimant {
+        token: Some("t".into()),
+        is_reader: true,
+    };
+    lines.push(format!("token {}", claimant.bind(&wake.token, &SECRET)));
+    let found = lines.join("\n");
+    assert!(found == include_str!("golden-pools.txt").trim_end(), "now:\n{found}");
 }
 
 #[test]

@@ -5,6 +5,8 @@ mod lifecycle;
 mod link;
 mod model;
 mod pattern;
+mod pool;
+mod pool_model;
 mod wake;
 
 use std::collections::BTreeMap;
@@ -160,31 +162,24 @@ impl Group {
     /// The catalog, the queue and the counts follow from the other rows.
     fn check_derived_state(&self) {
         assert_eq!(SubscriptionCatalog::load(&self.stored).as_ref(), Ok(&self.catalog));
-        let view = self.view();
-        let mut owned_rows = 0;
+        let (view, rows) = (self.view(), self.rows());
+        assert_eq!(inconsistency(&rows), None);
+        let mut snapshots = 0;
         for subscription in view.subscriptions(None, usize::MAX).expect("readable") {
             let links = view.links(&subscription.id, None, usize::MAX).expect("readable");
-            let registrations = view.registrations(&subscription.id).expect("readable");
             let unsettled = view.unsettled(&subscription.id, None, usize::MAX).expect("readable");
-            let mut pending: Vec<Link> = links.iter().filter(|link| link.is_pending()).cloned().collect();
-            pending.sort_by_key(|link| link.queued);
-            assert_eq!(view.pending(&subscription, usize::MAX).as_ref(), Ok(&pending));
+            let mut ready: Vec<Link> = links.iter().filter(|link| link.queued.is_some()).cloned().collect();
+            ready.sort_by_key(|link| link.queued);
+            assert_eq!(view.pending(&subscription, usize::MAX).as_ref(), Ok(&ready));
             let explicit = links.iter().filter(|link| link.explicit.is_some());
-            let bytes = links.iter().map(|link| link.tail.0 - link.acked.0);
-            assert_eq!(subscription.links, links.len() as u64);
             assert_eq!(subscription.explicit_links as usize, explicit.count());
-            assert_eq!(subscription.pending_links, pending.len() as u64);
-            assert_eq!(subscription.pending_bytes, bytes.sum::<u64>());
             assert_eq!(subscription.unsettled as usize, unsettled.len());
-            let has_snapshot = subscription.wake.is_some_and(|wake| wake.snapshot_index > 0);
-            owned_rows += 1 + links.len() + pending.len() + registrations.len() + usize::from(has_snapshot);
+            snapshots += usize::from(subscription.wake.is_some_and(|wake| wake.snapshot_index > 0));
         }
-        let other_rows = self.catalog.watches() + self.catalog.outbox_rows();
-        assert_eq!(
-            self.stored.rows.len(),
-            owned_rows + other_rows as usize,
-            "orphaned rows"
-        );
+        let stored = rows
+            .iter()
+            .filter(|row| matches!(row, SubscriptionRow::Snapshot { .. }));
+        assert_eq!(stored.count(), snapshots, "orphaned snapshots");
     }
 }
 

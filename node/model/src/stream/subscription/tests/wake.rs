@@ -1,7 +1,7 @@
 //! Wakes, leases, acknowledgements and tokens.
 
 use super::*;
-use crate::stream::subscription::wake::backoff_ms;
+use crate::stream::subscription::backoff::backoff_ms;
 
 const FINISHED: SubscriptionOutcome = Acked { next_wake: false };
 const MORE: SubscriptionOutcome = Acked { next_wake: true };

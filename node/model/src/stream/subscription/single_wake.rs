@@ -1,24 +1,16 @@
-//! Wakes: issuing and claiming them, their leases, acknowledgements, and the backoff after failed deliveries.
+//! The wakes of a subscription that is not upgraded to a [pool](super::pool) yet: log formats 7 and 8.
 //!
-//! A subscription has at most one wake in flight. A cursor moves only by a command that names this wake, and is applied
-//! before its lease expires.
+//! Such a subscription has at most one wake in flight. Earlier versions apply the same commands, and logs are replayed, so these
+//! transitions must not change.
 
 use super::key::Key;
-use super::limits::{BACKOFF_MS_MAX, BACKOFF_MS_MIN, BATCH_MAX, ERROR_BYTES_MAX, WORKER_BYTES_MAX};
-use super::op::{Ack, Observation};
-use super::outcome::{BadAck, BadRequest, SubscriptionOutcome, SubscriptionRefusal};
+use super::limits::BATCH_MAX;
+use super::op::{Ack, Action, Observation};
+use super::outcome::{BadRequest, SubscriptionOutcome, SubscriptionRefusal};
 use super::row::{Holder, Link, Phase, Subscription, SubscriptionRow, Wake, WakeStep};
 use super::token::{WakeClaims, WakeId};
 use super::transaction::{Attempt, Transaction, refuse};
 use super::view::RowSource;
-
-/// The delay after so many failed deliveries in a row, in milliseconds. `jitter` spreads it by 20 % either way.
-pub(super) fn backoff_ms(attempts: u32, jitter: u16) -> u64 {
-    let factor = 2_u64.saturating_pow(attempts.saturating_sub(1));
-    let delay = BACKOFF_MS_MIN.saturating_mul(factor).min(BACKOFF_MS_MAX);
-    let spread = delay / 5;
-    delay - spread + 2 * spread * u64::from(jitter) / u64::from(u16::MAX)
-}
 
 impl Subscription {
     pub(super) fn reset_backoff(&mut self) {
@@ -35,7 +27,31 @@ impl Subscription {
 }
 
 impl<S: RowSource> Transaction<'_, S> {
-    pub(super) fn issue(
+    pub(super) fn act_on_single_wake(&mut self, subscription: &mut Subscription, action: &Action) -> Attempt<S> {
+        match action {
+            Action::Issue {
+                after_generation,
+                wake_id,
+                observed,
+            } => return self.issue(subscription, *after_generation, *wake_id, observed),
+            Action::Claim {
+                worker,
+                wake_id,
+                observed,
+            } => return self.claim(subscription, worker, *wake_id, observed),
+            Action::Ack { claims, acks, done } => return self.ack(subscription, claims, acks, *done),
+            Action::Release { claims } => return self.release(subscription, claims),
+            Action::Delivered { claims, done } => return self.delivered(subscription, claims, *done),
+            Action::Failed { claims, error, jitter } => return self.failed(subscription, claims, error, *jitter),
+            Action::Expire { jitter } => return Ok(self.expire(subscription, *jitter)?),
+            Action::Elapse { timer_index } => self.elapse(subscription, *timer_index),
+            // The caller applies the others.
+            _ => {}
+        }
+        Ok(SubscriptionOutcome::Done)
+    }
+
+    fn issue(
         &mut self,
         subscription: &mut Subscription,
         after_generation: u64,
@@ -53,25 +69,22 @@ impl<S: RowSource> Transaction<'_, S> {
         if subscription.wake_step(self.now_ms) != Some(WakeStep::Issue) {
             return Ok(SubscriptionOutcome::NoPendingWork);
         }
-        self.begin_wake(subscription, wake_id);
+        subscription.wake = Some(self.new_wake(subscription, wake_id));
         if subscription.config.is_webhook() {
             self.begin_lease(subscription)?;
         }
         self.wake_outcome(subscription)
     }
 
-    pub(super) fn claim(
+    fn claim(
         &mut self,
         subscription: &mut Subscription,
         worker: &str,
         wake_id: WakeId,
         observed: &[Observation],
     ) -> Attempt<S> {
-        if subscription.config.is_webhook() {
-            return refuse(SubscriptionRefusal::Invalid(BadRequest::NotPullWake));
-        }
-        if !(1..=WORKER_BYTES_MAX).contains(&worker.len()) {
-            return refuse(SubscriptionRefusal::Invalid(BadRequest::Worker));
+        if let Err(bad) = subscription.config.check_claim(worker) {
+            return refuse(SubscriptionRefusal::Invalid(bad));
         }
         if subscription
             .wake
@@ -94,7 +107,7 @@ impl<S: RowSource> Transaction<'_, S> {
             return Ok(SubscriptionOutcome::NoPendingWork);
         }
         if subscription.wake.is_none() {
-            self.begin_wake(subscription, wake_id);
+            subscription.wake = Some(self.new_wake(subscription, wake_id));
         }
         if let Some(wake) = &mut subscription.wake {
             wake.is_delivered = true;
@@ -107,13 +120,7 @@ impl<S: RowSource> Transaction<'_, S> {
         self.wake_outcome(subscription)
     }
 
-    pub(super) fn ack(
-        &mut self,
-        subscription: &mut Subscription,
-        claims: &WakeClaims,
-        acks: &[Ack],
-        done: bool,
-    ) -> Attempt<S> {
+    fn ack(&mut self, subscription: &mut Subscription, claims: &WakeClaims, acks: &[Ack], done: bool) -> Attempt<S> {
         let snapshot_index = self.check_lease(subscription, claims)?;
         if acks.len() > BATCH_MAX {
             return refuse(SubscriptionRefusal::Invalid(BadRequest::TooManyStreams));
@@ -133,42 +140,7 @@ impl<S: RowSource> Transaction<'_, S> {
         Ok(subscription.acked())
     }
 
-    fn move_cursor(&mut self, subscription: &mut Subscription, ack: &Ack, snapshot_index: u64) -> Attempt<S, ()> {
-        let invalid = |reason| {
-            let stream = ack.stream.clone();
-            refuse(SubscriptionRefusal::InvalidOffset { stream, reason })
-        };
-        let Some(old) = self.view().link(&subscription.id, &ack.stream)? else {
-            return match subscription.config.matches(&ack.stream) {
-                true => Ok(()),
-                false => invalid(BadAck::NotSubscribed),
-            };
-        };
-        // A link that is newer than the snapshot may be of another incarnation than the one that the worker has read.
-        if !old.has_cursor() || old.since_index > snapshot_index {
-            return Ok(());
-        }
-        let observed = Observation::of(&old, ack.current);
-        if (observed.incarnation, observed.tail.is_none()) != (old.incarnation, old.is_missing) {
-            return Ok(self.observe(subscription, &observed)?);
-        }
-        let tail = old.tail.max(observed.tail.unwrap_or_default());
-        if ack.offset < old.acked {
-            return invalid(BadAck::Regression);
-        }
-        if ack.offset > tail {
-            return invalid(BadAck::BeyondTail);
-        }
-        let link = Link {
-            acked: ack.offset,
-            tail,
-            ..old.clone()
-        };
-        self.replace_link(subscription, Some(&old), Some(link));
-        Ok(())
-    }
-
-    pub(super) fn release(&mut self, subscription: &mut Subscription, claims: &WakeClaims) -> Attempt<S> {
+    fn release(&mut self, subscription: &mut Subscription, claims: &WakeClaims) -> Attempt<S> {
         if subscription.config.is_webhook() {
             return refuse(SubscriptionRefusal::Invalid(BadRequest::NotPullWake));
         }
@@ -177,37 +149,20 @@ impl<S: RowSource> Transaction<'_, S> {
         Ok(subscription.acked())
     }
 
-    pub(super) fn delivered(&mut self, subscription: &mut Subscription, claims: &WakeClaims, done: bool) -> Attempt<S> {
+    fn delivered(&mut self, subscription: &mut Subscription, claims: &WakeClaims, done: bool) -> Attempt<S> {
         let wake = self.current_wake(subscription, claims)?;
         wake.is_delivered = true;
         let snapshot_index = wake.snapshot_index;
         subscription.reset_backoff();
         if done && subscription.config.is_webhook() {
-            self.ack_snapshot(subscription, snapshot_index)?;
+            let entries = self.view().snapshot(&subscription.id)?.unwrap_or_default();
+            self.ack_entries(subscription, entries, snapshot_index)?;
             self.end_wake(subscription)?;
         }
         Ok(subscription.acked())
     }
 
-    /// Moves the cursors to the tails that the webhook was given. What was appended since stays pending.
-    fn ack_snapshot(&mut self, subscription: &mut Subscription, snapshot_index: u64) -> Result<(), S::Error> {
-        for entry in self.view().snapshot(&subscription.id)?.unwrap_or_default() {
-            let found = self.view().link(&subscription.id, &entry.stream)?;
-            if let Some(old) = found.filter(|link| link.since_index <= snapshot_index) {
-                let acked = old.acked.max(entry.tail);
-                self.replace_link(subscription, Some(&old), Some(Link { acked, ..old.clone() }));
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn failed(
-        &mut self,
-        subscription: &mut Subscription,
-        claims: &WakeClaims,
-        error: &str,
-        jitter: u16,
-    ) -> Attempt<S> {
+    fn failed(&mut self, subscription: &mut Subscription, claims: &WakeClaims, error: &str, jitter: u16) -> Attempt<S> {
         // Another leader's attempt may have succeeded.
         if !self.current_wake(subscription, claims)?.is_delivered {
             self.back_off(subscription, error, jitter);
@@ -218,11 +173,7 @@ impl<S: RowSource> Transaction<'_, S> {
         Ok(SubscriptionOutcome::Done)
     }
 
-    pub(super) fn expire(
-        &mut self,
-        subscription: &mut Subscription,
-        jitter: u16,
-    ) -> Result<SubscriptionOutcome, S::Error> {
+    fn expire(&mut self, subscription: &mut Subscription, jitter: u16) -> Result<SubscriptionOutcome, S::Error> {
         let Some(wake) = subscription.wake.as_ref().filter(|wake| wake.is_expired(self.now_ms)) else {
             return Ok(SubscriptionOutcome::Done);
         };
@@ -233,7 +184,7 @@ impl<S: RowSource> Transaction<'_, S> {
         Ok(SubscriptionOutcome::Expired)
     }
 
-    pub(super) fn elapse(&self, subscription: &mut Subscription, timer_index: u64) {
+    fn elapse(&self, subscription: &mut Subscription, timer_index: u64) {
         if subscription.timer_index != timer_index {
             return;
         }
@@ -263,23 +214,24 @@ impl<S: RowSource> Transaction<'_, S> {
         }
     }
 
-    fn wake_outcome(&self, subscription: &Subscription) -> Attempt<S> {
+    pub(super) fn wake_outcome(&self, subscription: &Subscription) -> Attempt<S> {
         Ok(match self.view().wake(subscription)? {
             Some(wake) => SubscriptionOutcome::Wake(Box::new(wake)),
             None => SubscriptionOutcome::NoPendingWork,
         })
     }
 
-    fn begin_wake(&self, subscription: &mut Subscription, id: WakeId) {
+    /// The wake of the next generation.
+    pub(super) fn new_wake(&self, subscription: &mut Subscription, id: WakeId) -> Wake {
         subscription.generation += 1;
-        subscription.wake = Some(Wake {
+        Wake {
             id,
             issued_ms: self.now_ms,
             is_delivered: false,
             holder: None,
             lease_deadline_ms: None,
             snapshot_index: 0,
-        });
+        }
     }
 
     /// Takes the snapshot of the wake, and starts its lease.
@@ -306,14 +258,6 @@ impl<S: RowSource> Transaction<'_, S> {
         }
     }
 
-    fn back_off(&self, subscription: &mut Subscription, error: &str, jitter: u16) {
-        subscription.attempts = subscription.attempts.saturating_add(1);
-        subscription.next_attempt_ms = self.now_ms.saturating_add(backoff_ms(subscription.attempts, jitter));
-        subscription.timer_index = self.index;
-        let end = (0..=ERROR_BYTES_MAX).rfind(|end| error.is_char_boundary(*end));
-        subscription.last_error = Some(error[..end.unwrap_or_default()].to_owned());
-    }
-
     /// Ends the wake. Its links that are still pending go to the end of the queue, so that they cannot starve others.
     fn end_wake(&mut self, subscription: &mut Subscription) -> Result<(), S::Error> {
         for entry in self.view().snapshot(&subscription.id)?.unwrap_or_default() {
@@ -322,7 +266,7 @@ impl<S: RowSource> Transaction<'_, S> {
                     queued: None,
                     ..old.clone()
                 };
-                self.replace_link(subscription, Some(&old), Some(link));
+                self.replace_link(subscription, Some(&old), Some(link))?;
             }
         }
         self.discard_wake(subscription);

@@ -1,0 +1,127 @@
+//! The subscriptions with several wakes in flight, the stream on which their consumers always fail, and their operator.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::Subscribers;
+use super::api::offset_text;
+use super::history::{Op, Outcome, Wake};
+
+pub(super) const PULL_POOL: &str = "pull-pool";
+pub(super) const WEBHOOK_POOL: &str = "webhook-pool";
+
+/// The highest concurrency of a pool.
+pub(super) const CONCURRENCY_MAX: u64 = 3;
+
+/// The stream that no consumer of a pool acknowledges. Only the operator moves its cursor.
+pub(super) const POISON: &str = "feeds/poison/0";
+
+/// A delay that outlasts the run, in milliseconds.
+const FOR_GOOD_MS: u64 = 3_600_000;
+
+pub(super) fn is_pool(id: &str) -> bool {
+    [PULL_POOL, WEBHOOK_POOL].contains(&id)
+}
+
+/// Whether the consumers of a subscription fail on a stream.
+pub(super) fn is_poison(id: &str, stream: &str) -> bool {
+    is_pool(id) && stream == POISON
+}
+
+/// Whether a wake lists data on which its consumer fails.
+pub(super) fn is_poisoned(id: &str, wake: &Wake) -> bool {
+    is_pool(id) && wake.streams.get(POISON).is_some_and(|pending| !pending.is_empty())
+}
+
+impl Subscribers {
+    pub(super) async fn write_poison(&self) {
+        while self.next_turn(500..3000).await {
+            if let Outcome::Appended(end) = self.write(POISON).await {
+                let era = self.era();
+                self.shared().poison_end = Some((era, end));
+            }
+        }
+    }
+
+    /// The value of `failed` at the end of a wake. Until the run is stopped, a consumer often keeps quiet about its failure.
+    pub(super) fn failures(&self, id: &str, wake: &Wake) -> Value {
+        if !is_poisoned(id, wake) || self.misbehaves(2) {
+            return Value::Null;
+        }
+        self.poison_report()
+    }
+
+    pub(super) fn poison_report(&self) -> Value {
+        let delay_ms = match self.state.is_stopped() {
+            true => Some(FOR_GOOD_MS),
+            false => self.one_in(2).then(|| self.random(0..2000)),
+        };
+        json!([{ "stream": POISON, "error": "poison", "delay_ms": delay_ms }])
+    }
+
+    /// Sends a random request of an operator to a pool.
+    pub(super) async fn meddle(&self, id: &str) {
+        let seek = |offset| json!({ "stream": POISON, "offset": offset_text(offset) });
+        let (op, method, route, body) = match self.random(0..8) {
+            0 => {
+                // At a concurrency of 1 a wake may acknowledge any stream, which the webhook's consumer expects to be rejected.
+                let lowest = if id == WEBHOOK_POOL { 2 } else { 1 };
+                let limits = json!({ "concurrency": self.random(lowest..CONCURRENCY_MAX + 1), "max_streams": self.random(1..4) });
+                (Op::Operate, Method::PATCH, String::new(), limits)
+            }
+            1 => (Op::Operate, Method::POST, "/retry".to_owned(), json!({})),
+            2 => {
+                let Some(generation) = self.shared().history.latest_generation(id) else {
+                    return;
+                };
+                let end = Op::Ack {
+                    generation,
+                    acks: Vec::new(),
+                    ends_wake: true,
+                };
+                (end, Method::DELETE, format!("/wakes/{generation}"), json!({}))
+            }
+            3 | 4 => {
+                let era = self.era();
+                let Some((_, end)) = self.shared().poison_end.filter(|(written_in, _)| *written_in == era) else {
+                    return;
+                };
+                let offset = if self.one_in(2) { 0 } else { end };
+                (Op::Seek { offset }, Method::POST, "/seek".to_owned(), seek(offset))
+            }
+            5 if self.one_in(2) => (
+                Op::InvalidAck,
+                Method::PATCH,
+                String::new(),
+                json!({ "concurrency": 0 }),
+            ),
+            5 => (Op::InvalidAck, Method::POST, "/seek".to_owned(), seek(1 << 40)),
+            _ => return,
+        };
+        self.operate(id, op, method, &route, &body).await;
+    }
+
+    /// Retries the streams that were parked because workers misbehaved.
+    pub(super) async fn unpark(&self, id: &str) {
+        if let Outcome::Backlog { mut parked, .. } = self.status(id).await {
+            parked.remove(POISON);
+            if !parked.is_empty() {
+                self.retry(id, json!(parked)).await;
+            }
+        }
+    }
+
+    /// Makes the consumers of the pools fail once more, so that the poison stream waits during the last append.
+    pub(super) async fn fail_again(&self, pools: &[&str]) {
+        self.write(POISON).await;
+        for id in pools {
+            self.retry(id, json!([POISON])).await;
+        }
+        self.pause(1000..1500).await;
+    }
+
+    async fn retry(&self, id: &str, streams: Value) {
+        self.operate(id, Op::Operate, Method::POST, "/retry", &json!({ "streams": streams }))
+            .await;
+    }
+}

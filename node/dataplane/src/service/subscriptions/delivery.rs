@@ -1,0 +1,203 @@
+//! Delivers a committed wake, as a webhook or as an event in a wake stream, and records the result.
+
+use std::{pin::pin, time::Duration};
+
+use net::rt::{self, Instant};
+use serde_json::Value;
+
+use super::{FailedStream, Subscriptions, error::SubscriptionError, payload, wakes::CHECK_EVERY};
+use crate::{
+    service::quotas::{Admission, NoRoom},
+    stream::{
+        Command, Op, Outcome, Refusal, StreamName,
+        subscription::{Action, BATCH_MAX, Cause, Delivery, PoolAction, StreamFailure, Subscription, WakeView},
+    },
+    webhook::{DeliveryError, Reply, WebhookUrl},
+};
+
+/// If the receiver has finished the work: the streams that it reports as failed.
+type Finished = Option<Vec<StreamFailure>>;
+
+/// A failed delivery.
+pub(super) struct Undelivered {
+    /// For operators.
+    error: String,
+    cause: Cause,
+}
+
+impl Undelivered {
+    /// The receiver was not asked.
+    fn unsent(error: impl ToString) -> Self {
+        Self {
+            error: error.to_string(),
+            cause: Cause::Unavailable { retry_after_ms: 0 },
+        }
+    }
+
+    fn of_handler(error: &str) -> Self {
+        Self {
+            error: error.to_owned(),
+            cause: Cause::Handler,
+        }
+    }
+
+    fn of_request(error: &DeliveryError, now_ms: u64) -> Self {
+        let cause = match error {
+            DeliveryError::Status {
+                retry_after: Some(after),
+                ..
+            } => Cause::Unavailable {
+                retry_after_ms: after.delay_ms(now_ms),
+            },
+            _ if error.is_unavailable() => Cause::Unavailable { retry_after_ms: 0 },
+            _ if error.is_too_large() => Cause::TooLarge,
+            _ => Cause::Handler,
+        };
+        Self {
+            error: error.to_string(),
+            cause,
+        }
+    }
+}
+
+impl Subscriptions {
+    /// The caller holds a slot for a webhook.
+    pub(super) async fn deliver(&self, row: &Subscription, wake: &WakeView) -> Result<(), SubscriptionError> {
+        let delivered = match &row.config.delivery {
+            Delivery::Webhook { url } => self.send_webhook(row, url, wake).await?,
+            Delivery::PullWake { wake_stream } => Some(self.append_event(row, wake_stream, wake).await.map(|()| None)),
+        };
+        let Some(delivered) = delivered else { return Ok(()) };
+        self.counters.count_delivery(&row.config.delivery, delivered.is_ok());
+        if let Err(Undelivered { error, .. }) = &delivered {
+            tracing::debug!(subscription = %row.id, error, "failed to deliver a wake; will retry");
+        }
+        let claims = wake.claims;
+        let is_pooled = row.pool.is_some() && row.config.is_webhook();
+        let action = match delivered {
+            Ok(Some(failures)) if !failures.is_empty() => Action::Pool(PoolAction::Responded { claims, failures }),
+            Ok(finished) => Action::Delivered {
+                claims,
+                done: finished.is_some(),
+            },
+            Err(Undelivered { error, cause }) if is_pooled => {
+                Action::Pool(PoolAction::Rejected { claims, error, cause })
+            }
+            Err(Undelivered { error, .. }) => Action::Failed {
+                claims,
+                error,
+                jitter: self.jitter(),
+            },
+        };
+        match self.router.act(&row.id, action, self.step_deadline()).await {
+            // A refusal means that the wake has ended meanwhile.
+            Ok(_) | Err(SubscriptionError::Refused(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends a webhook, and waits for the response as long as the lease lasts. `None`: the wake has ended meanwhile.
+    async fn send_webhook(
+        &self,
+        row: &Subscription,
+        url: &str,
+        wake: &WakeView,
+    ) -> Result<Option<Result<Finished, Undelivered>>, SubscriptionError> {
+        let mut request = pin!(self.post(row, url, wake));
+        let mut timer_index = None;
+        // Also by the monotonic clock: the group's time stands still while it is ahead of this node's.
+        let mut give_up = Instant::now();
+        loop {
+            let found = self.lease(&row.id, wake.claims.generation)?;
+            let Some((_, lease)) = found.filter(|(now, lease)| lease.claims(now.incarnation) == wake.claims) else {
+                return Ok(None);
+            };
+            if timer_index.replace(lease.timer_index) != Some(lease.timer_index) {
+                let left_ms = lease
+                    .wake
+                    .lease_deadline_ms
+                    .unwrap_or(0)
+                    .saturating_sub(self.now_ms(&row.id));
+                give_up = Instant::now() + Duration::from_millis(left_ms);
+            }
+            if Instant::now() >= give_up {
+                return Ok(Some(Err(Undelivered::of_handler(
+                    "no response before the lease expired",
+                ))));
+            }
+            let check_at = give_up.min(Instant::now() + CHECK_EVERY);
+            if let Ok(delivered) = rt::timeout_at(check_at, &mut request).await {
+                return Ok(Some(delivered));
+            }
+        }
+    }
+
+    pub(super) async fn post(&self, row: &Subscription, url: &str, wake: &WakeView) -> Result<Finished, Undelivered> {
+        let url = url.parse::<WebhookUrl>().map_err(Undelivered::unsent)?;
+        let tokens = self.router.identify(&wake.streams).await;
+        let body = payload::webhook(&row.id, &self.base_url(row), wake, tokens);
+        let signature = self.keys.sign(&body, self.step_deadline()).await;
+        let signature = signature.map_err(Undelivered::unsent)?;
+        match self.sender.post(&url, &signature, body, wake.claims.generation).await {
+            Ok(Reply::Accepted) => Ok(None),
+            Ok(Reply::Done) => Ok(Some(Vec::new())),
+            Ok(Reply::DoneExcept(failed)) => match failures_in(wake, failed) {
+                // Without a pool, the wake can only succeed or fail as a whole.
+                Some(failures) if failures.is_empty() || row.pool.is_some() => Ok(Some(failures)),
+                Some(_) => Err(Undelivered::of_handler(
+                    "the receiver reported that a stream has failed",
+                )),
+                None => Err(Undelivered::of_handler(
+                    "`failed` in the response is invalid, or names a stream outside the wake",
+                )),
+            },
+            Err(error) => Err(Undelivered::of_request(&error, self.leaders.groups.wall_clock_ms())),
+        }
+    }
+
+    /// Appends a wake event. A duplicate is harmless, because the claim decides who works.
+    async fn append_event(
+        &self,
+        row: &Subscription,
+        wake_stream: &StreamName,
+        wake: &WakeView,
+    ) -> Result<(), Undelivered> {
+        let event = payload::wake_event(&row.id, wake, self.now_ms(&row.id));
+        let command = Command::new(wake_stream.clone(), Op::WakeEvent, event);
+        let owner = row.pool.as_ref().and_then(|pool| pool.origin.owner.as_ref());
+        let quotas = self.access.wake_quotas(owner, wake_stream);
+        let outcome = match Box::pin(self.quotas.admit(&quotas, &command, self.step_deadline())).await {
+            Ok(Admission::Execute(_room)) => {
+                let group = self.router.group_of(wake_stream);
+                self.router.repeat(group, command, self.step_deadline()).await.0
+            }
+            Ok(Admission::Fail(refusal)) => Ok(Outcome::Refused(refusal)),
+            Err(NoRoom::Full(_)) => return Err(Undelivered::unsent("the storage quota of the wake stream is full")),
+            Err(_) => {
+                return Err(Undelivered::unsent(
+                    "the storage quota of the wake stream cannot be checked",
+                ));
+            }
+        };
+        Err(Undelivered::unsent(match outcome {
+            Ok(Outcome::Appended { .. }) => return Ok(()),
+            Ok(Outcome::Refused(Refusal::NotFound)) => "the wake stream does not exist".to_owned(),
+            Ok(Outcome::Refused(Refusal::Closed { .. })) => "the wake stream is closed".to_owned(),
+            Ok(Outcome::Refused(Refusal::ContentType { .. })) => "the wake stream is not a JSON stream".to_owned(),
+            Ok(_) => "the wake stream is deleted, or does not accept appends".to_owned(),
+            Err(error) => format!("failed to append to the wake stream: {error}"),
+        }))
+    }
+}
+
+/// The value of `failed` in the response to a webhook; `None` if it is invalid.
+fn failures_in(wake: &WakeView, failed: Value) -> Option<Vec<StreamFailure>> {
+    let failed: Vec<FailedStream> = serde_json::from_value(failed).ok()?;
+    let failures: Vec<StreamFailure> = failed.into_iter().map(|one| one.parse().ok()).collect::<Option<_>>()?;
+    let is_listed = |stream: &StreamName| wake.streams.iter().any(|entry| entry.stream == *stream);
+    let is_valid = failures.len() <= BATCH_MAX
+        && failures
+            .iter()
+            .all(|failure| failure.stream.as_ref().is_none_or(is_listed));
+    is_valid.then_some(failures)
+}

@@ -1,0 +1,155 @@
+//! A worker with a quota of one subscription and one link, whose token is revoked while it holds a lease.
+
+use bytes::Bytes;
+use http::{Request, StatusCode};
+use node::access::{NewToken, Right};
+use serde_json::{Value, json};
+use sim::cluster::access::USER;
+
+use super::{CheckError, CheckResult, PACE, Tenants, describe, request, rules};
+
+const TOKEN: &str = "of the worker";
+const WAKE_STREAM: &str = "feed/wakes";
+const JSON: (&str, &str) = ("content-type", "application/json");
+
+/// How often a worker claims before a check gives up.
+const CLAIMS_MAX: usize = 20;
+
+/// The rules with the worker's token, for subscriptions whose ids begin with `prefix`.
+fn rules_with_worker(prefix: &str) -> String {
+    let token = NewToken {
+        name: "worker",
+        token: TOKEN,
+        rights: &[Right::Subscribe, Right::Read, Right::Append],
+        on: &[format!("__ds/{prefix}"), "feed/".to_owned()],
+        expires_ms: None,
+    };
+    rules::with_clients(&(token.to_toml() + "subscriptions = 1\nlinks = 1\n"))
+}
+
+/// A request with a JSON body to a route below the subscriptions.
+fn to_subscription(token: &str, method: &str, route: &str, body: &Value) -> Request<Bytes> {
+    let line = format!("{method} /v1/stream/__ds/subscriptions/{route}");
+    let body = if body.is_null() {
+        String::new()
+    } else {
+        body.to_string()
+    };
+    with_json(request(token, &line, &[], &body))
+}
+
+fn with_json(mut request: Request<Bytes>) -> Request<Bytes> {
+    request
+        .headers_mut()
+        .insert(JSON.0, JSON.1.parse().expect("a media type"));
+    request
+}
+
+fn pull_wake(stream: &str) -> Value {
+    json!({ "type": "pull-wake", "wake_stream": WAKE_STREAM, "streams": [stream] })
+}
+
+impl Tenants {
+    /// `quota-accuracy`: a second subscription and a second link are rejected, and what exists can be confirmed.
+    pub(super) async fn check_subscription_quota(&mut self) -> CheckResult {
+        let id = self.new_subscription_id().await?;
+        let second = format!("{id}-second");
+        self.subscriptions.push(second.clone());
+        let installed = self.install_rules(&rules_with_worker(&id))?;
+        let link = |stream: &str| json!({ "streams": [stream] });
+        let without_links =
+            json!({ "type": "pull-wake", "wake_stream": WAKE_STREAM, "pattern": format!("feed/{id}/*") });
+        let checked = async {
+            for (method, route, body, statuses) in [
+                ("PUT", id.clone(), pull_wake("feed/a"), &[200, 201][..]),
+                ("PUT", second, without_links, &[429]),
+                ("PUT", id.clone(), pull_wake("feed/a"), &[200]),
+                ("POST", format!("{id}/streams"), link("feed/b"), &[429]),
+                ("POST", format!("{id}/streams"), link("feed/a"), &[204]),
+            ] {
+                self.expect(to_subscription(TOKEN, method, &route, &body), statuses)
+                    .await?;
+            }
+            Ok(())
+        };
+        self.unless_restarted(&installed, checked.await)?;
+        self.delete_subscriptions().await
+    }
+
+    /// `permissions-enforced`: a revoked worker cannot acknowledge, and the next one gets its data at once.
+    pub(super) async fn check_revoked_worker(&mut self) -> CheckResult {
+        let id = self.new_subscription_id().await?;
+        let stream = format!("feed/{id}");
+        let create = with_json(request(USER, &format!("PUT /v1/stream/{WAKE_STREAM}"), &[], ""));
+        self.expect(create, &[200, 201]).await?;
+        self.expect(to_subscription(USER, "PUT", &id, &pull_wake(&stream)), &[200, 201])
+            .await?;
+        self.succeed(&format!("PUT /v1/stream/{stream}"), &[], "a job").await?;
+
+        let installed = self.install_rules(&rules_with_worker(&id))?;
+        let claimed = self.claim(TOKEN, &id).await;
+        let wake = self.unless_restarted(&installed, claimed)?;
+        self.install_rules(&rules::text())?;
+        let acks = json!([{ "stream": stream, "offset": wake["streams"][0]["tail_offset"] }]);
+        let ack = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks });
+        let token = wake["token"].as_str().unwrap_or_default();
+        self.expect(to_subscription(token, "POST", &format!("{id}/ack"), &ack), &[401])
+            .await?;
+
+        let next = self.claim(USER, &id).await?;
+        if next["streams"][0]["acked_offset"] != wake["streams"][0]["acked_offset"] {
+            return Err(CheckError::Violation(format!(
+                "a revoked worker moved a cursor: {next}"
+            )));
+        }
+        self.delete_subscriptions().await
+    }
+
+    /// The id for the subscription of a check. Those of interrupted checks are deleted first.
+    async fn new_subscription_id(&mut self) -> CheckResult<String> {
+        self.delete_subscriptions().await?;
+        let id = self.new_name("pool");
+        self.subscriptions.push(id.clone());
+        Ok(id)
+    }
+
+    async fn delete_subscriptions(&mut self) -> CheckResult {
+        while let Some(id) = self.subscriptions.last() {
+            self.expect(to_subscription(USER, "DELETE", id, &Value::Null), &[204, 404])
+                .await?;
+            self.subscriptions.pop();
+        }
+        Ok(())
+    }
+
+    /// Claims until there is a wake, for less time than a lease lasts.
+    async fn claim(&self, token: &str, id: &str) -> CheckResult<Value> {
+        let mut wake = Value::Null;
+        for _ in 0..CLAIMS_MAX {
+            let claim = to_subscription(token, "POST", &format!("{id}/claim"), &json!({ "worker": "w" }));
+            let status;
+            (status, wake) = self.expect(claim, &[200, 409]).await?;
+            if status == StatusCode::OK {
+                return Ok(wake);
+            }
+            self.cluster.sleep(PACE).await;
+        }
+        Err(CheckError::Inconclusive(format!("every claim of {id} got {wake}")))
+    }
+
+    /// Sends a request that must get one of these statuses. Returns the status and the JSON of the response.
+    async fn expect(&self, request: Request<Bytes>, statuses: &[u16]) -> CheckResult<(StatusCode, Value)> {
+        let line = format!("{} {}", request.method(), request.uri());
+        let response = self.call(request).await?;
+        if !statuses.contains(&response.status().as_u16()) {
+            let found = describe(&response);
+            return Err(CheckError::Violation(format!(
+                "{line}: {found}, instead of {statuses:?}"
+            )));
+        }
+        Ok((
+            response.status(),
+            serde_json::from_slice(response.body()).unwrap_or_default(),
+        ))
+    }
+}
