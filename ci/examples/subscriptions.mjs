@@ -13,6 +13,24 @@ import { blocks, freePort, Program, until } from "./programs.mjs";
 /** An upper bound for a failover and an expired lease on a loaded machine. */
 const TIMEOUT_S = 60;
 
+/**
+ * Creates a stream with two messages, and trims the first before any consumer runs.
+ * @param {string} origin
+ * @param {string} stream
+ * @param {[object, object]} messages
+ */
+async function writeTrimmed(origin, stream, [trimmed, kept]) {
+  const send = async (method, path, body) => {
+    const response = await fetch(`${origin}/v1/${path}`, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
+    assert(response.ok, `${method} ${path}: ${await response.text()}`);
+    return response.headers.get("stream-next-offset");
+  };
+  const offset = await send("PUT", `stream/${stream}`, trimmed);
+  await send("POST", `stream/${stream}`, kept);
+  await send("PUT", `snapshot/${stream}?offset=${offset}`, [0]);
+  await send("PUT", `retention/${stream}?offset=${offset}`);
+}
+
 /** @param {Options} options */
 export async function chatWorkers({ folder, env: inherited }) {
   const [setup, start, ask] = blocks(join(folder, "README.md"));
@@ -22,6 +40,8 @@ export async function chatWorkers({ folder, env: inherited }) {
   const env = { ...inherited, NODES: nodes.map((node) => node.url).join(",") };
   const run = (command, node = nodes[0]) => new Program(`set -e\n${command}`, folder, { ...env, HOLDFAST_URL: node.url });
   await run(setup).succeeds(90);
+  await writeTrimmed(nodes[0].url, "support/trimmed", [{ question: "Is this lost?" }, { question: "Is this kept?" }]);
+  await run(`holdfast stream create support/broken -t json; echo '{"question":""}' | holdfast stream append support/broken`).succeeds();
   const workers = start.split("\n").map((command) => run(command));
 
   /** Waits until every question has an answer, checks that none has two, and returns the answers. */
@@ -36,9 +56,13 @@ export async function chatWorkers({ folder, env: inherited }) {
     return answers;
   }
 
+  // A trimmed cursor and a failing room hold up no other room.
+  await until(async () => (await (await fetch(`${nodes[0].url}/v1/stream/support/trimmed`)).text()).includes("You asked: Is this kept?"), TIMEOUT_S);
+  await until(async () => /support\/broken +(delayed|parked).*empty question/.test(await run("holdfast subscription status support-bot").succeeds()), TIMEOUT_S);
+
   // The lease holder is lost in the middle of a wake.
   const asking = run(ask);
-  const lost = await until(() => workers.find((worker) => worker.output.includes("is answering")), TIMEOUT_S);
+  const lost = await until(() => workers.find((worker) => worker.output.includes('is answering "Where')), TIMEOUT_S);
   await lost.kill();
   await asking.succeeds();
   const survivor = workers.find((worker) => worker !== lost);
@@ -55,6 +79,7 @@ export async function chatWorkers({ folder, env: inherited }) {
     await node.start();
     await node.ready();
   }
+  await run("holdfast subscription skip support-bot support/broken").succeeds();
   await until(async () => {
     const response = await fetch(`${nodes[0].url}/cluster/subscriptions`);
     return response.ok && (await response.json()).subscriptions[0].pending_streams === 0;
@@ -116,5 +141,13 @@ export async function webhookReceiver({ folder, env: inherited }) {
   await receiver.says(/orders\/1 \{"status":"packed"\}/, TIMEOUT_S);
   assert(!receiver.output.includes("paid"), receiver.output);
   await listed(/shipping +webhook +active +0 /);
+
+  // A trimmed cursor and a stream that is not JSON hold up no other stream.
+  await receiver.kill();
+  await run("holdfast stream create orders/text -t text; echo text | holdfast stream append orders/text").succeeds();
+  await writeTrimmed(env.HOLDFAST_URL, "orders/trimmed", [{ status: "lost" }, { status: "kept" }]);
+  receiver = run(start);
+  await receiver.says(/orders\/trimmed \{"status":"kept"\}/, TIMEOUT_S);
+  await listed(/shipping +webhook +failed +1 .*a stream has failed/);
   await Promise.all([receiver.kill(), node.kill()]);
 }

@@ -3,13 +3,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { BackoffDefaults, DurableStream } from "@durable-streams/client";
 
-/** @typedef {{path: string, acked_offset: string, tail_offset: string, has_pending: boolean}} Link */
+/** @typedef {{path: string, acked_offset: string, tail_offset: string, has_pending: boolean, incarnation?: string}} Link */
+/** @typedef {{stream: string, error: string}} Failure */
 /** @typedef {{wake_id: string, generation: number, token: string, streams: Link[]}} Wake */
 
 const { NODES = "http://127.0.0.1:4437,http://127.0.0.1:4438,http://127.0.0.1:4439", HOLDFAST_TOKEN } = process.env;
 const [name = `worker-${process.pid}`] = process.argv.slice(2);
 const SUBSCRIPTION = "support-bot";
 const WAKE_STREAM = "wake/support-bot";
+/** The rooms that this process answers at once. */
+const SLOTS = 4;
 
 const nodes = NODES.split(",");
 const headers = HOLDFAST_TOKEN ? { authorization: `Bearer ${HOLDFAST_TOKEN}` } : {};
@@ -17,10 +20,11 @@ const headers = HOLDFAST_TOKEN ? { authorization: `Bearer ${HOLDFAST_TOKEN}` } :
 /**
  * A stream at the current node. The client does not retry, so that the main loop can move to another node.
  * @param {string} path
+ * @param {string} [incarnation] Requests fail with 412 if the stream has been recreated since.
  */
-const open = (path) => new DurableStream({
+const open = (path, incarnation) => new DurableStream({
   url: `${nodes[0]}/v1/stream/${path.split("/").map(encodeURIComponent).join("/")}`,
-  headers,
+  headers: { ...headers, ...(incarnation && { "stream-incarnation": incarnation }) },
   contentType: "application/json",
   batching: false,
   backoffOptions: { ...BackoffDefaults, maxRetries: 0 },
@@ -52,7 +56,7 @@ const claim = () => post("claim", { worker: name }).catch((error) => {
 /**
  * Moves cursors and extends the lease, or ends the wake. Throws FENCED if the lease has expired.
  * @param {Wake} wake
- * @param {{acks?: {stream: string, offset: string}[], done?: boolean}} progress
+ * @param {{acks?: {stream: string, offset: string}[], done?: boolean, failed?: Failure[]}} progress
  */
 const ack = ({ wake_id, generation, token }, progress) => post("ack", { wake_id, generation, ...progress }, token);
 
@@ -62,6 +66,7 @@ const ack = ({ wake_id, generation, token }, progress) => post("ack", { wake_id,
  */
 async function think(question) {
   await sleep(500);
+  if (question.trim() === "") throw new Error("the model rejects an empty question");
   return `You asked: ${question}`;
 }
 
@@ -70,19 +75,39 @@ async function think(question) {
  * @param {Wake} wake
  * @param {Link} link
  */
-async function answerAll(wake, { path, acked_offset, tail_offset }) {
+async function answerAll(wake, { path, acked_offset, tail_offset, incarnation }) {
   const params = { envelope: "true", before: tail_offset };
-  const response = await open(path).stream({ offset: acked_offset, params, live: false });
+  const response = await open(path, incarnation).stream({ offset: acked_offset, params, live: false });
   for (const { offset, next, value } of await response.json()) {
     // Answers are appended to the same stream, and wake the pool too.
     if (typeof value?.question === "string") {
       console.log(`${name} is answering "${value.question}" in ${path}`);
       const answer = { answer: await think(value.question), to: offset, by: name };
       // Delivery is at least once. Stream-Seq must increase, so the server rejects a second answer to this offset with 409.
-      await open(path).append(JSON.stringify(answer), { seq: offset }).catch((error) => { if (error.status !== 409) throw error; });
+      await open(path, incarnation).append(JSON.stringify(answer), { seq: offset }).catch((error) => { if (error.status !== 409) throw error; });
     }
     await ack(wake, { acks: [{ stream: path, offset: next }] });
   }
+}
+
+/**
+ * Answers one room. Returns its failure instead of throwing it, so that the other rooms of the wake continue.
+ * @param {Wake} wake
+ * @param {Link} link
+ * @returns {Promise<Failure[]>}
+ */
+async function serve(wake, link) {
+  try {
+    await answerAll(wake, link);
+  } catch (error) {
+    // The messages at the cursor were trimmed. -1 is the earliest that remains, at which the next wake continues.
+    if (error.status === 410) await ack(wake, { acks: [{ stream: link.path, offset: "-1" }] });
+    // With 404 and 412 the room was deleted or recreated, and its old messages need no answer.
+    if ([404, 410, 412].includes(error.status)) return [];
+    console.error(`${name}: ${link.path}: ${error.message}`);
+    return [{ stream: link.path, error: error.message }];
+  }
+  return [];
 }
 
 async function workOrWait() {
@@ -94,16 +119,24 @@ async function workOrWait() {
     await open(WAKE_STREAM).stream({ offset, params: { live: "long-poll" }, live: false });
     return;
   }
-  for (const link of wake.streams.filter((link) => link.has_pending)) await answerAll(wake, link);
-  await ack(wake, { done: true });
+  const failed = [];
+  for (const link of wake.streams.filter((link) => link.has_pending)) failed.push(...(await serve(wake, link)));
+  // A failed room backs off alone, and is parked after the subscription's max_attempts.
+  await ack(wake, { done: true, failed });
+}
+
+async function slot() {
+  for (;;) {
+    const [node] = nodes;
+    await workOrWait().catch(async (error) => {
+      // An abandoned wake is issued again when its lease expires.
+      console.error(`${name}: ${node}: ${error.message}`);
+      // Another slot may have moved on already.
+      if (nodes[0] === node) nodes.push(nodes.shift());
+      await sleep(500);
+    });
+  }
 }
 
 console.log(`${name} has started`);
-for (;;) {
-  await workOrWait().catch(async (error) => {
-    // An abandoned wake is issued again when its lease expires.
-    console.error(`${name}: ${nodes[0]}: ${error.message}`);
-    nodes.push(nodes.shift());
-    await sleep(500);
-  });
-}
+await Promise.all(Array.from({ length: SLOTS }, slot));

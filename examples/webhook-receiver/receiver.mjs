@@ -13,13 +13,23 @@ const headers = HOLDFAST_TOKEN ? { authorization: `Bearer ${HOLDFAST_TOKEN}` } :
 
 /**
  * A wake carries offsets, not data. The receiver reads the data with its own token.
- * @param {{path: string, acked_offset: string, tail_offset: string}} link
+ * @param {{path: string, acked_offset: string, tail_offset: string, incarnation?: string}} link
  */
-async function printPending({ path, acked_offset, tail_offset }) {
+async function printPending({ path, acked_offset, tail_offset, incarnation }) {
   const url = `${HOLDFAST_URL}/v1/stream/${path.split("/").map(encodeURIComponent).join("/")}`;
   for (let offset = acked_offset; offset < tail_offset;) {
-    const response = await fetch(`${url}?offset=${offset}&before=${tail_offset}`, { headers });
-    if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
+    const response = await fetch(`${url}?offset=${offset}&before=${tail_offset}`, {
+      headers: { ...headers, ...(incarnation && { "stream-incarnation": incarnation }) },
+    });
+    const earliest = response.headers.get("stream-earliest-offset");
+    if (response.status === 410 && earliest > offset) {
+      console.error(`${path}: the messages before ${earliest} were trimmed`);
+      offset = earliest;
+      continue;
+    }
+    // The stream was deleted or recreated. A new one comes in a wake of its own.
+    if ([404, 410, 412].includes(response.status)) return;
+    if (!response.ok) throw new Error(await response.text());
     for (const message of await response.json()) console.log(path, JSON.stringify(message));
     offset = response.headers.get("stream-next-offset");
   }
@@ -36,9 +46,12 @@ async function respond(request) {
   const wake = JSON.parse(body);
   // One key signs for all subscriptions of the cluster, including those that other users point at this URL.
   if (wake.subscription_id !== SUBSCRIPTION) return [403, { error: "unknown subscription" }];
-  for (const link of wake.streams.filter((link) => link.has_pending)) await printPending(link);
-  // Acknowledges every stream up to its tail_offset.
-  return [200, { done: true }];
+  const failed = [];
+  for (const link of wake.streams.filter((link) => link.has_pending)) {
+    await printPending(link).catch((error) => failed.push({ stream: link.path, error: error.message }));
+  }
+  // Acknowledges every other stream up to its tail_offset. A failed one backs off alone.
+  return [200, { done: true, failed }];
 }
 
 createServer(async (request, response) => {
