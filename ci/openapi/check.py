@@ -92,7 +92,7 @@ def prepare(publish):
     if publish:
         requests.put(f"{log}/snapshot/{offset}", data=b"one", timeout=10)
     # There is no operation on the cluster: the node takes orders at its other listener.
-    return {"path": "openapi/log", "bucket": "openapi", "stream": "log", "offset": offset, "number": "1", "id": "openapi"}
+    return {"path": "openapi/log", "bucket": "openapi", "stream": "log", "offset": offset, "number": "1", "generation": "1", "id": "openapi"}
 
 
 def subscribe(**config: object) -> None:

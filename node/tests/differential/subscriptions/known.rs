@@ -2,7 +2,10 @@
 
 use std::fmt::Write;
 
-use super::{remote::Answer, step::Step};
+use super::{
+    remote::Answer,
+    step::{Acks, Step},
+};
 
 pub(super) struct KnownDifference {
     pub(super) request: &'static str,
@@ -78,6 +81,23 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         reason: "a worker must not read the middle of a recreated stream",
         diverges: false,
         explains: |case| case.key.ends_with("/incarnation") && case.is_only_ours(),
+    },
+    KnownDifference {
+        request: "acknowledging the offset `-1` while the cursor is at the beginning",
+        ours: "200",
+        theirs: "409 `INVALID_OFFSET`",
+        reason: "an acknowledgement accepts every offset that a read accepts",
+        diverges: true,
+        explains: |case| {
+            case.statuses("200", "409")
+                && matches!(
+                    case.step,
+                    Step::Report {
+                        acks: Acks::MinusOne,
+                        ..
+                    }
+                )
+        },
     },
     KnownDifference {
         request: "a wake that ends without moving a cursor",

@@ -105,7 +105,7 @@ export async function showSubscription(view, id, query, signal) {
 function statusSections(status, pager) {
   const { wakes, deferred_streams: deferred, oldest_streams: oldest } = status;
   return [
-    element("section", { "aria-label": "Properties", class: "card" }, element("dl", {}, properties(status))),
+    element("section", { "aria-label": "Properties", class: "card" }, element("dl", { class: "tiles" }, properties(status))),
     section(`Wakes in flight: ${count(wakes.length)} of ${count(status.concurrency)}`, wakes.length > 0 && wakeTable(wakes)),
     section("Parked and delayed streams", deferred.length > 0 && [
       pendingTable("Parked and delayed streams", deferred), pager,
