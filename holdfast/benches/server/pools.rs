@@ -234,6 +234,7 @@ pub(crate) async fn slow_job() {
 /// The CPU time of a claim and its acknowledgement, on nodes with `few` and with `many` pending streams.
 pub(crate) async fn claim_cost(few: usize, many: usize) {
     const SPAN: Duration = Duration::from_secs(2);
+    const IDLE_CPU_US: u64 = 100_000;
     let folder = tempfile::tempdir().expect("a directory");
     let servers =
         [few, many].map(|streams| processes::start(folder.path(), &format!("pending-{streams}"), 1, "").remove(0));
@@ -241,6 +242,14 @@ pub(crate) async fn claim_cost(few: usize, many: usize) {
     for (worker, streams) in workers.iter().zip([few, many]) {
         worker.subscribe(2).await;
         worker.fill(streams).await;
+    }
+    // The journal and the index are still compacted for a while after so many streams were created.
+    loop {
+        let before = processes::cpu_us(&servers);
+        rt::sleep(SPAN).await;
+        if processes::cpu_us(&servers) - before < IDLE_CPU_US {
+            break;
+        }
     }
     let cpu_us = async |worker: &Worker<'_>| {
         let before = worker.server.cpu_us();

@@ -44,16 +44,16 @@ pub const PROPERTIES: [Property; 11] = [
         check: exclusion::check,
     },
     Property {
+        name: "acks-cover-only-delivered-bytes",
+        check: ack_coverage::check,
+    },
+    Property {
         name: "streams-are-handed-out-in-order",
         check: order::check,
     },
     Property {
         name: "links-start-at-the-tail",
         check: link_start::check,
-    },
-    Property {
-        name: "acks-cover-only-delivered-bytes",
-        check: ack_coverage::check,
     },
     Property {
         name: "subscription-rejections-have-a-reason",
