@@ -38,6 +38,8 @@ pub(super) struct FreeSpace {
     checks: AtomicU64,
     /// The commit loop waits for space.
     exhausted: AtomicBool,
+    /// An append met a shortage since [`FreeSpace::take_refusal`].
+    has_refused: AtomicBool,
 }
 
 impl FreeSpace {
@@ -51,6 +53,7 @@ impl FreeSpace {
             written: AtomicU64::new(0),
             checks: AtomicU64::new(0),
             exhausted: AtomicBool::new(false),
+            has_refused: AtomicBool::new(false),
         }
     }
 
@@ -112,6 +115,18 @@ impl FreeSpace {
         self.is_exhausted() || self.is_below(1)
     }
 
+    pub(super) fn refuses_append(&self) -> bool {
+        let is_short = self.is_short();
+        if is_short {
+            self.has_refused.store(true, Relaxed);
+        }
+        is_short
+    }
+
+    pub(super) fn take_refusal(&self) -> bool {
+        self.has_refused.swap(false, Relaxed)
+    }
+
     pub(super) fn is_out(&self) -> bool {
         self.is_exhausted() || self.is_below(2)
     }
@@ -162,6 +177,16 @@ mod tests {
         assert_eq!(steps(255), (true, false, false));
         assert_eq!(steps(127), (true, true, false));
         assert_eq!(steps(31), (true, true, true));
+    }
+
+    #[test]
+    fn a_refusal_is_reported_once_although_the_shortage_has_ended() {
+        let (free, total) = (300 * MIB, 100 << 30);
+        let free_space = with_space(256 * MIB, 255 * MIB, total);
+        assert!(!free_space.take_refusal() && free_space.refuses_append());
+        free_space.update(Some(Space { free, total }), 0);
+        assert!(!free_space.refuses_append());
+        assert!(free_space.take_refusal() && !free_space.take_refusal());
     }
 
     #[test]

@@ -466,6 +466,16 @@ impl Journal {
         self.shared().space.is_short()
     }
 
+    /// [`Journal::is_short_of_space`], asked for an append. [`Journal::take_refusal`] reports a positive answer.
+    pub fn refuses_append(&self) -> bool {
+        self.shared().space.refuses_append()
+    }
+
+    /// Whether an append was refused since the last call. A shortage can end before a monitor sees it.
+    pub fn take_refusal(&self) -> bool {
+        self.shared().space.take_refusal()
+    }
+
     /// Whether less than half of the reserve is free, or writes wait for space: then a follower should refuse bytes that its leader accepted.
     pub fn is_out_of_space(&self) -> bool {
         self.shared().space.is_out()

@@ -63,7 +63,7 @@ impl Leaders {
         deadline: Instant,
     ) -> Result<(), ProposeError> {
         let journal = self.groups.journal();
-        if command.body.is_empty() || !journal.is_short_of_space() && !self.full_peers.any.load(Ordering::Relaxed) {
+        if command.body.is_empty() || !journal.refuses_append() && !self.full_peers.any.load(Ordering::Relaxed) {
             return Ok(());
         }
         let until = deadline.min(Instant::now() + self.config.raft.heartbeat * TRANSFER_HEARTBEATS);

@@ -36,7 +36,7 @@ pub(super) async fn watch(service: &Service) {
         if let Some(space) = journal.space() {
             log(service, space, &mut is_filling, &mut refuses);
         }
-        if journal.is_short_of_space() || journal.is_full() {
+        if refuses.seen() || journal.is_short_of_space() || journal.is_full() {
             rt::sleep(INTERVAL_WHILE_FULL).await;
         } else if let Some(space) = journal.space() {
             let has_room = space.free > ROOM;
@@ -62,7 +62,8 @@ fn log(service: &Service, space: Space, is_filling: &mut Change<bool>, refuses: 
         tracing::warn!(event = "disk_filling", used_percent, free, total, "disk usage is high");
     }
     let reserve = service.config.journal.reserve;
-    match refuses.update(service.groups.journal().is_short_of_space(), now) {
+    let journal = service.groups.journal();
+    match refuses.update(journal.take_refusal() || journal.is_short_of_space(), now) {
         Some(changed) if changed.to => tracing::error!(
             event = "appends_refused",
             free,

@@ -129,18 +129,18 @@ impl Subscriptions {
         self.require_upgrade().await?;
         let mut views = Vec::new();
         let mut unavailable = Vec::new();
-        let patience = || deadline.min(Instant::now() + GROUP_TIMEOUT);
+        let group_deadline = || deadline.min(Instant::now() + GROUP_TIMEOUT);
         let barriers = self
             .router
             .groups()
-            .map(|group| self.router.view(group, Freshness::Linearizable, patience()));
+            .map(|group| self.router.view(group, Freshness::Linearizable, group_deadline()));
         let barriers = join_all(barriers).await;
         if barriers.iter().all(Result::is_err) {
             return self.list_all(prefix, after, limit, deadline).await;
         }
         for (group, barrier) in self.router.groups().zip(barriers) {
             unavailable.extend(barrier.is_err().then_some(group));
-            let deadline = if barrier.is_ok() { deadline } else { patience() };
+            let deadline = if barrier.is_ok() { deadline } else { group_deadline() };
             views.push(self.router.view(group, Freshness::Monotonic, deadline).await?);
         }
         let (mut listed, _) = list_in(&views, prefix, after, limit).await;

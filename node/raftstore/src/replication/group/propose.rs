@@ -94,7 +94,7 @@ impl Group {
         if takes_space && self.machine.is_full() {
             return Err(ProposeError::ColdBehind);
         }
-        if takes_space && self.machine.journal.is_short_of_space() {
+        if takes_space && self.machine.journal.refuses_append() {
             return Err(ProposeError::DiskFull);
         }
         let overloaded = |_| ProposeError::Overloaded;
