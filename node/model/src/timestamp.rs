@@ -1,8 +1,5 @@
 //! Timestamps in the format of RFC 3339, up to the year 9999 and with fractions rounded up: a stream never expires too early.
 
-/// Longer texts are refused.
-const LEN_MAX: usize = 64;
-
 /// Days from 0000-03-01 to 1970-01-01.
 const EPOCH_DAYS: i64 = 719_468;
 
@@ -13,10 +10,15 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Unix milliseconds of a date and time with its offset from UTC, from 1970 to 9999.
 pub fn parse(text: &str) -> Option<u64> {
-    if text.len() > LEN_MAX || !text.is_ascii() {
+    parse_signed(text)?.try_into().ok()
+}
+
+/// The same from the year 0 on. A leap second counts as the first instant of the next minute.
+pub fn parse_signed(text: &str) -> Option<i64> {
+    if !text.is_ascii() {
         return None;
     }
-    let (date, time) = text.split_once(['T', 't'])?;
+    let (date, time) = text.split_once(['T', 't', ' '])?;
     let (year, month, day) = date_of(date)?;
     let at = time.find(['Z', 'z', '+', '-'])?;
     let (time, zone) = time.split_at(at);
@@ -35,14 +37,14 @@ pub fn parse(text: &str) -> Option<u64> {
     let mut parts = time.split(':');
     let hour = digits(parts.next()?, 2, 23)?;
     let minute = digits(parts.next()?, 2, 59)?;
-    let second = digits(parts.next()?, 2, 59)?;
+    let second = digits(parts.next()?, 2, 60)?;
     if parts.next().is_some() {
         return None;
     }
     let ms = fraction.map_or(Some(0), millis)?;
     let minutes = hour * 60 + minute - offset;
-    let unix = days(year, month, day) * DAY_MS + (minutes * 60 + second) * 1000 + ms;
-    u64::try_from(unix).ok()
+    let in_minute = (second * 1000 + ms).min(60_000);
+    Some(days(year, month, day) * DAY_MS + minutes * 60_000 + in_minute)
 }
 
 /// A timestamp in UTC with milliseconds: 24 characters up to the year 9999.
@@ -115,6 +117,7 @@ mod tests {
     fn timestamps_are_parsed_with_any_offset_and_formatted_in_utc() {
         let table = [
             ("1970-01-01T00:00:00Z", 0, "1970-01-01T00:00:00.000Z"),
+            ("2016-12-31 23:59:60.5Z", 1_483_228_800_000, "2017-01-01T00:00:00.000Z"),
             ("2000-02-29T12:00:00.5Z", 951_825_600_500, "2000-02-29T12:00:00.500Z"),
             (
                 "2026-07-01T02:00:00+02:00",
@@ -151,7 +154,6 @@ mod tests {
             "2026-07-01",
             "2026-07-01T00:00:00",
             "2026-07-01T00:00Z",
-            "2026-07-01 00:00:00Z",
             "2026-02-29T00:00:00Z",
             "1900-02-29T00:00:00Z",
             "2026-13-01T00:00:00Z",
@@ -159,7 +161,7 @@ mod tests {
             "2026-07-00T00:00:00Z",
             "2026-07-01T24:00:00Z",
             "2026-07-01T00:60:00Z",
-            "2026-07-01T00:00:60Z",
+            "2026-07-01T00:00:61Z",
             "2026-07-01T00:00:00.Z",
             "2026-07-01T00:00:00.+1Z",
             "2026-07-01T00:00:00+0200",

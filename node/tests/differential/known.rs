@@ -299,6 +299,11 @@ These are implementation-specific, and are not compared:
 - how data is divided into events, and their ids,
 - the headers of extensions, such as `Stream-Incarnation` and `Stream-Offset`.
 
+The reference server always adds `headers.offset` to State Protocol events; Holdfast does so [with `http.state_offsets`](api.md#state-protocol-offsets).
+
+Holdfast percent-decodes the path of a stream, and the reference server does not. So `%2F` is a slash here, and the stream at `a%3Ab` is `a:b` in a subscription.
+For [Electric Agents](electric-agents.md), this means that an agent or runner whose id contains `%` and two hexadecimal digits is not woken.
+
 The reference server does not support `If-Match`, so those rejections are compared with the state machine only.
 
 Both servers are less strict than the protocol about the `Content-Type` of a repeated create and of an append: they ignore parameters.

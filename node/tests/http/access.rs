@@ -207,7 +207,10 @@ fn reads_take_the_token_from_the_query_or_a_cookie() {
         }
         let read = server.call_at("GET", &query, &[], b"").await;
         assert_eq!(header(read.headers(), "cache-control"), "private, no-cache");
-        assert_eq!(header(read.headers(), "vary"), "authorization, cookie");
+        assert_eq!(
+            header(read.headers(), "vary"),
+            "authorization, cookie, stream-incarnation"
+        );
     });
 }
 

@@ -62,13 +62,7 @@ fn responses_to_tokens_are_private_and_those_to_cookies_cannot_be_embedded() {
                         let caching = header(headers, "cache-control");
                         assert!(caching == "no-store" || caching.starts_with("private, "), "{case}");
                         assert!(!caching.contains("public"), "{case}");
-                        assert!(
-                            headers
-                                .get_all("vary")
-                                .iter()
-                                .any(|vary| vary == "authorization, cookie"),
-                            "{case}"
-                        );
+                        assert!(header(headers, "vary").contains("authorization, cookie"), "{case}");
                         assert_eq!(header(headers, "cross-origin-resource-policy"), policy, "{case}");
                         assert_eq!(header(headers, "x-frame-options"), frames, "{case}");
                     }

@@ -32,14 +32,14 @@ fn a_long_json_answer_is_compressed_on_request() {
 
         let plain = server.call("GET", "s", &[], b"").await;
         assert_eq!(plain.body(), all.as_bytes());
-        assert_eq!(header(plain.headers(), "vary"), "accept-encoding");
+        assert_eq!(header(plain.headers(), "vary"), "accept-encoding, stream-incarnation");
         let strong = header(plain.headers(), "etag").to_owned();
 
         let packed = server.call("GET", "s", &[GZIP], b"").await;
         assert!(packed.body().len() < all.len() / 3, "{} bytes", packed.body().len());
         assert!(decompressed(&packed) == all.as_bytes());
         assert_eq!(header(packed.headers(), "content-type"), "application/json");
-        assert_eq!(header(packed.headers(), "vary"), "accept-encoding");
+        assert_eq!(header(packed.headers(), "vary"), "accept-encoding, stream-incarnation");
         assert!(!packed.headers().contains_key("content-length"));
         let weak = header(packed.headers(), "etag").to_owned();
         assert_eq!(weak, format!("W/{strong}"));
@@ -51,7 +51,7 @@ fn a_long_json_answer_is_compressed_on_request() {
         for tag in [&strong, &weak] {
             let known = server.call("GET", "s", &[GZIP, ("if-none-match", tag)], b"").await;
             assert_eq!(known.status(), 304, "{tag}");
-            assert_eq!(header(known.headers(), "vary"), "accept-encoding");
+            assert_eq!(header(known.headers(), "vary"), "accept-encoding, stream-incarnation");
         }
         for (tag, status) in [(&weak, 412), (&strong, 204)] {
             let answer = server.call("POST", "s", &[JSON[0], ("if-match", tag)], b"1").await;
@@ -74,12 +74,13 @@ fn small_answers_and_other_types_are_not_compressed() {
         server.call("PUT", "small", &JSON, b"[1,2]").await;
         let small = server.call("GET", "small", &[GZIP], b"").await;
         assert_eq!(small.body(), "[1,2]");
-        assert_eq!(header(small.headers(), "vary"), "accept-encoding");
+        assert_eq!(header(small.headers(), "vary"), "accept-encoding, stream-incarnation");
         server.create("text").await;
         server.append("text", &[b'x'; 10_000]).await;
         let text = server.call("GET", "text", &[GZIP], b"").await;
         assert_eq!(text.body().len(), 10_000);
-        assert!(!text.headers().contains_key("content-encoding") && !text.headers().contains_key("vary"));
+        assert!(!text.headers().contains_key("content-encoding"));
+        assert_eq!(header(text.headers(), "vary"), "stream-incarnation");
         let status = server.call_at("GET", "/cluster/status", &[GZIP], b"").await;
         let status: serde_json::Value = serde_json::from_slice(&decompressed(&status)).expect("JSON");
         assert_eq!(status["node_id"], 1);
@@ -106,8 +107,7 @@ fn only_listed_origins_are_permitted() {
                 assert!(!stranger.headers().contains_key("access-control-allow-origin"));
                 assert_eq!(friend.status(), stranger.status());
                 for answer in [&friend, &stranger] {
-                    let vary: Vec<_> = answer.headers().get_all("vary").iter().collect();
-                    assert!(vary.iter().any(|names| *names == "origin"), "{vary:?}");
+                    assert!(header(answer.headers(), "vary").contains("origin"));
                 }
                 assert_eq!(
                     header(friend.headers(), "access-control-allow-credentials"),

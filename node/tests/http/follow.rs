@@ -2,6 +2,8 @@
 
 pub(crate) mod client;
 mod limits;
+mod positions;
+mod queries;
 
 use std::time::Duration;
 

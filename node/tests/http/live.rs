@@ -133,7 +133,10 @@ fn parse_event<'a>(event: &'a str) -> (String, Event) {
         return (String::new(), Event::Beat);
     }
     let mut lines = event.split('\n');
-    let id = lines.next().and_then(|line| line.strip_prefix("id: ")).expect("an id");
+    let id = lines
+        .next_back()
+        .and_then(|line| line.strip_prefix("id: "))
+        .expect("an id");
     let kind = lines.next().expect("a line");
     let data = |line: &'a str| line.strip_prefix("data:").expect("data");
     let lines: Vec<&str> = lines

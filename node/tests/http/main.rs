@@ -7,6 +7,7 @@
 //! | `shared_events` | live readers at the tail share the bytes of an event |
 //! | `pages`, `envelope` | the last records, earlier pages and `since`; messages with offsets and commit times |
 //! | `follow` | several streams on one connection |
+//! | `state_offsets`, `roots` | State Protocol events with offsets; further prefixes of stream URLs |
 //! | `identity` | readers of a stream that is recreated |
 //! | `write_options` | incarnations as preconditions, JSON mode, creation on append, changes of retention |
 //! | `stalled_readers` | readers that stop reading |
@@ -62,9 +63,11 @@ mod placement_live;
 mod quotas;
 mod races;
 mod recovery;
+mod roots;
 mod shared_events;
 mod snapshots;
 mod stalled_readers;
+mod state_offsets;
 mod storage_faults;
 mod subscriptions;
 mod tiering;

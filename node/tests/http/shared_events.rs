@@ -18,9 +18,6 @@ use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts};
 
 use crate::server::{environment, single_node};
 
-/// The first line of an event.
-const ID_BYTES: usize = "id: 00000000000000000007\n".len();
-
 /// A node and its HTTP, without connections.
 struct Server {
     node: Node,
@@ -63,7 +60,7 @@ impl Server {
         let mut reader = self.call(Method::GET, "", target, "").await.into_body();
         assert!(matches!(reader, ResponseBody::Boxed(_)));
         let event = frame(&mut reader).await;
-        assert!(event[ID_BYTES..].starts_with(b"event: control\n"), "{event:?}");
+        assert!(event.starts_with(b"event: control\n"), "{event:?}");
         assert!(is_waiting(&mut reader), "nothing is there yet");
         reader
     }
@@ -102,7 +99,7 @@ fn an_event_at_the_tail_is_encoded_once_for_all_readers() {
                 let mut sent = Vec::new();
                 for reader in &mut readers {
                     let bytes = frame(reader).await;
-                    assert!(bytes[ID_BYTES..].starts_with(b"event: data\n"), "{bytes:?}");
+                    assert!(bytes.starts_with(b"event: data\n"), "{bytes:?}");
                     sent.push(bytes);
                     assert!(is_waiting(reader), "one event has come, and no more");
                 }

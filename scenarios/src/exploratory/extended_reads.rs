@@ -57,5 +57,16 @@ pub(super) fn extended_reads(source: &RngSource) -> Scenario {
     if rng.random_bool(0.5) {
         (config.cache.tail, config.cache.read_piece) = (0, 4 << 10);
     }
+    sample_read_settings(&mut scenario, source);
     scenario
+}
+
+/// Samples the settings that only the extended readers use.
+pub(super) fn sample_read_settings(scenario: &mut Scenario, source: &RngSource) {
+    let rng = &mut source.stream("extended reads: settings");
+    let http = &mut scenario.shape.config.http;
+    http.state_offsets = rng.random_bool(0.6);
+    if rng.random_bool(0.5) {
+        http.stream_roots = vec!["/db".to_owned(), "/v1/streams".to_owned()];
+    }
 }

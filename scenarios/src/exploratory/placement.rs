@@ -9,6 +9,7 @@ use rand::RngExt;
 use sim::cluster::{Placement, Shape};
 use sim::fault::{Fault, Target};
 
+use super::extended_reads::sample_read_settings;
 use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
 use crate::scenario::Scenario;
 
@@ -81,7 +82,7 @@ pub(super) fn edge_nodes(source: &RngSource) -> Scenario {
         "slow-link leader-of-0 to follower-of-0 by 200ms jitter 100ms",
         "reset-connections anyone",
     ]);
-    Scenario {
+    let mut scenario = Scenario {
         shape,
         clients: writers_and_readers().into_iter().chain(others.map(light)).collect(),
         nemeses: vec![inject_and_heal(outages, 500..3000, 500..3000)],
@@ -89,7 +90,9 @@ pub(super) fn edge_nodes(source: &RngSource) -> Scenario {
         has_subscribers: rng.random_bool(0.3),
         fault_phase: millis(12_000),
         ..Scenario::new("edge-nodes")
-    }
+    };
+    sample_read_settings(&mut scenario, source);
+    scenario
 }
 
 /// An append may arrive between two WAIT requests, which a slow network makes likely. Streams are quiet, so no later one hides its loss.

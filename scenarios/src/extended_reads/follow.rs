@@ -1,4 +1,5 @@
 //! `follow-exactly-once`: a client of `/v1/follow` that reconnects to other nodes, and creates a stream whenever it connects.
+//! It resumes with event ids, or tracks its positions and changes its list.
 
 use std::time::Duration;
 
@@ -27,10 +28,16 @@ impl Client {
             *subscription = None;
         }
         let subscription = subscription.get_or_insert_with(|| self.new_subscription(&room));
+        if self.rng.random_bool(0.3) {
+            subscription.toggle(self.one_of(&[&PERMANENT[..], &RECREATED, &[&room]].concat()));
+        }
         let mut events = self.connect_and_create(subscription, &room).await?;
         let span_ms = self.one_of(&[100, 1000, 2500, 4000]);
         let until_ns = self.now_ns() + span_ms * 1_000_000;
         while self.receive(subscription, &mut events, until_ns).await? {}
+        if subscription.tracks_positions && subscription.matches(&room) && self.rng.random_bool(0.3) {
+            self.recreate_room(subscription, &room, &mut events).await?;
+        }
         drop(events);
         let rooms = self.observations().existing(ROOMS);
         for old in rooms.iter().rev().skip(ROOMS_MAX - 1) {
@@ -39,10 +46,36 @@ impl Client {
         Ok(())
     }
 
+    /// Recreates a room that may be closed and read to its end, while the connection stays open.
+    async fn recreate_room(
+        &mut self,
+        subscription: &mut Subscription,
+        room: &str,
+        events: &mut EventStream,
+    ) -> CheckResult {
+        let recreated = self.recreate(room).await;
+        self.observations()
+            .streams
+            .entry(room.to_owned())
+            .or_default()
+            .was_deleted = false;
+        recreated?;
+        let until_ns = self.now_ns() + 500_000_000;
+        while self.receive(subscription, events, until_ns).await? {}
+        Ok(())
+    }
+
     /// A subscription must catch up with all streams, also after a reconnection.
     pub(super) async fn follow_conclusively(&mut self) -> CheckResult {
+        let outside = serde_json::json!({ "prefix": "reads/r", "streams": { PERMANENT[0]: "-1" } });
+        let call = Call::new(FOLLOW, "POST", "/v1/follow".to_owned()).body("application/json", outside.to_string());
+        let rejection = self.call_any(call).await?;
+        if rejection.code() != "bad_follow" {
+            return Err(rejection.unexpected());
+        }
         let groups = self.cluster.shape().groups;
         let mut subscription = Subscription::new(Selection::Prefix("reads/"), Start::Tail(2), true, groups);
+        subscription.tracks_positions = self.rng.random();
         for _ in 0..2 {
             let room = self.new_room();
             let mut events = self.connect_and_create(&mut subscription, &room).await?;
@@ -79,16 +112,23 @@ impl Client {
             Selection::List(streams)
         };
         let start = self.one_of(&[Start::Beginning, Start::Now, Start::Tail(1), Start::Tail(5)]);
-        Subscription::new(selection, start, self.rng.random(), self.cluster.shape().groups)
+        let mut subscription = Subscription::new(selection, start, self.rng.random(), self.cluster.shape().groups);
+        subscription.tracks_positions = self.rng.random();
+        subscription
     }
 
     async fn connect_and_create(&mut self, subscription: &mut Subscription, room: &str) -> CheckResult<EventStream> {
-        let target = subscription.connect();
-        let call = match &subscription.last_id {
-            Some(id) if self.rng.random_bool(0.3) => Call::new(FOLLOW, "GET", format!("{target}&last_event_id={id}")),
-            id => Call::new(FOLLOW, "GET", target).header_if("Last-Event-ID", id.clone()),
+        let call = match (subscription.connect(), &subscription.last_id) {
+            ((target, Some(body)), _) => Call::new(FOLLOW, "POST", target).body("application/json", body.to_string()),
+            ((target, None), Some(id)) if self.rng.random_bool(0.3) => {
+                Call::new(FOLLOW, "GET", format!("{target}&last_event_id={id}"))
+            }
+            ((target, None), id) => Call::new(FOLLOW, "GET", target).header_if("Last-Event-ID", id.clone()),
         };
-        let append = subscription.matches(room).then(|| self.new_append(room, LEN_MIN));
+        let mut append = subscription.matches(room).then(|| self.new_append(room, LEN_MIN));
+        if let Some(append) = &mut append {
+            append.closes = self.rng.random();
+        }
         let [connection, creation] = [(); 2].map(|()| {
             let delay = Duration::from_micros(self.rng.random_range(0..RACE_US));
             (self.any_node(), delay)
@@ -126,7 +166,7 @@ impl Client {
             return Ok(true);
         };
         let items = serde_json::from_str::<Vec<Value>>(data);
-        let (Some(id), "data", Ok(items)) = (&block.id, block.event.as_str(), items) else {
+        let ("data", Ok(items)) = (block.event.as_str(), items) else {
             return Err(events.head.violation(format!("unexpected {block:?}")).into());
         };
         let response = events.head.about_incarnation("", "");
@@ -137,7 +177,7 @@ impl Client {
                 Exemption::MirrorDelay,
             )
         };
-        subscription.receive(&mut self.observations(), &response, id.clone(), &items, may_lag)?;
+        subscription.receive(&mut self.observations(), &response, block.id, &items, may_lag)?;
         Ok(true)
     }
 }

@@ -10,6 +10,7 @@
 //! | `commit-time-stability` | a message has the same commit time in every response, and times do not decrease within a stream |
 //! | `since-completeness` | `since` starts at the first record that is recent enough |
 //! | `follow-exactly-once` | `/v1/follow` delivers every matching stream without gaps or duplicates, across reconnections |
+//! | `state-offsets` | every kind of read gives a State Protocol event the end of its append, below every root |
 //! | `create-on-append-idempotence` | the appends of producers that race to create a stream are stored exactly once |
 
 mod client;
@@ -19,6 +20,7 @@ mod observations;
 mod pages;
 mod records;
 mod resumption;
+mod state_events;
 mod subscription;
 mod times;
 mod violation;
@@ -34,7 +36,7 @@ use sim::cluster::{Cluster, Exemption};
 use self::client::{Client, SharedObservations};
 pub(crate) use self::observations::Counts;
 use self::records::{PERMANENT, is_json};
-use self::violation::{CREATION, CheckError, CheckResult, FOLLOW, PAGES, RESUMPTION, SINCE, TIMES};
+use self::violation::{CREATION, CheckError, CheckResult, FOLLOW, PAGES, RESUMPTION, SINCE, STATE_OFFSETS, TIMES};
 use crate::ledger::Failure;
 use crate::transport::SimTransport;
 
@@ -48,6 +50,7 @@ enum Role {
     Resumer(Option<resumption::Reader>),
     Follower(Option<subscription::Subscription>),
     Creators,
+    StateEvents,
 }
 
 /// The checks after the run.
@@ -59,6 +62,7 @@ enum FinalCheck {
     Resumption,
     Follow,
     Creation,
+    StateOffsets,
 }
 
 /// See the [module](self).
@@ -90,6 +94,7 @@ impl ExtendedReaders {
             (Role::Resumer(None), 20..700),
             (Role::Follower(None), 0..400),
             (Role::Creators, 500..4000),
+            (Role::StateEvents, 200..1500),
         ];
         let clients = roles.into_iter().enumerate();
         try_join_all(clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state))).await?;
@@ -131,6 +136,7 @@ impl ExtendedReaders {
                 Role::Resumer(reader) => client.resume_any(reader).boxed(),
                 Role::Follower(subscription) => client.follow_any(subscription).boxed(),
                 Role::Creators => client.race_to_create().boxed(),
+                Role::StateEvents => client.check_state_events().boxed(),
             };
             match turn.await {
                 Ok(()) => {}
@@ -152,6 +158,7 @@ impl ExtendedReaders {
             FinalCheck::Resumption,
             FinalCheck::Follow,
             FinalCheck::Creation,
+            FinalCheck::StateOffsets,
         ];
         let checks = checks.into_iter().chain(running.map(FinalCheck::Times));
         try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
@@ -165,6 +172,7 @@ impl ExtendedReaders {
             FinalCheck::Resumption => RESUMPTION,
             FinalCheck::Follow => FOLLOW,
             FinalCheck::Creation => CREATION,
+            FinalCheck::StateOffsets => STATE_OFFSETS,
         };
         let mut client = self.client(property);
         let mut attempt = 1;
@@ -204,5 +212,6 @@ async fn final_check(client: &mut Client, check: FinalCheck) -> CheckResult {
         FinalCheck::Resumption => client.check_every_protection().await,
         FinalCheck::Follow => client.follow_conclusively().await,
         FinalCheck::Creation => client.race_to_create().await,
+        FinalCheck::StateOffsets => client.check_state_events().await,
     }
 }

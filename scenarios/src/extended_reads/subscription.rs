@@ -1,9 +1,9 @@
 //! What a client of `/v1/follow` has received over all its connections, and whether the next event continues it. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node::stream::{StreamName, group_of};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::observations::{Observations, Source};
 use super::records::{Position, is_json, parse_offset};
@@ -32,6 +32,8 @@ struct Followed {
     stream: String,
     /// `None` once it is reported as deleted.
     position: Option<Position>,
+    /// Whether its last item has arrived.
+    is_closed: bool,
 }
 
 /// A stream with undelivered data.
@@ -46,8 +48,14 @@ pub(super) struct Subscription {
     start: Start,
     envelope: bool,
     groups: u32,
+    /// Whether it sends its positions, instead of the id of an event.
+    pub(super) tracks_positions: bool,
     /// The id of the last event.
     pub(super) last_id: Option<String>,
+    /// Whether an event has arrived.
+    has_started: bool,
+    /// The streams that were added to the list since the last event.
+    added: BTreeSet<String>,
     /// By token.
     followed: BTreeMap<String, Followed>,
     /// On the current connection, by stream.
@@ -61,25 +69,77 @@ impl Subscription {
             start,
             envelope,
             groups,
+            tracks_positions: false,
             last_id: None,
+            has_started: false,
+            added: BTreeSet::new(),
             followed: BTreeMap::new(),
             backlogs: BTreeMap::new(),
         }
     }
 
-    /// Begins a connection, and returns the target of its request.
-    pub(super) fn connect(&mut self) -> String {
+    /// Begins a connection, and returns the target of its request, and the body if it is a `POST`.
+    pub(super) fn connect(&mut self) -> (String, Option<Value>) {
         self.backlogs.clear();
-        let selection = match &self.selection {
-            Selection::List(streams) => format!("stream={}", streams.join("&stream=")),
-            Selection::Prefix(prefix) => format!("prefix={prefix}"),
-        };
         let start = match self.start {
+            // A stream without a position was created since.
+            _ if self.tracks_positions && self.has_started && self.added.is_empty() => "-1".to_owned(),
             Start::Beginning => "-1".to_owned(),
             Start::Now => "now".to_owned(),
             Start::Tail(count) => format!("-1&tail={count}"),
         };
-        format!("/v1/follow?{selection}&offset={start}&envelope={}", self.envelope)
+        let target = format!("/v1/follow?offset={start}&envelope={}", self.envelope);
+        match &self.selection {
+            _ if self.tracks_positions => (target, Some(self.positions())),
+            Selection::List(streams) => (format!("{target}&stream={}", streams.join("&stream=")), None),
+            Selection::Prefix(prefix) => (format!("{target}&prefix={prefix}"), None),
+        }
+    }
+
+    fn positions(&self) -> Value {
+        let mut body = match &self.selection {
+            Selection::List(streams) => {
+                let start = |stream: &String| (stream.clone(), json!((!self.is_new(stream)).then_some("-1")));
+                json!({ "streams": streams.iter().map(start).collect::<Value>() })
+            }
+            Selection::Prefix(prefix) => json!({ "prefix": prefix }),
+        };
+        for (token, known) in &self.followed {
+            match &known.position {
+                Some(_) if self.is_finished(known) => body["closed"][&known.stream] = json!(token),
+                Some(position) => body["streams"][&known.stream] = json!(format!("{}~{token}", position.next)),
+                None => {}
+            }
+        }
+        body
+    }
+
+    /// Whether the start parameters apply to a stream.
+    fn is_new(&self, stream: &str) -> bool {
+        !self.has_started || self.added.contains(stream)
+    }
+
+    /// Whether the client reports a stream as `closed`.
+    fn is_finished(&self, known: &Followed) -> bool {
+        known.is_closed && self.tracks_positions && matches!(self.selection, Selection::Prefix(_))
+    }
+
+    /// Adds a stream to the list of a client that tracks its positions, or removes it.
+    pub(super) fn toggle(&mut self, stream: &str) {
+        let (Selection::List(streams), true) = (&mut self.selection, self.tracks_positions) else {
+            return;
+        };
+        match streams.iter().position(|listed| listed == stream) {
+            Some(_) if streams.len() == 1 => {}
+            Some(index) => {
+                streams.remove(index);
+                self.followed.retain(|_, known| known.stream != stream);
+            }
+            None => {
+                streams.push(stream.to_owned());
+                self.added.insert(stream.to_owned());
+            }
+        }
     }
 
     pub(super) fn matches(&self, stream: &str) -> bool {
@@ -109,10 +169,13 @@ impl Subscription {
         &mut self,
         observations: &mut Observations,
         response: &Source,
-        id: String,
+        id: Option<String>,
         items: &[Value],
         may_lag: impl Fn() -> bool,
     ) -> Result<(), Failure> {
+        if id.is_some() == self.tracks_positions {
+            return Err(response.violation(format!("an event has the id {id:?}")));
+        }
         // When the newest record of each group was sent.
         let mut newest = BTreeMap::new();
         for item in items {
@@ -125,6 +188,9 @@ impl Subscription {
             };
             self.backlogs.remove(&source.stream);
             if item["error"] == "stream_deleted" {
+                if self.tracks_positions && item["stream"].as_str() != announced {
+                    return Err(source.violation(format!("unexpected item {item}")));
+                }
                 self.end(observations, &source)?;
                 continue;
             }
@@ -134,7 +200,8 @@ impl Subscription {
                 *sent_ns = record.sent_ns.max(*sent_ns);
             }
         }
-        self.last_id = Some(id);
+        (self.last_id, self.has_started) = (id, true);
+        self.added.clear();
         self.check_backlogs(observations, response, &newest, may_lag)
     }
 
@@ -155,8 +222,12 @@ impl Subscription {
         if !self.followed.contains_key(&source.token) {
             self.announce(observations, source, offset)?;
         }
-        let known = self.followed.get_mut(&source.token);
-        let Some(position) = known.and_then(|known| known.position.as_mut()) else {
+        if self.is_finished(&self.followed[&source.token]) {
+            return Err(source.violation("an item follows the end of the stream"));
+        }
+        let known = self.followed.get_mut(&source.token).expect("it was announced");
+        known.is_closed = item["streamClosed"] == true;
+        let Some(position) = known.position.as_mut() else {
             return Err(source.violation("an item follows the deletion"));
         };
         if offset != position.next {
@@ -189,7 +260,7 @@ impl Subscription {
         let later = observations.records(&source.token);
         let skipped = later.filter(|(at, _)| (offset..tail).contains(at)).count();
         match self.start {
-            _ if self.last_id.is_some() => observations.see_trim(source, offset)?,
+            _ if !self.is_new(&source.stream) => observations.see_trim(source, offset)?,
             Start::Beginning => observations.see_trim(source, offset)?,
             Start::Now if offset < tail => return Err(source.violation(format!("starts at {offset}, before {tail}"))),
             Start::Tail(count) if skipped > count => {
@@ -197,9 +268,12 @@ impl Subscription {
             }
             Start::Now | Start::Tail(_) => {}
         }
-        let (stream, position) = (source.stream.clone(), Some(Position::at(offset)));
-        self.followed
-            .insert(source.token.clone(), Followed { stream, position });
+        let followed = Followed {
+            stream: source.stream.clone(),
+            position: Some(Position::at(offset)),
+            is_closed: false,
+        };
+        self.followed.insert(source.token.clone(), followed);
         Ok(())
     }
 
@@ -245,8 +319,6 @@ impl Subscription {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::super::records::{JSON, LEN_MIN, Message, RECREATED, TRIMMED, Time};
     use super::super::violation::FOLLOW;
     use super::*;
@@ -301,7 +373,7 @@ mod tests {
             let observations = &mut self.observations;
             let received = self
                 .subscription
-                .receive(observations, &response, "id".into(), &[item], || false);
+                .receive(observations, &response, Some("id".into()), &[item], || false);
             received.is_ok()
         }
 

@@ -7,6 +7,7 @@ pub(super) const PAGES: &str = "pagination-completeness";
 pub(super) const TIMES: &str = "commit-time-stability";
 pub(super) const SINCE: &str = "since-completeness";
 pub(super) const FOLLOW: &str = "follow-exactly-once";
+pub(super) const STATE_OFFSETS: &str = "state-offsets";
 pub(super) const CREATION: &str = "create-on-append-idempotence";
 
 /// Why a check did not pass.

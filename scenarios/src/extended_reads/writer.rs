@@ -16,11 +16,15 @@ pub(super) struct Append {
     body: String,
     /// Their stored length.
     len: u64,
+    /// Whether the write closes the stream.
+    pub(super) closes: bool,
 }
 
 impl Append {
     fn call(&self, method: &'static str) -> Call {
-        Call::to(RESUMPTION, method, &self.stream).body(records::content_type(&self.stream), self.body.clone())
+        Call::to(RESUMPTION, method, &self.stream)
+            .header_if("Stream-Closed", self.closes.then_some("true"))
+            .body(records::content_type(&self.stream), self.body.clone())
     }
 }
 
@@ -79,6 +83,7 @@ impl Client {
                 false => contents.concat() + "\n",
             },
             len: lens.iter().sum(),
+            closes: false,
         }
     }
 

@@ -55,6 +55,7 @@ impl Bodies {
             max_bytes: self.max_bytes,
             stall_timeout: self.stall_timeout,
             coding: Coding::of(headers),
+            remedy: "split it into several appends",
         }
     }
 }
@@ -67,6 +68,8 @@ pub(super) struct Limits {
     /// How long nothing of it may arrive.
     pub(super) stall_timeout: Duration,
     pub(super) coding: Coding,
+    /// What a client can do about a longer body; it ends the message of the error.
+    pub(super) remedy: &'static str,
 }
 
 impl Limits {
@@ -96,7 +99,8 @@ impl Limits {
         let max_bytes = self.max_bytes;
         ErrorCode::BodyTooLarge
             .with_message(format!(
-                "request body exceeds the limit of {max_bytes} bytes; split it into several appends"
+                "request body exceeds the limit of {max_bytes} bytes; {}",
+                self.remedy
             ))
             .with_field("max_bytes", max_bytes)
     }

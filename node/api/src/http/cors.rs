@@ -9,7 +9,10 @@
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 
-use super::errors::{ApiError, ErrorCode};
+use super::{
+    errors::{ApiError, ErrorCode},
+    headers::vary,
+};
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS");
 /// Headers that the API understands: the answer to a preflight that asks for none.
@@ -70,7 +73,7 @@ impl AllowedOrigins {
             Self::All => Some(HeaderValue::from_static("*")),
             Self::Listed(origins) => {
                 // The response depends on the origin even if that is not allowed.
-                headers.append(header::VARY, HeaderValue::from_static("origin"));
+                vary(headers, HeaderValue::from_static("origin"));
                 let is_listed = |origin: &&HeaderValue| origins.iter().any(|listed| *origin == listed);
                 origin.filter(is_listed).cloned()
             }
@@ -121,7 +124,7 @@ pub(super) fn preflight(request: &HeaderMap, headers: &mut HeaderMap) {
         requested_headers(request).unwrap_or(ALLOWED_HEADERS),
     );
     headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("86400"));
-    headers.append(header::VARY, HeaderValue::from_static("access-control-request-headers"));
+    vary(headers, HeaderValue::from_static("access-control-request-headers"));
 }
 
 /// The valid names of headers that a page wants to send, if there are any.

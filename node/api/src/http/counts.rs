@@ -72,10 +72,15 @@ impl Counts {
         let status_at = usize::from(status.as_u16()).saturating_sub(100).min(STATUSES - 1);
         self.answers[method_at * STATUSES + status_at].fetch_add(1, Ordering::Relaxed);
 
-        let is_live = |query: &str| query.split('&').any(|pair| pair.starts_with("live="));
+        let is_live = |query: &str| {
+            query
+                .split('&')
+                .any(|pair| pair.starts_with("live=") && pair != "live=false")
+        };
         let times = match *method {
+            _ if uri.path() == FOLLOW_PATH => &self.live_reads,
             Method::PUT | Method::POST | Method::PATCH | Method::DELETE => &self.writes,
-            _ if uri.query().is_some_and(is_live) || uri.path() == FOLLOW_PATH => &self.live_reads,
+            _ if uri.query().is_some_and(is_live) => &self.live_reads,
             _ => &self.reads,
         };
         let us = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);

@@ -88,6 +88,8 @@ error_codes! {
     BadExpiresAt = 400 "bad_expires_at",
     /// a retention header is not a positive integer
     BadRetention = 400 "bad_retention",
+    /// the body of `POST /v1/follow` is invalid
+    BadFollow = 400 "bad_follow",
     /// a fork header is invalid, or requires another header that is missing
     BadFork = 400 "bad_fork",
     /// the sub-offset is beyond the end of its append: count from a later offset

@@ -17,7 +17,10 @@ use http_body::Body;
 use http_body_util::BodyExt as _;
 use net::rt::{self, Quantum};
 
-use super::{headers::STREAM_MODE, response_body::ResponseBody};
+use super::{
+    headers::{STREAM_MODE, vary},
+    response_body::ResponseBody,
+};
 use crate::{service::ReadFailure, stream::is_json};
 
 /// Shorter responses are not compressed: they fit in one packet anyhow.
@@ -35,7 +38,7 @@ pub(super) fn compress(accepts: bool, mut response: Response<ResponseBody>) -> R
         return response;
     }
     let headers = response.headers_mut();
-    headers.append(header::VARY, HeaderValue::from_static("accept-encoding"));
+    vary(headers, HeaderValue::from_static("accept-encoding"));
     if !json || response.body().size_hint().lower() < COMPRESS_FROM_BYTES || !accepts {
         return response;
     }

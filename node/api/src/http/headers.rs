@@ -42,6 +42,14 @@ pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// The default content type of a stream.
 pub(super) const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
 
+/// Adds request headers to `Vary`. It stays one line, because nginx before 1.23 ignores all but the last.
+pub(super) fn vary(headers: &mut HeaderMap, names: HeaderValue) {
+    let joined =
+        |earlier: &HeaderValue| HeaderValue::try_from([earlier.as_bytes(), b", ", names.as_bytes()].concat()).ok();
+    let joined = headers.get(header::VARY).and_then(joined);
+    headers.insert(header::VARY, joined.unwrap_or(names));
+}
+
 /// The value of a header that may be given once.
 pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, ApiError> {
     let mut values = headers.get_all(name).iter();

@@ -5,13 +5,13 @@
 //! | `cursor` | cursors, which keep caches from repeating old responses |
 //! | `event` | the encoding of server-sent events |
 //! | `format` | the options of an event stream, and its control events |
-//! | `enveloped` | data events with `envelope=true` |
+//! | `rewritten` | data events with `envelope=true` |
 //! | `heartbeat` | the heartbeats and the lifetime of an event stream |
 //! | `sse` | the response body that sends them |
 
 pub(super) mod cursor;
-mod enveloped;
 pub(super) mod event;
 pub(super) mod format;
 pub(super) mod heartbeat;
+mod rewritten;
 pub(super) mod sse;

@@ -13,7 +13,7 @@
 //! | | `admission` | requests that the listener does not admit |
 //! | 3: responses | `response`, `response_body` | status, headers and body for each outcome |
 //! | | `refusal` | maps rejections and service errors to error responses |
-//! | | `envelope` | messages with their offsets and times |
+//! | | `rewrite` | messages in envelopes, and State Protocol events with offsets |
 //! | | `gzip`, `date`, `counts` | compression; the `Date` header; metrics |
 //! | 2: requests | `routes`, `request` | parse the path, and the rest of the request head |
 //! | | `body`, `json` | read request bodies within their limits; JSON mode |
@@ -30,7 +30,6 @@ mod console;
 mod cors;
 mod counts;
 mod date;
-mod envelope;
 mod errors;
 mod follow;
 mod framing;
@@ -47,6 +46,7 @@ mod request;
 mod response;
 mod response_body;
 mod restored_tags;
+mod rewrite;
 mod routes;
 mod server;
 mod starting;

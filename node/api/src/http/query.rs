@@ -86,11 +86,12 @@ fn number(text: &str) -> Option<u64> {
     is_number.then(|| text.parse().unwrap_or(u64::MAX))
 }
 
-/// The value of `since`, in Unix milliseconds.
+/// The value of `since`, in Unix milliseconds; 0 before 1970.
 pub(super) fn since(text: &str) -> Result<u64, ApiError> {
-    timestamp::parse(text).ok_or_else(|| {
-        ErrorCode::BadQuery
-            .with_message("since must be an RFC 3339 timestamp from 1970 on, such as 2026-12-01T08:00:00Z")
+    // A form encoder writes the space between date and time as `+`.
+    let ms = timestamp::parse_signed(text).or_else(|| timestamp::parse_signed(&text.replacen('+', " ", 1)));
+    ms.map(|ms| ms.max(0).unsigned_abs()).ok_or_else(|| {
+        ErrorCode::BadQuery.with_message("since must be an RFC 3339 timestamp, such as 2026-12-01T08:00:00Z")
     })
 }
 
@@ -109,17 +110,44 @@ pub(super) fn parameters<'a, const N: usize>(
     names: [&str; N],
 ) -> Result<[Option<Cow<'a, str>>; N], ApiError> {
     let mut values = [const { None }; N];
-    for pair in uri.query().unwrap_or("").split('&') {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+    for (name, value) in pairs(uri) {
         let Some(at) = names.iter().position(|known| *known == name) else {
             continue;
         };
-        let value = percent_decode_str(value).decode_utf8().map_err(|_| {
-            ErrorCode::BadQuery.with_message(format!("{name} is not valid UTF-8 after percent-decoding"))
-        })?;
+        let value = decode(name, value)?;
         if values[at].replace(value).is_some() {
             return Err(ErrorCode::BadQuery.with_message(format!("{name} must not be repeated")));
         }
     }
     Ok(values)
+}
+
+/// The names and the encoded values of all parameters.
+pub(super) fn pairs(uri: &Uri) -> impl Iterator<Item = (&str, &str)> + Clone {
+    let pairs = uri.query().unwrap_or("").split('&');
+    pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
+/// Decodes the value of the parameter `name`.
+pub(super) fn decode<'a>(name: &str, value: &'a str) -> Result<Cow<'a, str>, ApiError> {
+    let decoded = match value.contains('+') && is_form_encoded(value) {
+        true => percent_decode_str(&value.replace('+', " "))
+            .decode_utf8()
+            .map(|text| text.into_owned().into()),
+        false => percent_decode_str(value).decode_utf8(),
+    };
+    decoded.map_err(|_| ErrorCode::BadQuery.with_message(format!("{name} is not valid UTF-8 after percent-decoding")))
+}
+
+/// Whether a `+` in this value is a space: an encoder that escapes slashes or plus signs would have escaped a literal one.
+fn is_form_encoded(value: &str) -> bool {
+    ["%2F", "%2f", "%2B", "%2b"].iter().any(|escape| value.contains(escape))
+}
+
+/// The decoded values of these parameters in which a `+` was taken literally, although the client may have meant a space.
+pub(super) fn ambiguous<'a>(uri: &'a Uri, names: &[&str]) -> Vec<(&'a str, String)> {
+    let is_ambiguous = |value: &str| value.contains('+') && !is_form_encoded(value);
+    let pairs = pairs(uri).filter(|(name, value)| names.contains(name) && is_ambiguous(value));
+    let decoded = pairs.filter_map(|(name, value)| Some((name, decode(name, value).ok()?.into_owned())));
+    decoded.collect()
 }

@@ -5,6 +5,7 @@
 
 mod buckets;
 mod follow;
+pub(super) mod follow_body;
 mod forks;
 mod listing;
 mod read;
@@ -13,10 +14,10 @@ pub(super) mod subscription_body;
 mod subscriptions;
 mod write;
 
-use http::{Method, Uri, header, request::Parts};
+use http::{HeaderValue, Method, Uri, header, request::Parts};
 
 pub(super) use buckets::{BucketRequest, not_a_stream};
-pub(super) use follow::{FollowRequest, too_many_streams};
+pub(super) use follow::{FollowOptions, FollowRequest, too_many_positions, too_many_streams};
 pub(super) use forks::source_incarnation;
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
@@ -27,11 +28,12 @@ use super::{
     console::ConsoleFile,
     errors::{ApiError, not_allowed},
     headers::condition,
-    routes::{AdminEndpoint, ClusterPath, ReservedPath, Route, route, stream_at, stream_in},
+    query,
+    routes::{AdminEndpoint, ClusterPath, ReservedPath, Route, route_with_roots, stream_at, stream_in},
 };
 use crate::{
     config::Config,
-    service::{follow::Selection, listing::Listing},
+    service::listing::Listing,
     stream::{Append, Create, Delete, ForkRequest, StreamName, subscription::SubscriptionId},
 };
 use listing::listing;
@@ -75,6 +77,8 @@ pub(super) enum ApiRequest {
     Snapshots(StreamName, SnapshotRequest, Expected),
     /// GET of many streams as one event stream.
     Follow(Box<FollowRequest>),
+    /// POST of the same, for the streams in its body.
+    FollowPositions(FollowOptions),
     /// Anything about one subscription.
     Subscription(SubscriptionId, SubscriptionRequest),
     /// GET or HEAD of the list of subscriptions.
@@ -104,6 +108,7 @@ impl ApiRequest {
             | Self::Bucket(..)
             | Self::List(..)
             | Self::Follow(_)
+            | Self::FollowPositions(_)
             | Self::Subscription(..)
             | Self::ListSubscriptions(_)
             | Self::WebhookKeys => None,
@@ -127,20 +132,19 @@ impl ApiRequest {
         }
     }
 
-    /// The streams that a live read or a follower keeps reading.
-    pub(super) fn live_selection(&self) -> Option<Selection> {
-        match self {
-            Self::Follow(follow) => Some(follow.query.selection.clone()),
-            _ => self
-                .live_stream()
-                .map(|stream| Selection::Streams([stream.clone()].into())),
-        }
+    /// The request headers that select the response, apart from those of CORS, compression and authorization.
+    pub(super) fn varies_on(&self) -> Option<HeaderValue> {
+        Some(HeaderValue::from_static(match self {
+            Self::Read(_, read) if read.is_sse() => "last-event-id, stream-incarnation",
+            Self::Read(..) | Self::Head(..) | Self::Snapshots(..) => "stream-incarnation",
+            Self::Follow(_) => "last-event-id",
+            _ => return None,
+        }))
     }
 
     /// Makes a read local if it names no `consistency`.
     pub(super) fn read_locally_by_default(&mut self, uri: &Uri) {
-        let mut names = uri.query().unwrap_or("").split('&').map(|pair| pair.split('=').next());
-        if names.any(|name| name == Some("consistency")) {
+        if query::pairs(uri).any(|(name, _)| name == "consistency") {
             return;
         }
         match self {
@@ -156,6 +160,7 @@ impl ApiRequest {
                 _,
             ) => *local = true,
             Self::Follow(follow) => follow.query.local = true,
+            Self::FollowPositions(options) => options.local = true,
             _ => {}
         }
     }
@@ -177,7 +182,7 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
     if method == Method::OPTIONS {
         return Ok(ApiRequest::Preflight);
     }
-    let stream = match route(uri.path())? {
+    let stream = match route_with_roots(uri.path(), &config.http.stream_roots)? {
         Route::Stream(path) => stream_at(&path)?,
         Route::InBucket(bucket, name) => stream_in(bucket, &name)?,
         Route::SubResource(bucket, name, resource) => {
@@ -196,10 +201,12 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
             return Ok(ApiRequest::WebhookKeys);
         }
         Route::Subscriptions => return listing(method, uri).map(ApiRequest::ListSubscriptions),
-        Route::Follow => {
-            let request = follow::request(head, config.http.follow_streams as usize)?;
+        Route::Follow if method == Method::GET => {
+            let request = follow::get(head, config.http.follow_streams as usize)?;
             return Ok(ApiRequest::Follow(Box::new(request)));
         }
+        Route::Follow if method == Method::POST => return follow::post(head).map(ApiRequest::FollowPositions),
+        Route::Follow => return Err(not_allowed("GET, POST, OPTIONS")),
         Route::Bucket(bucket) => {
             let request = BucketRequest::parse(&bucket, method, uri, headers)?;
             return Ok(ApiRequest::Bucket(bucket.into_owned(), request));
@@ -224,12 +231,12 @@ pub(super) fn parse(head: &Parts, config: &Config) -> Result<ApiRequest, ApiErro
         condition(headers, &header::IF_NONE_MATCH)?;
     }
     Ok(match *method {
-        Method::GET => ApiRequest::Read(stream, read::read(uri, headers)?),
+        Method::GET => ApiRequest::Read(stream, read::read(uri, headers, config.http.state_offsets)?),
         Method::HEAD => ApiRequest::Head(stream, read::head(uri, headers)?),
         Method::POST if write::creates_missing(headers)? => ApiRequest::AppendOrCreate(stream, write::append(headers)?),
         Method::POST => ApiRequest::Append(stream, write::append(headers)?),
         Method::PATCH => ApiRequest::SetRetention(stream, write::retention(headers)?),
-        Method::PUT => match forks::request(headers)? {
+        Method::PUT => match forks::request(headers, &config.http.stream_roots)? {
             Some(request) => ApiRequest::Fork(stream, request),
             None => ApiRequest::Create(stream, write::create(headers)?),
         },

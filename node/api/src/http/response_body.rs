@@ -15,11 +15,11 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
 use http_body::{Body, Frame, SizeHint};
 
-use super::{envelope::Encoder, json};
-use crate::{
-    service::{ReadFailure, read::Reading},
-    stream::IncarnationToken,
+use super::{
+    json,
+    rewrite::{Encoder, Form},
 };
+use crate::service::{ReadFailure, read::Reading};
 
 /// What is sent after the head of a response.
 pub enum ResponseBody {
@@ -57,10 +57,10 @@ impl ResponseBody {
         Self::pieces(pieces, Some(if json { json::array_len(stored) } else { stored }))
     }
 
-    /// Everything that `reading` has, as a JSON array of envelopes. Their offsets have the `qualifier`.
-    pub(super) fn enveloped(reading: Reading, qualifier: Option<IncarnationToken>) -> Self {
+    /// Everything that `reading` has, as a JSON array of messages in this form.
+    pub(super) fn rewritten(reading: Reading, form: Form) -> Self {
         let stored = reading.left();
-        let state = Some(Box::new((Encoder::new(qualifier), reading)));
+        let state = Some(Box::new((Encoder::new(form), reading)));
         let pieces = stream::try_unfold(state, |state| async move {
             let Some(mut state) = state else { return Ok(None) };
             let (encoder, reading) = &mut *state;

@@ -2,7 +2,7 @@
 //!
 //! Streams have two forms of paths: `/v1/stream/{path}`, where the path may hold slashes, and `/{bucket}/{stream}`, where each
 //! is one segment and further segments name a resource of the stream. The resources of a stream with any name are at
-//! `/v1/{resource}/{path}`: a suffix would be part of the name.
+//! `/v1/{resource}/{path}`: a suffix would be part of the name. Each of `http.stream_roots` is an alias of `/v1/stream`.
 
 mod cluster;
 mod subscriptions;
@@ -19,7 +19,13 @@ use super::{
     console::ConsoleFile,
     errors::{ApiError, ErrorCode},
 };
-use crate::stream::StreamName;
+use crate::{
+    config::{
+        Config,
+        roots::{self, SERVER_SEGMENTS, is_bucket_name},
+    },
+    stream::StreamName,
+};
 
 /// The route of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -117,9 +123,6 @@ impl<'a> SubResource<'a> {
 
 pub(super) const FOLLOW_PATH: &str = "/v1/follow";
 
-/// First segments of other routes, which no bucket may be named after.
-const RESERVED: [&str; 7] = ["__ds", "cluster", "healthz", "metrics", "readyz", "streams", "v1"];
-
 /// The segment after a bucket that names the list of its streams.
 const STREAMS: &str = "streams";
 
@@ -129,14 +132,7 @@ const STREAMS: &str = "streams";
 /// 404 for an unknown path, 400 for a stream path that is not UTF-8 or an invalid name of a bucket.
 pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
     if let Some(rest) = path.strip_prefix("/v1/stream/") {
-        if rest == "__ds" || rest.starts_with("__ds/") {
-            let reserved = rest.strip_prefix("__ds/").and_then(ReservedPath::parse);
-            return reserved.map(Route::Reserved).ok_or_else(|| {
-                ErrorCode::SubscriptionNotFound
-                    .with_message("no route matches this path; subscriptions are at /v1/stream/__ds/subscriptions/{id}")
-            });
-        }
-        return Ok(Route::Stream(decoded(rest)?));
+        return below_root(rest);
     }
     for (prefix, resource) in RESOURCES {
         if let Some(rest) = path.strip_prefix(prefix) {
@@ -166,11 +162,38 @@ pub(super) fn route(path: &str) -> Result<Route<'_>, ApiError> {
     }
 }
 
+/// As [`route`], with these further roots. They take only paths that have no route, and `/{bucket}/{stream}`: below the root `/`, that
+/// names the same stream.
+///
+/// # Errors
+/// As [`route`].
+pub(super) fn route_with_roots<'a>(path: &'a str, roots: &[String]) -> Result<Route<'a>, ApiError> {
+    let own = route(path);
+    let (Ok(Route::InBucket(..)) | Err(_), Some(rest)) = (&own, roots::strip(roots, path)) else {
+        return own;
+    };
+    let first = rest.split('/').next().unwrap_or_default();
+    let is_below_server_route = rest.len() + 1 == path.len() && SERVER_SEGMENTS.contains(&first);
+    if is_below_server_route { own } else { below_root(rest) }
+}
+
+/// The route of what follows `/v1/stream/`, or another root.
+fn below_root(rest: &str) -> Result<Route<'_>, ApiError> {
+    if rest == "__ds" || rest.starts_with("__ds/") {
+        let reserved = rest.strip_prefix("__ds/").and_then(ReservedPath::parse);
+        return reserved.map(Route::Reserved).ok_or_else(|| {
+            ErrorCode::SubscriptionNotFound
+                .with_message("no route matches this path; subscriptions are at /v1/stream/__ds/subscriptions/{id}")
+        });
+    }
+    decoded(rest).map(Route::Stream)
+}
+
 /// The route of `/{bucket}` and what is below.
 fn in_bucket(path: &str) -> Result<Route<'_>, ApiError> {
     let mut segments = path.strip_prefix('/').unwrap_or(path).split('/');
     let bucket = segments.next().unwrap_or_default();
-    if bucket.is_empty() || RESERVED.contains(&bucket) {
+    if bucket.is_empty() || SERVER_SEGMENTS.contains(&bucket) || ["__ds", STREAMS].contains(&bucket) {
         return Err(nothing_here());
     }
     let Some(stream) = segments.next() else {
@@ -226,8 +249,7 @@ fn nothing_here() -> ApiError {
 /// # Errors
 /// 400 if it has other characters, or too few or too many.
 pub(super) fn check_bucket_name(bucket: &str) -> Result<(), ApiError> {
-    let fits = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_' || b == b'-';
-    if (4..=64).contains(&bucket.len()) && bucket.bytes().all(fits) {
+    if is_bucket_name(bucket) {
         Ok(())
     } else {
         Err(bad_bucket())
@@ -241,8 +263,8 @@ fn bad_bucket() -> ApiError {
 }
 
 /// The bucket of a request to `/{bucket}/{stream}`, where it must exist already.
-pub(super) fn bucket_of(head: &Parts) -> Option<&str> {
-    match route(head.uri.path()) {
+pub(super) fn bucket_of<'a>(head: &'a Parts, config: &Config) -> Option<&'a str> {
+    match route_with_roots(head.uri.path(), &config.http.stream_roots) {
         Ok(Route::InBucket(bucket, _)) => Some(bucket),
         _ => None,
     }
@@ -261,6 +283,45 @@ pub(super) fn stream_in(bucket: &str, name: &str) -> Result<StreamName, ApiError
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn roots_serve_streams_and_hide_no_route() {
+        let roots = ["/", "/db", "/v1/streams"].map(str::to_owned);
+        let with_roots = |path: &str| format!("{:?}", route_with_roots(path, &roots));
+        for root in ["", "/db", "/v1/streams"] {
+            for rest in [
+                "chat/a",
+                "a/b/c%20d",
+                "__ds/jwks.json",
+                "__ds/subscriptions/s/claim",
+                "__ds/x",
+                "a/%ff",
+            ] {
+                let expected = format!("/v1/stream/{rest}");
+                assert_eq!(with_roots(&format!("{root}/{rest}")), format!("{:?}", route(&expected)));
+            }
+        }
+        let buckets = [
+            "/chat",
+            "/db",
+            "/chat/streams",
+            "/db/streams",
+            "/chat/a/snapshot",
+            "/chat/a/retention/7",
+        ];
+        let others = [
+            "/",
+            "/healthz",
+            "/cluster/status",
+            "/cluster/x",
+            "/v1/follow",
+            "/v1/x/y",
+            "/v1/stream/%ff",
+        ];
+        for path in buckets.into_iter().chain(others) {
+            assert_eq!(with_roots(path), format!("{:?}", route(path)));
+        }
+    }
 
     #[test]
     fn each_path_has_its_route() {

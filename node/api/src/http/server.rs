@@ -16,6 +16,7 @@ use super::{
     errors::ErrorCode,
     framing, gzip,
     handlers::{self, Context},
+    headers::vary,
     offsets,
     request::{self, ApiRequest},
     response::{self, HttpResult},
@@ -37,6 +38,7 @@ use crate::{
 struct Caller {
     token_source: Option<TokenSource>,
     consumer: Option<Consumer>,
+    vary: Option<HeaderValue>,
 }
 
 /// Answers the requests of one node.
@@ -128,6 +130,9 @@ impl Http {
         if let Some(source) = caller.token_source {
             source.protect(headers);
         }
+        if let Some(names) = caller.vary.filter(|_| method == Method::GET || method == Method::HEAD) {
+            vary(headers, names);
+        }
         headers.insert(header::DATE, self.date.now());
         self.cx
             .counts
@@ -184,6 +189,7 @@ impl Http {
         if self.cx.node.config.http.read_consistency == ReadConsistency::Local {
             request.read_locally_by_default(&head.uri);
         }
+        caller.vary = request.varies_on();
         let local = request.is_local();
         let mut context = RequestContext::default();
         if let Some(credentials) = credentials {
@@ -205,7 +211,7 @@ impl Http {
         if let (Some(consumer), received @ 1..) = (&caller.consumer, received.into_inner()) {
             consumer.take_bytes(received);
         }
-        handlers::or_no_bucket(&self.cx, result, bucket_of(&head), local).await
+        handlers::or_no_bucket(&self.cx, result, bucket_of(&head, &self.cx.node.config), local).await
     }
 
     /// Turns the tags in the conditions of a request into plain ones. `false`: there are some, and this node does not know yet whether

@@ -48,6 +48,15 @@ impl Link {
     pub(super) fn start(&self) -> Offset {
         self.base.as_ref().map_or(Offset(0), |base| base.offset.min(self.until))
     }
+
+    /// Limits the ends of appends, and the offset up to which they are known, to the bytes that are read from it.
+    fn own_ends(&self, (mut ends, known): (Vec<Offset>, Offset)) -> (Vec<Offset>, Offset) {
+        ends.retain(|end| *end < self.until);
+        if known >= self.until {
+            ends.push(self.until);
+        }
+        (ends, known.min(self.until))
+    }
 }
 
 impl ForkChain {
@@ -150,12 +159,16 @@ impl ForkChain {
     pub(super) async fn ends(&self, from: Offset, to: Offset) -> Result<(Vec<Offset>, Offset), ReadFailure> {
         let link = self.of(from);
         let found = link.view.append_ends(link.incarnation, from, to.min(link.until));
-        let (mut ends, known) = found.await?;
-        ends.retain(|end| *end < link.until);
-        if known >= link.until {
-            ends.push(link.until);
-        }
-        Ok((ends, known.min(link.until)))
+        Ok(link.own_ends(found.await?))
+    }
+
+    /// The same ends without waiting; none if another node would have to be asked, or they are gone.
+    pub(super) fn ends_at_hand(&self, from: Offset, to: Offset) -> Vec<Offset> {
+        let link = self.of(from);
+        let found = link
+            .view
+            .append_ends_at_hand(link.incarnation, from, to.min(link.until));
+        found.map(|found| link.own_ends(found).0).unwrap_or_default()
     }
 
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.

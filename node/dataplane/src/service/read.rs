@@ -131,6 +131,26 @@ impl Reading {
         self.chain.ends(from, self.plan.end).await
     }
 
+    /// The ends of the next appends from `from` on, also past the plan: at least one.
+    ///
+    /// # Errors
+    /// When they are no longer known.
+    pub async fn next_ends(&self, mut from: Offset) -> Result<Vec<Offset>, ReadFailure> {
+        while from < self.plan.tail {
+            let (ends, known) = self.chain.ends(from, self.plan.tail).await?;
+            if !ends.is_empty() {
+                return Ok(ends);
+            }
+            from = known;
+        }
+        Ok(vec![self.plan.tail])
+    }
+
+    /// The ends of the next appends in `from..to`, without waiting; possibly none.
+    pub fn ends_at_hand(&self, from: Offset, to: Offset) -> Vec<Offset> {
+        self.chain.ends_at_hand(from, to)
+    }
+
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
     ///
     /// # Errors

@@ -18,7 +18,7 @@ use super::{
     view::{View, Views},
     write::Writer,
 };
-use crate::stream::{IncarnationToken, Offset, ReadPlan, ReadPosition, StreamName, StreamRow, group_of, plan};
+use crate::stream::{IncarnationToken, Offset, ReadPosition, StreamName, StreamRow, group_of, plan};
 
 /// How often a read is planned if its data is trimmed or deleted meanwhile.
 const ATTEMPTS_MAX: u32 = 3;
@@ -118,7 +118,7 @@ pub trait Framing: Sync {
     fn limit(&self, reading: &mut Reading) -> impl Future<Output = Result<bool, ReadFailure>> + Send;
 
     /// Whether the response contains the data. That to a conditional request may not.
-    fn sends_data(&self, plan: &ReadPlan) -> bool;
+    fn sends_data(&self, reading: &Reading) -> bool;
 }
 
 /// Leaves the plan as it is, and prefetches nothing.
@@ -129,7 +129,7 @@ impl Framing for Unframed {
         std::future::ready(Ok(true))
     }
 
-    fn sends_data(&self, _: &ReadPlan) -> bool {
+    fn sends_data(&self, _: &Reading) -> bool {
         false
     }
 }
@@ -207,7 +207,7 @@ impl Reader {
             let (bound, token) = (Bound::Offset, identity.token);
             return Err(ReadError::InsideMessage { bound, token });
         }
-        if framing.sends_data(reading.plan()) {
+        if framing.sends_data(&reading) {
             reading.begin().await?;
         }
         Ok(reading)

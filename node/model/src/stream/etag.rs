@@ -7,7 +7,8 @@
 //! The tag of an answer that ends before the tail has `:m` (more). Without it, an answer from when the same bytes were
 //! the newest would have the same tag, and a cache would go on saying that nothing is newer.
 //!
-//! The tag of a response with `envelope=true` ends in `:e`. It matches no condition of a write.
+//! The tag of a response with `envelope=true` ends in `:e`. It matches no condition of a write. Before that, `:s` marks State Protocol
+//! events with offsets. That is a setting of the server, so such a tag still matches.
 
 use std::fmt;
 
@@ -18,6 +19,7 @@ use super::outcome::StreamPosition;
 
 /// Identifies the bytes `start..end` of one incarnation of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent suffixes")]
 pub struct ETag {
     /// The stream's incarnation.
     pub incarnation: u64,
@@ -33,6 +35,9 @@ pub struct ETag {
     /// Whether the messages are wrapped in envelopes. Such tags are omitted from a stored [`Condition`].
     #[serde(skip)]
     pub envelope: bool,
+    /// Whether State Protocol events have their offsets. Not stored: the condition of a write ignores it.
+    #[serde(skip)]
+    pub state_offsets: bool,
 }
 
 /// As in the header, with its quotes.
@@ -43,10 +48,11 @@ impl fmt::Display for ETag {
             (false, true) => ":m",
             (false, false) => "",
         };
+        let offsets = if self.state_offsets { ":s" } else { "" };
         let envelope = if self.envelope { ":e" } else { "" };
         write!(
             f,
-            "\"{}:{}:{}{state}{envelope}\"",
+            "\"{}:{}:{}{state}{offsets}{envelope}\"",
             self.incarnation, self.start, self.end
         )
     }
@@ -66,7 +72,9 @@ impl ETag {
     /// Parses what is between the quotes. `None` for a tag of another server, which matches nothing.
     fn parse_opaque(opaque: &str) -> Option<Self> {
         let plain = opaque.strip_suffix(":e");
-        let mut parts = plain.unwrap_or(opaque).split(':');
+        let opaque = plain.unwrap_or(opaque);
+        let without_offsets = opaque.strip_suffix(":s");
+        let mut parts = without_offsets.unwrap_or(opaque).split(':');
         let mut number = || parts.next().and_then(canonical_number);
         let (incarnation, start, end) = (number()?, number()?, number()?);
         let (closed, more) = match parts.next() {
@@ -82,6 +90,7 @@ impl ETag {
             closed,
             more,
             envelope: plain.is_some(),
+            state_offsets: without_offsets.is_some(),
         })
     }
 }

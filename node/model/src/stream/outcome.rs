@@ -48,6 +48,7 @@ impl StreamPosition {
             closed: self.closed,
             more: false,
             envelope: false,
+            state_offsets: false,
         }
     }
 }

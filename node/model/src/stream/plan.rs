@@ -73,6 +73,7 @@ impl ReadPlan {
             closed: self.closed,
             more: !self.at_tail,
             envelope: false,
+            state_offsets: false,
         }
     }
 }

@@ -10,6 +10,7 @@
 //! | `class` | how far the nodes of a cluster must agree on a setting |
 //! | `draft`, `suggest` | reading the sources; the nearest name for a wrong one |
 //! | `validate` | rules between settings |
+//! | `roots` | the URL prefixes that `http.stream_roots` may list |
 //! | `ursula`, `translate` | settings of Ursula's configuration files |
 
 mod choices;
@@ -19,6 +20,7 @@ mod format;
 #[cfg(test)]
 mod page;
 mod problem;
+pub mod roots;
 mod setting;
 mod settings;
 mod suggest;

@@ -191,12 +191,17 @@ settings! {
         sse_heartbeat: Duration = secs(15), Time(ms(100)..=mins(5)), Local;
         /// Maximum number of concurrent long-polls and SSE responses. Additional ones are rejected with 503 `backpressure`.
         max_waiters: u64 = 100_000, Number(1..=10_000_000), Local;
-        /// Maximum number of streams in one `/v1/follow` response, closed ones included. The default keeps an event id below
-        /// 6 KiB, which proxies accept as a request header.
+        /// Maximum number of streams in one `/v1/follow` response. The default keeps an event id below 6 KiB, which proxies
+        /// accept as a request header. Closed streams count, except under a prefix that is followed with `POST`.
         follow_streams: u64 = 256, Number(1..=1024), Rolling;
         /// Whether cursors and SSE responses carry the incarnation token, so that unmodified clients get 412 after a stream is
         /// recreated. Disable it for clients that parse cursors as 64-bit integers, or reject an SSE block without data.
         identity_in_cursors: bool = true, Boolean, Rolling;
+        /// Whether reads add `headers.offset`, the end of its append, to each State Protocol event, as the reference server does.
+        /// Electric Agents requires it. The stored data does not change.
+        state_offsets: bool = false, Boolean, Rolling;
+        /// Further URL prefixes that serve the same streams and subscriptions as `/v1/stream`, such as "/v1/streams", "/db" or "/".
+        stream_roots: Vec<String> = Vec::new(), List, Rolling;
         /// Maximum body size of an append. Every replica holds the body in memory until it is on disk, and receives it in one
         /// message, so large bodies delay small ones.
         max_body: u64 = 32 * MIB, Size(KIB..=BODY_MAX), Rolling;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{
-    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS,
+    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS, roots,
     settings::SETTINGS,
     unit::{KIB, show_size, show_time},
 };
@@ -50,6 +50,11 @@ pub(super) fn violations(config: &Config) -> Vec<(&'static str, String)> {
     sizes(config, &mut found);
     cold_storage(config, &mut found);
     cors_origins(&config.http.cors_origin, &mut found);
+    for root in &config.http.stream_roots {
+        if let Err(reason) = roots::check(root) {
+            found.add("http.stream_roots", format!("invalid root {root:?}: {reason}"));
+        }
+    }
     subscriptions(&config.subscriptions, &mut found);
     found.0
 }

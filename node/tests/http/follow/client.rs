@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
 use net::{
@@ -21,6 +22,7 @@ pub(crate) struct Follower {
     response: Response<Pieces>,
     _client: Client,
     unread: Vec<u8>,
+    has_ids: bool,
     /// The id of the last event.
     pub(super) id: String,
     /// Received items that were not returned yet.
@@ -37,10 +39,23 @@ impl Follower {
     pub(super) async fn resume(server: &Server, query: &str, id: &str) -> Self {
         let uri = format!("http://{}/v1/follow?{query}", server.node.address());
         let request = Request::get(uri).header("last-event-id", id).body(Full::default());
-        let client = Client::default();
-        let response = client.open(request.expect("a request"), TIMEOUT).await;
+        Self::send(request.expect("a request"), id).await
+    }
+
+    /// Follows the streams in the body of a `POST`, with an access token unless that is empty.
+    pub(super) async fn track(server: &Server, query: &str, body: &Value, token: &str) -> Self {
+        let mut request = Request::post(format!("http://{}/v1/follow?{query}", server.node.address()));
+        if !token.is_empty() {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        Self::send(request.body(body.to_string().into()).expect("a request"), "").await
+    }
+
+    async fn send(request: Request<Full<Bytes>>, id: &str) -> Self {
+        let (client, uri, has_ids) = (Client::default(), request.uri().clone(), request.method() == "GET");
+        let response = client.open(request, TIMEOUT).await;
         let response = response.expect("a response");
-        assert_eq!(response.status(), 200, "{query}");
+        assert_eq!(response.status(), 200, "{uri}");
         assert_eq!(header(response.headers(), "content-type"), "text/event-stream");
         assert_eq!(header(response.headers(), "cache-control"), "no-store");
         assert_eq!(header(response.headers(), "x-accel-buffering"), "no");
@@ -48,6 +63,7 @@ impl Follower {
             response,
             _client: client,
             unread: Vec::new(),
+            has_ids,
             id: id.to_owned(),
             items: VecDeque::new(),
             next: BTreeMap::new(),
@@ -78,10 +94,14 @@ impl Follower {
                 block => break block,
             }
         };
-        let [id, "event: data", data] = block.split('\n').collect::<Vec<_>>()[..] else {
-            panic!("{block}");
+        let data = match block.split('\n').collect::<Vec<_>>()[..] {
+            ["event: data", data, id] if self.has_ids => {
+                id.strip_prefix("id: ").expect("an id").clone_into(&mut self.id);
+                data
+            }
+            ["event: data", data] if !self.has_ids => data,
+            _ => panic!("{block}"),
         };
-        id.strip_prefix("id: ").expect("an id").clone_into(&mut self.id);
         let items: Vec<Value> = serde_json::from_str(data.strip_prefix("data:").expect("data")).expect("an array");
         let mut streams = BTreeSet::new();
         for item in items.iter().filter(|item| item["error"] != "stream_deleted") {

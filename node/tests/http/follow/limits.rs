@@ -76,7 +76,7 @@ fn an_invalid_request_names_its_parameter() {
         ] {
             assert_eq!(code(&server.call_at("GET", target, &[header], b"").await), "bad_header");
         }
-        assert_eq!(server.call_at("POST", target, &[], b"").await.status(), 405);
+        assert_eq!(server.call_at("PUT", target, &[], b"").await.status(), 405);
         until_released(server).await;
     });
 }

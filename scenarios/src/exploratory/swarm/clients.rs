@@ -8,6 +8,7 @@ use net::rng::RngSource;
 use node::config::OnSnapshot;
 use rand::RngExt;
 
+use crate::exploratory::extended_reads::sample_read_settings;
 use crate::nemesis::millis;
 use crate::scenario::Scenario;
 
@@ -98,6 +99,7 @@ pub(super) fn extended_readers(scenario: &mut Scenario, source: &RngSource) {
         return;
     }
     scenario.has_extended_readers = true;
+    sample_read_settings(scenario, source);
     let http = &mut scenario.shape.config.http;
     // Forks must be abandoned within the run.
     http.request_deadline = Duration::from_secs(3);

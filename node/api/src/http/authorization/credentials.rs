@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use super::super::{
     cors::CORP,
     errors::ApiError,
-    headers::{NO_STORE, single},
+    headers::{NO_STORE, single, vary},
     query::parameters,
 };
 use crate::access::Right;
@@ -82,7 +82,7 @@ impl TokenSource {
     pub(in crate::http) fn protect(self, headers: &mut HeaderMap) {
         let caching = private(headers.get(header::CACHE_CONTROL));
         headers.insert(header::CACHE_CONTROL, caching);
-        headers.append(header::VARY, HeaderValue::from_static("authorization, cookie"));
+        vary(headers, HeaderValue::from_static("authorization, cookie"));
         if self == Self::Cookie {
             // A browser adds the cookie to the requests of any page: for an image, a script or a frame.
             headers.insert(CORP, HeaderValue::from_static("same-origin"));

@@ -8,10 +8,9 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use net::{clock::Clock, rt};
 
-use super::{super::errors::ApiError, denial, permissions::read_permissions};
+use super::{super::errors::ApiError, denial, permissions::check_read};
 use crate::{
     access::{Access, Grant},
     service::follow::Selection,
@@ -21,7 +20,7 @@ use crate::{
 const CLOCK_CHECK_MS: u64 = 15_000;
 
 /// Resolves when the read is no longer authorized, to the error that a new request would get.
-pub(in crate::http) struct Lease(BoxFuture<'static, ApiError>);
+pub(in crate::http) struct Lease(Pin<Box<dyn Future<Output = ApiError> + Send + Sync>>);
 
 impl Lease {
     /// For a read that `grant` authorizes under the rules and keys of `version`.
@@ -43,7 +42,7 @@ impl Lease {
                     Ok(grant) => grant,
                     Err(denied) => return denial::unauthenticated(denied),
                 };
-                if let Err(missing) = read_permissions(&selection).try_for_each(|(right, on)| grant.check(right, on)) {
+                if let Err(missing) = check_read(&grant, &selection) {
                     return denial::missing_permission(&missing, token.is_some());
                 }
                 expires_ms = grant.expires_ms;

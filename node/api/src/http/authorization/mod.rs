@@ -31,9 +31,9 @@ use super::{
     usage::{Consumer, FollowUsage, rate_limited},
 };
 use crate::{
-    access::{Access, Grant, Quota, Right},
+    access::{Access, Grant, Quota, Right, Target},
     config::OnSnapshot,
-    service::Service,
+    service::{Service, follow::Selection},
     stream::{StreamName, subscription::Config},
 };
 use permissions::Requirements;
@@ -47,15 +47,51 @@ pub(super) struct RequestContext {
     pub(super) quotas: Vec<Quota>,
     /// For a live read.
     pub(super) lease: Option<Lease>,
-    /// For a follower. Boxed to keep the future of other requests small.
-    pub(super) follow_usage: Option<Box<FollowUsage>>,
-    /// For a request that asks for its own permissions, or whose body names streams.
+    /// For a request that asks for its own permissions, or whose handler needs further ones.
     pub(super) grant: Option<Arc<Grant>>,
     /// Whether `grant` is that of a token.
     has_token: bool,
+    /// The version of the rules and keys before `grant` was made.
+    version: u64,
 }
 
 impl RequestContext {
+    /// Whether the client may read this.
+    pub(super) fn may_read(&self, target: Target<'_>) -> bool {
+        let grant = self.grant.as_ref();
+        grant.is_none_or(|grant| grant.check(Right::Read, target).is_ok())
+    }
+
+    /// Checks the permissions of a follower, whose streams may be in the body, and charges their buckets. `None` without access rules.
+    ///
+    /// # Errors
+    /// 403 without a permission; 401 if the request is anonymous; 429 at a limit.
+    pub(super) fn admit_follower(
+        &self,
+        access: &Arc<Access>,
+        clock: &Arc<dyn Clock>,
+        head: &Parts,
+        selection: &Selection,
+    ) -> Result<Option<(Box<FollowUsage>, Lease)>, ApiError> {
+        let Some(grant) = &self.grant else {
+            return Ok(None);
+        };
+        permissions::check_read(grant, selection)
+            .map_err(|missing| denial::missing_permission(&missing, self.has_token))?;
+        let usage = FollowUsage::new(access, grant, selection).map_err(rate_limited)?;
+        let credentials = Credentials::of(head)?;
+        let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Read));
+        let lease = Lease::new(
+            access.clone(),
+            clock.clone(),
+            token,
+            selection.clone(),
+            self.version,
+            grant,
+        );
+        Ok(Some((Box::new(usage), lease)))
+    }
+
     /// Checks the permissions that follow from the body of a request to a subscription: the streams to link, and the configuration
     /// if it is created.
     ///
@@ -112,23 +148,21 @@ pub(super) async fn authorize(
         listing.only = readable.map(|buckets| buckets.into_iter().map(str::to_owned).collect());
     }
     let consumer = Consumer::new(access.clone(), &grant, request).map_err(rate_limited)?;
-    let follow_usage = match request {
-        ApiRequest::Follow(follow) => {
-            let usage = FollowUsage::new(access, &grant, &follow.query.selection);
-            Some(Box::new(usage.map_err(rate_limited)?))
-        }
-        _ => None,
-    };
-    let lease = request
-        .live_selection()
-        .map(|selection| Lease::new(access.clone(), clock.clone(), token, selection, version, &grant));
+    let lease = request.live_stream().map(|stream| {
+        let selection = Selection::Streams([stream.clone()].into());
+        Lease::new(access.clone(), clock.clone(), token, selection, version, &grant)
+    });
+    let keeps_grant = matches!(
+        request,
+        ApiRequest::Subscription(..) | ApiRequest::List(..) | ApiRequest::Follow(_) | ApiRequest::FollowPositions(_)
+    );
     Ok(RequestContext {
         consumer: Some(consumer),
         quotas: quotas(access, &grant, request),
         lease,
-        follow_usage,
-        grant: matches!(request, ApiRequest::Subscription(..)).then_some(grant),
+        grant: keeps_grant.then_some(grant),
         has_token: token.is_some(),
+        version,
     })
 }
 

@@ -60,13 +60,18 @@ impl<'a> Requirements<'a> {
 }
 
 /// The permissions that reading these streams requires. A prefix requires the same as its listing.
-pub(super) fn read_permissions(selection: &Selection) -> impl Iterator<Item = Permission<'_>> {
+fn read_permissions(selection: &Selection) -> impl Iterator<Item = Permission<'_>> {
     let (streams, prefix) = match selection {
         Selection::Streams(streams) => (&streams[..], None),
         Selection::Prefix { bucket, prefix } => (&[][..], Some(Target::Streams { bucket, prefix })),
     };
     let targets = streams.iter().map(Target::stream).chain(prefix);
     targets.map(|target| (Right::Read, target))
+}
+
+/// Checks the permissions that reading these streams requires.
+pub(super) fn check_read(grant: &Grant, selection: &Selection) -> Result<(), MissingPermission> {
+    read_permissions(selection).try_for_each(|(right, target)| grant.check(right, target))
 }
 
 /// Checks the permissions that linking these streams requires, and those of the configuration of a new subscription.
@@ -122,7 +127,9 @@ fn primary<'a>(method: &Method, request: &'a ApiRequest) -> Option<Permission<'a
         ApiRequest::Cluster(_) if method == Method::POST => (Right::Operate, Target::Any),
         ApiRequest::Cluster(_) | ApiRequest::ListSubscriptions(_) => (Right::Metrics, Target::Any),
         // The response lists only the buckets that the token may read.
-        ApiRequest::ListBuckets(_) => (Right::Read, Target::Any),
+        ApiRequest::ListBuckets(_) |
+        // Its streams are checked when the body is read.
+        ApiRequest::FollowPositions(_) => (Right::Read, Target::Any),
         ApiRequest::Bucket(bucket, request) => {
             let right = match request {
                 BucketRequest::Create { .. } => Right::Create,

@@ -9,6 +9,7 @@ use http_body_util::{Empty, Full, StreamBody};
 use super::*;
 
 const LIMITS: Limits = Limits {
+    remedy: "split it",
     max_bytes: 100,
     stall_timeout: Duration::from_millis(200),
     coding: Coding::Identity,

@@ -1,28 +1,29 @@
 //! Events: one round over the queued streams, and the checkpoint after it.
 //!
 //! An event is built in memory, about `cache.read_piece` bytes of it. Only its last item may be longer, because of a large JSON message
-//! or of envelopes; that item is encoded while it is sent. If it fails, the event stays incomplete and clients ignore it with its id.
+//! or of envelopes; that item is encoded while it is sent. If it fails, the event stays incomplete and clients ignore it.
 
 use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
 use net::rt::Instant;
 
-use super::item::{self, Format, Messages};
+use super::item::{Format, Messages};
 use crate::{
     config::Config,
-    http::usage::FollowUsage,
+    http::{
+        live::event::{begin_data, end_event},
+        usage::FollowUsage,
+    },
     service::{
         ReadError, ReadFailure,
-        follow::{FollowError, Follower, Key, Update},
+        follow::{FollowError, Follower, Key, POSITIONS_BYTES_MAX, Update},
     },
     stream::StreamName,
 };
 
 /// The least that is read of a stream: the longest UTF-8 character, so that a text makes progress.
 const READ_BYTES_MIN: usize = 4;
-
-const EVENT_END: &[u8] = b"]\n\n";
 
 /// Produces the events of a follower.
 pub(super) struct Events {
@@ -79,13 +80,14 @@ impl Events {
         let (key, mut messages) = self.unfinished.take()?;
         let mut out = Vec::new();
         let written = messages.write_next(&mut out).await;
-        if written.inspect_err(|failure| self.fail(failure)).ok()? {
+        let is_complete = written.inspect_err(|failure| self.fail(failure)).ok()?;
+        self.charge(key, out.len());
+        if is_complete {
             out.push(b'}');
-            out.extend_from_slice(EVENT_END);
+            self.end(&mut out);
         } else {
             self.unfinished = Some((key, messages));
         }
-        self.charge(key, out.len());
         Some(out.into())
     }
 
@@ -103,8 +105,8 @@ impl Events {
             last: Vec::new(),
             budget: self.event_bytes,
         };
-        for token in self.follower.take_deleted() {
-            item::write_deleted(&mut round.items, token);
+        for (token, stream) in self.follower.take_deleted() {
+            self.format.write_deleted(&mut round.items, stream.as_ref(), token);
             round.items.push(b',');
         }
         let deadline = self.follower.deadline();
@@ -141,12 +143,11 @@ impl Events {
 
     /// Adds new streams of a prefix. The error is the last event of the response, if it has one.
     async fn discover(&mut self) -> Result<(), Option<Bytes>> {
+        let overflow = |field, limit| Some(format!("event: overflow\ndata:{{\"{field}\":{limit}}}\n\n").into());
         match self.follower.discover().await {
             Ok(()) => {}
-            Err(FollowError::TooManyStreams) => {
-                let overflow = format!("event: overflow\ndata:{{\"limit\":{}}}\n\n", self.limit);
-                return Err(Some(overflow.into()));
-            }
+            Err(FollowError::TooManyStreams) => return Err(overflow("limit", self.limit)),
+            Err(FollowError::TooManyPositions) => return Err(overflow("max_bytes", POSITIONS_BYTES_MAX as u64)),
             Err(error) => {
                 self.fail(&error);
                 return Err(None);
@@ -168,11 +169,12 @@ impl Events {
         match update {
             None => return Ok(()),
             Some(Update::Deleted(token)) => {
-                item::write_deleted(&mut round.items, token);
+                self.format
+                    .write_deleted(&mut round.items, self.follower.name(key), token);
                 round.items.push(b',');
             }
             Some(Update::Trimmed { token, from, earliest }) => {
-                let stream = (key, self.name(key)?);
+                let stream = self.name(key)?;
                 self.format
                     .write_trimmed(&mut round.items, stream, token, (from, earliest));
                 round.items.push(b',');
@@ -182,7 +184,7 @@ impl Events {
                 let Some(progress) = self.follower.advance(key, &data.plan, data.next) else {
                     return Ok(());
                 };
-                let stream = (key, self.name(key)?);
+                let stream = self.name(key)?;
                 let used = data.encoded.len().max(data.plan.len() as usize);
                 round.budget = round.budget.saturating_sub(used);
                 if data.rest.is_some() {
@@ -203,15 +205,29 @@ impl Events {
         name.ok_or_else(|| ReadFailure::of("a stream with an update is not followed"))
     }
 
-    fn frame(&self, round: &Round) -> Bytes {
-        let id = self.follower.checkpoint();
-        let (items, end) = if self.is_inside_event() {
-            (&round.items[..], &round.last[..])
+    fn frame(&mut self, round: &Round) -> Bytes {
+        let mut out = Vec::with_capacity(round.items.len() + round.last.len() + 32);
+        begin_data(&mut out);
+        out.push(b'[');
+        if self.is_inside_event() {
+            out.extend_from_slice(&round.items);
+            out.extend_from_slice(&round.last);
         } else {
-            (round.items.strip_suffix(b",").unwrap_or_default(), EVENT_END)
-        };
-        let parts: [&[u8]; 5] = [b"id: ", id.as_bytes(), b"\nevent: data\ndata:[", items, end];
-        parts.concat().into()
+            out.extend_from_slice(round.items.strip_suffix(b",").unwrap_or_default());
+            self.end(&mut out);
+        }
+        out.into()
+    }
+
+    /// Ends the event after its last item.
+    fn end(&mut self, out: &mut Vec<u8>) {
+        out.push(b']');
+        if self.format.has_ids {
+            end_event(out, self.follower.checkpoint());
+        } else {
+            out.extend_from_slice(b"\n\n");
+        }
+        self.follower.retire_finished();
     }
 
     /// Charges the bucket of a stream for bytes of the response.

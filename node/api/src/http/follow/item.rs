@@ -1,30 +1,31 @@
 //! Items: what an event says about one stream, as a JSON object.
 
-use std::{fmt, io::Write as _};
+use std::{collections::BTreeMap, fmt, io::Write as _};
 
 use crate::{
     http::{
-        envelope::Encoder,
         json,
         live::event::{EventEncoding, base64},
         offsets::PrintedOffset,
+        rewrite::{Encoder, Form},
     },
-    service::{
-        ReadFailure,
-        follow::{Key, Progress},
-        read::Reading,
-    },
+    service::{ReadFailure, follow::Progress, read::Reading},
     stream::{IncarnationToken, Offset, ReadPlan, StreamName},
 };
 
 /// How a client wants its items.
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(in crate::http) struct Format {
     /// The listed streams as the client spelled them; empty for a prefix.
-    pub(in crate::http) paths: Vec<String>,
+    pub(in crate::http) paths: BTreeMap<StreamName, String>,
     /// Whether messages of JSON streams are wrapped in envelopes.
     pub(in crate::http) envelope: bool,
+    /// `http.state_offsets`
+    pub(in crate::http) state_offsets: bool,
     /// Whether offsets have their token.
     pub(in crate::http) qualified: bool,
+    /// Whether events have ids. Otherwise the client tracks its positions by name.
+    pub(in crate::http) has_ids: bool,
 }
 
 /// The data of an item.
@@ -43,15 +44,15 @@ pub(super) struct Data {
 /// An array of JSON messages that is encoded in steps.
 pub(super) struct Messages {
     reading: Box<Reading>,
-    envelopes: Option<Encoder>,
+    encoder: Option<Encoder>,
 }
 
 impl Messages {
     /// Appends the next part of the array, and returns whether it was the last.
     pub(super) async fn write_next(&mut self, out: &mut Vec<u8>) -> Result<bool, ReadFailure> {
         let reading = &mut *self.reading;
-        if let Some(envelopes) = &mut self.envelopes {
-            return envelopes.next(reading, out).await;
+        if let Some(encoder) = &mut self.encoder {
+            return encoder.next(reading, out).await;
         }
         let is_first = reading.at() == reading.plan().start;
         let piece = match reading.left() {
@@ -81,8 +82,13 @@ impl Format {
             rest: None,
         };
         if encoding == EventEncoding::Json {
-            let envelopes = self.envelope.then(|| Encoder::new(self.qualifier(token)));
-            let mut messages = Messages { reading, envelopes };
+            let form = Form {
+                envelope: self.envelope,
+                state_offsets: self.state_offsets,
+                qualifier: self.qualifier(token),
+            };
+            let encoder = form.rewrites().then(|| Encoder::new(form));
+            let mut messages = Messages { reading, encoder };
             while !messages.write_next(&mut data.encoded).await? {
                 if data.encoded.len() > buffer_bytes {
                     data.rest = Some(messages);
@@ -109,7 +115,7 @@ impl Format {
     }
 
     /// Writes an item with data. If the data has a rest, the item is left open.
-    pub(super) fn write_data(&self, out: &mut Vec<u8>, stream: (Key, &StreamName), data: &Data, progress: Progress) {
+    pub(super) fn write_data(&self, out: &mut Vec<u8>, stream: &StreamName, data: &Data, progress: Progress) {
         self.open(out, stream, data.token, data.plan.start, data.next);
         out.extend_from_slice(match progress {
             Progress::Behind => b"",
@@ -130,7 +136,7 @@ impl Format {
     pub(super) fn write_trimmed(
         &self,
         out: &mut Vec<u8>,
-        stream: (Key, &StreamName),
+        stream: &StreamName,
         token: IncarnationToken,
         (from, earliest): (Offset, Offset),
     ) {
@@ -138,12 +144,8 @@ impl Format {
         out.extend_from_slice(br#","error":"offset_trimmed"}"#);
     }
 
-    fn open(&self, out: &mut Vec<u8>, stream: (Key, &StreamName), token: IncarnationToken, from: Offset, to: Offset) {
-        out.extend_from_slice(br#"{"stream":"#);
-        match self.paths.get(stream.0) {
-            Some(path) => write_string(out, path),
-            None => write_string(out, &stream.1.to_string()),
-        }
+    fn open(&self, out: &mut Vec<u8>, stream: &StreamName, token: IncarnationToken, from: Offset, to: Offset) {
+        self.write_name(out, stream);
         let [from, to] = [from, to].map(|offset| PrintedOffset(offset, self.qualifier(token)));
         write(
             out,
@@ -151,17 +153,32 @@ impl Format {
         );
     }
 
+    /// Writes the item for a deleted incarnation. With ids it has no name, because an id holds only tokens.
+    pub(super) fn write_deleted(&self, out: &mut Vec<u8>, stream: Option<&StreamName>, token: IncarnationToken) {
+        match stream.filter(|_| !self.has_ids) {
+            Some(stream) => {
+                self.write_name(out, stream);
+                out.push(b',');
+            }
+            None => out.push(b'{'),
+        }
+        write(
+            out,
+            format_args!(r#""incarnation":"{token}","error":"stream_deleted"}}"#),
+        );
+    }
+
+    fn write_name(&self, out: &mut Vec<u8>, stream: &StreamName) {
+        out.extend_from_slice(br#"{"stream":"#);
+        match self.paths.get(stream) {
+            Some(path) => write_string(out, path),
+            None => write_string(out, &stream.to_string()),
+        }
+    }
+
     fn qualifier(&self, token: IncarnationToken) -> Option<IncarnationToken> {
         self.qualified.then_some(token)
     }
-}
-
-/// Writes the item for a deleted incarnation. It has no name, because an event id holds only tokens.
-pub(super) fn write_deleted(out: &mut Vec<u8>, token: IncarnationToken) {
-    write(
-        out,
-        format_args!(r#"{{"incarnation":"{token}","error":"stream_deleted"}}"#),
-    );
 }
 
 fn write(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {

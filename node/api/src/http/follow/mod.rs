@@ -31,7 +31,7 @@ use super::{authorization::Lease, live::heartbeat::Heartbeats, response_body::Re
 use crate::{config::Config, service::follow::Follower};
 use events::Events;
 
-/// The least time between two events without a backlog. Every event carries the positions in all streams, so changes are batched.
+/// The least time between two events without a backlog. An id holds the positions in all streams, so changes are batched.
 const EVENT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The client of a response.

@@ -89,6 +89,7 @@ pub(super) async fn cluster(
 async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -> Result<AdminRequest, ApiError> {
     let limits = body::Limits {
         max_bytes: ORDER_BYTES_MAX,
+        remedy: "send one operation",
         ..cx.bodies.limits(&head.headers)
     };
     let (order, _held) = body::collect(body, limits, &cx.bodies.budget).await?;

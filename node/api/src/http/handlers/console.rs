@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde_json::json;
 
-use crate::http::{console::ConsoleFile, response, response_body::ResponseBody};
+use crate::http::{console::ConsoleFile, headers::vary, response, response_body::ResponseBody};
 
 /// Only files of the console itself run in it, whatever streams contain.
 const CONTENT_SECURITY_POLICY: HeaderValue = HeaderValue::from_static(
@@ -33,7 +33,7 @@ pub(super) fn response(file: ConsoleFile, request: &HeaderMap) -> Response<Respo
     // The next version of the program may have other files.
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     if file == ConsoleFile::Page {
-        headers.append(header::VARY, HeaderValue::from_static("accept"));
+        vary(headers, HeaderValue::from_static("accept"));
     }
     response
 }

@@ -1,53 +1,89 @@
-//! `GET /v1/follow`: many streams in one event stream.
+//! `/v1/follow`: many streams in one event stream.
 
+use bytes::Bytes;
 use http::{HeaderValue, Response, header, request::Parts};
+use http_body::Body;
 use net::serve::InputEnd;
 
-use super::context::Context;
+use super::{context::Context, plus_signs};
 use crate::{
     http::{
         authorization::RequestContext,
+        body,
         errors::ApiError,
         follow::{self, Client, Format},
         headers::NO_STORE,
         live::sse::X_ACCEL_BUFFERING,
         refusal,
-        request::{FollowRequest, too_many_streams},
+        request::{FollowOptions, FollowRequest, follow_body, too_many_positions, too_many_streams},
         response::HttpResult,
         usage::rate_limited,
     },
     service::{
-        follow::{FollowError, Follower},
+        follow::{FollowError, Follower, Start},
         log_format,
     },
-    stream::LOG_FORMAT_HISTORY,
+    stream::{LOG_FORMAT_HISTORY, StreamName},
 };
 
-pub(super) async fn follow(
+pub(super) async fn get(cx: &Context, head: &Parts, context: &RequestContext, request: FollowRequest) -> HttpResult {
+    let local = request.query.local;
+    let selects = |name: &str, path: String| {
+        let is_whole = name == "stream";
+        async move {
+            let alone = StreamName::flat(&path).ok();
+            let alone = alone.as_ref().map(|stream| (stream.bucket(), stream.name()));
+            let Some((bucket, text)) = path.split_once('/').or(alone) else {
+                return Ok(false);
+            };
+            plus_signs::has_stream(cx, context, bucket, plus_signs::first(text.to_owned(), local), is_whole).await
+        }
+    };
+    plus_signs::check(&head.uri, &["stream", "prefix"], selects).await?;
+    respond(cx, head, context, request).await
+}
+
+pub(super) async fn post(
     cx: &Context,
     head: &Parts,
-    request: FollowRequest,
-    context: &mut RequestContext,
+    context: &RequestContext,
+    options: FollowOptions,
+    body: impl Body<Data = Bytes>,
 ) -> HttpResult {
+    let limits = body::Limits {
+        max_bytes: follow_body::BYTES_MAX,
+        remedy: "split the streams over several requests",
+        ..cx.bodies.limits(&head.headers)
+    };
+    let (body, _held) = body::collect(body, limits, &cx.bodies.budget).await?;
+    let request = follow_body::request(options, &body, cx.node.config.http.follow_streams as usize)?;
+    respond(cx, head, context, request).await
+}
+
+async fn respond(cx: &Context, head: &Parts, context: &RequestContext, request: FollowRequest) -> HttpResult {
     let node = &cx.node;
+    let admitted = context.admit_follower(&node.access, &cx.clock, head, &request.query.selection)?;
+    let (mut usage, lease) = admitted.unzip();
+    let has_ids = !matches!(request.query.start, Start::Positions(_));
     if request.qualified {
         let upgraded = log_format::wait_for(&node.membership, LOG_FORMAT_HISTORY).await;
         upgraded.map_err(|_| refusal::upgrade_unfinished())?;
     }
     let started = Follower::start(node.reader.clone(), node.mirrors.clone(), request.query, cx.deadline()).await;
     let follower = started.map_err(|error| failed(cx, error))?;
-    let mut usage = context.follow_usage.take();
     if let Some(usage) = &mut usage {
         usage.set_streams(follower.stream_count()).map_err(rate_limited)?;
     }
     let format = Format {
         paths: request.paths,
         envelope: request.envelope,
+        state_offsets: node.config.http.state_offsets,
         qualified: request.qualified,
+        has_ids,
     };
     let client = Client {
         usage,
-        lease: context.lease.take(),
+        lease,
         input_end: head.extensions.get::<InputEnd>().cloned(),
         lifetime: cx.cursors.jittered(node.config.http.sse_lifetime),
     };
@@ -62,6 +98,7 @@ pub(super) async fn follow(
 fn failed(cx: &Context, error: FollowError) -> ApiError {
     match error {
         FollowError::TooManyStreams => too_many_streams(cx.node.config.http.follow_streams as usize),
+        FollowError::TooManyPositions => too_many_positions(),
         FollowError::TooManyWaiters => refusal::too_many_wait(),
         FollowError::Stream(stream, error) => refusal::read_failed(error).with_field("stream", stream.to_string()),
         FollowError::Read(error) => refusal::read_failed(error),

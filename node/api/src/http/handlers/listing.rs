@@ -1,18 +1,35 @@
 //! Listings: `GET /{bucket}/streams` in the format of Ursula, and `GET /cluster/buckets`.
 
-use http::StatusCode;
+use http::{StatusCode, request::Parts};
 use serde_json::json;
 
-use super::context::Context;
+use super::{context::Context, plus_signs};
 use crate::{
     http::{
+        authorization::RequestContext,
         refusal,
         response::{self, HttpResult},
     },
     service::listing::Listing,
 };
 
-pub(super) async fn list(cx: &Context, bucket: &str, listing: Listing) -> HttpResult {
+pub(super) async fn list(
+    cx: &Context,
+    head: &Parts,
+    context: &RequestContext,
+    bucket: &str,
+    listing: Listing,
+) -> HttpResult {
+    let selects = |name: &str, value| {
+        plus_signs::has_stream(
+            cx,
+            context,
+            bucket,
+            plus_signs::first(value, listing.local),
+            name == "after",
+        )
+    };
+    plus_signs::check(&head.uri, &["prefix", "after"], selects).await?;
     let prefix = listing.prefix.clone();
     let listed = cx.node.buckets.list(bucket, listing, cx.deadline()).await;
     let Some(page) = listed.map_err(refusal::read_failed)? else {
@@ -45,7 +62,18 @@ pub(super) async fn list(cx: &Context, bucket: &str, listing: Listing) -> HttpRe
     Ok(response::json(StatusCode::OK, &body))
 }
 
-pub(super) async fn list_buckets(cx: &Context, listing: Listing) -> HttpResult {
+pub(super) async fn list_buckets(cx: &Context, head: &Parts, listing: Listing) -> HttpResult {
+    let selects = |_: &str, value| {
+        let first = Listing {
+            only: listing.only.clone(),
+            ..plus_signs::first(value, listing.local)
+        };
+        async move {
+            let listed = cx.node.buckets.list_buckets(first, cx.deadline()).await;
+            Ok(!listed.map_err(refusal::read_failed)?.0.is_empty())
+        }
+    };
+    plus_signs::check(&head.uri, &["prefix", "after"], selects).await?;
     let listed = cx.node.buckets.list_buckets(listing, cx.deadline()).await;
     let (buckets, has_more) = listed.map_err(refusal::read_failed)?;
     let next = buckets.last().map(|(name, _)| name.clone());

@@ -72,8 +72,7 @@ async fn events(
         cursor: read.cursor,
         format: EventFormat {
             encoding: EventEncoding::of(&reading),
-            envelope: read.envelope,
-            qualifier: read.qualifier(reading.token()),
+            form: read.form(&reading),
             identity: cx.cursor_identity(&stream, reading.token(), reading.has_history()),
         },
         input_end,

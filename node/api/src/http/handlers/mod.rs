@@ -5,6 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `context` | the state that all handlers share |
+//! | `plus_signs` | rejects a `+` in a query that was meant as a space |
 //! | `subscriptions` | subscriptions, their wakes, and the keys of webhooks |
 //! | `admin`, `cluster`, `console`, `permissions` | health and metrics of this node; the admin API; the console; the permissions of a token |
 //! | `buckets`, `listing`, `quotas` | buckets; lists of buckets and streams; quota checks of writes |
@@ -25,6 +26,7 @@ mod forks;
 mod listing;
 mod live;
 mod permissions;
+mod plus_signs;
 mod quotas;
 mod read;
 mod retention;
@@ -59,11 +61,11 @@ pub(super) async fn handle(
         ApiRequest::Preflight => Ok(response::preflight(&head.headers)),
         ApiRequest::Admin(endpoint) => Ok(admin::report(cx, endpoint).await),
         ApiRequest::Console(file) => Ok(console::response(file, &head.headers)),
-        ApiRequest::ListBuckets(listing) => listing::list_buckets(cx, listing).await,
+        ApiRequest::ListBuckets(listing) => Box::pin(listing::list_buckets(cx, head, listing)).await,
         ApiRequest::Permissions => Ok(permissions::describe(context.grant.as_deref())),
         ApiRequest::Cluster(path) => Box::pin(cluster::cluster(cx, head, path, body)).await,
         ApiRequest::Bucket(bucket, request) => Box::pin(buckets::bucket(cx, &bucket, request, head, body)).await,
-        ApiRequest::List(bucket, listing) => listing::list(cx, &bucket, listing).await,
+        ApiRequest::List(bucket, listing) => Box::pin(listing::list(cx, head, context, &bucket, listing)).await,
         ApiRequest::Create(stream, create) => write::create(cx, head, quotas, stream, create, body).await,
         ApiRequest::Fork(stream, options) => Box::pin(forks::fork(cx, head, quotas, stream, options, body)).await,
         ApiRequest::Append(stream, append) => append::append(cx, head, quotas, stream, append, body).await,
@@ -83,7 +85,8 @@ pub(super) async fn handle(
         ApiRequest::Snapshots(stream, request, expected) => {
             Box::pin(snapshots::snapshots(cx, head, stream, request, expected, body)).await
         }
-        ApiRequest::Follow(request) => Box::pin(follow::follow(cx, head, *request, context)).await,
+        ApiRequest::Follow(request) => Box::pin(follow::get(cx, head, context, *request)).await,
+        ApiRequest::FollowPositions(options) => Box::pin(follow::post(cx, head, context, options, body)).await,
         ApiRequest::Subscription(id, request) => {
             Box::pin(subscriptions::subscription(cx, head, context, &id, request, body)).await
         }

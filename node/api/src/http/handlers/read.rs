@@ -81,7 +81,7 @@ pub(super) fn read_response(
     let mut response = response::of_reading(StatusCode::OK, &reading);
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, caching(cx, read, reading.plan(), lifetime));
-    if let Some(tag) = read.tag(reading.plan()) {
+    if let Some(tag) = read.tag(&reading) {
         headers.insert(header::ETAG, value(tag));
     }
     lifetime::put_lifetime(headers, lifetime);
@@ -89,16 +89,16 @@ pub(super) fn read_response(
         response::withhold_up_to_date(headers);
     }
     // A 304 would confirm the `Stream-Up-To-Date` of the cached response.
-    if !is_stale && read.has(reading.plan()) {
+    if !is_stale && read.has(&reading) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         return response;
     }
     headers.insert(header::CONTENT_TYPE, value(reading.content_type()));
     let is_long = reading.left() > cx.node.config.cache.read_piece;
     let kept = is_long.then(|| cx.node.reader.keep_alive(stream, lifetime)).flatten();
-    let (is_json, qualifier) = (reading.is_json(), read.qualifier(reading.token()));
-    *response.body_mut() = if read.envelope {
-        ResponseBody::enveloped(reading.keeping(kept), qualifier)
+    let (is_json, form) = (reading.is_json(), read.form(&reading));
+    *response.body_mut() = if form.rewrites() {
+        ResponseBody::rewritten(reading.keeping(kept), form)
     } else {
         ResponseBody::read(reading.keeping(kept), is_json)
     };
@@ -140,7 +140,7 @@ pub(super) async fn begin(
     let reading = begun.map_err(refusal::read_failed)?;
     let error = if read.envelope && !reading.is_json() {
         ErrorCode::BadQuery.with_message("envelope requires a JSON stream")
-    } else if !read.allows(reading.plan()) {
+    } else if !read.allows(&reading) {
         refusal::refused(&Refusal::IfMatch { position: None })
     } else {
         return Ok(reading);
@@ -175,7 +175,7 @@ impl Framing for BetweenMessages {
         reading.align(json::END).await
     }
 
-    fn sends_data(&self, _: &ReadPlan) -> bool {
+    fn sends_data(&self, _: &Reading) -> bool {
         false
     }
 }
@@ -265,7 +265,7 @@ impl Framing for ResponseFraming<'_> {
         limited(reading, self.want_bytes).await
     }
 
-    fn sends_data(&self, plan: &ReadPlan) -> bool {
-        self.read.allows(plan) && !self.read.has(plan)
+    fn sends_data(&self, reading: &Reading) -> bool {
+        self.read.allows(reading) && !self.read.has(reading)
     }
 }

@@ -19,7 +19,7 @@ use http_body::Body;
 use serde_json::json;
 
 use self::body::read_body;
-use super::context::Context;
+use super::{context::Context, plus_signs};
 use crate::{
     access::{Access, SubscriptionQuota},
     admin_api::Rotation,
@@ -136,6 +136,11 @@ fn quota(cx: &Context, context: &RequestContext, id: &SubscriptionId) -> Option<
 
 /// `GET /cluster/subscriptions`
 pub(super) async fn list(cx: &Context, head: &Parts, listing: Listing) -> HttpResult {
+    let selects = |_: &str, prefix| async move {
+        let first = cx.node.subscriptions.list(prefix, None, 1, cx.deadline()).await;
+        Ok(!first.map_err(|error| errors::failed(error, head))?.rows.is_empty())
+    };
+    plus_signs::check(&head.uri, &["prefix", "after"], selects).await?;
     let after = listing.after.as_deref().map(SubscriptionId::parse).transpose();
     let after = after.map_err(|bad| ErrorCode::BadQuery.with_message(format!("after: {bad}")))?;
     let listed = cx

@@ -68,7 +68,9 @@ where
     };
     let outcome = write(cx, head, quotas, command).await?;
     // On the flat route, the client has not named a bucket.
-    if outcome == Outcome::Refused(Refusal::Bucket(BucketRefusal::NotFound)) && bucket_of(head).is_none() {
+    if outcome == Outcome::Refused(Refusal::Bucket(BucketRefusal::NotFound))
+        && bucket_of(head, &cx.node.config).is_none()
+    {
         return Err(refusal::incarnation_mismatch(None));
     }
     let settings = Settings {
@@ -154,7 +156,7 @@ pub(super) async fn write(cx: &Context, head: &Parts, quotas: &[Quota], command:
         _ => conditions::check_if_none_match(cx, head, &command.stream, incarnation, None).await?,
     }
     // A PUT with a token creates nothing, not even a bucket.
-    let missing = match (bucket_of(head), incarnation) {
+    let missing = match (bucket_of(head, &cx.node.config), incarnation) {
         (None, None) => Missing::Made,
         _ => Missing::Refused,
     };

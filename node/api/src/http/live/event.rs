@@ -1,7 +1,8 @@
 //! Encoding of stream bytes and positions as server-sent events.
 //!
 //! Every data event is followed by a control event with the reader's position, in the same buffer. The `id` of both is the next
-//! offset, where a browser's event source resumes. The data depends on the content type:
+//! offset, where a browser's event source resumes. It is the last line: some clients adopt an id as soon as they parse it, and would skip
+//! an event that is interrupted after that. The data depends on the content type:
 //!
 //! - Text: one line of `data:` for each line. Line feed, carriage return and both together end a line in events, so none of them
 //!   can start another event. An incomplete character or line end at the end of the data waits for the next bytes.
@@ -31,9 +32,6 @@ const CHARACTER_BYTES_MAX: u64 = 4;
 
 /// Begins a line of data. Readers remove one blank after it, so one is added if the line itself begins with a blank.
 const LINE: &[u8] = b"data:";
-
-/// Ends the last line of an event, and the event.
-pub(super) const EVENT_END: &[u8] = b"\n\n";
 
 impl EventEncoding {
     /// The encoding of the stream that is being read.
@@ -73,11 +71,11 @@ impl EventEncoding {
         unfinished as u64
     }
 
-    /// Writes a data event, or a part of one (JSON only). The first part has the `next` offset, that after the whole event.
-    pub(super) fn write(self, out: &mut Vec<u8>, pieces: &[Bytes], next: Option<PrintedOffset>, last: bool) {
-        let first = next.is_some();
-        if let Some(next) = next {
-            begin_data(out, next);
+    /// Writes a data event, or a part of one (JSON only). The last part has the `next` offset, that after the whole event.
+    pub(super) fn write(self, out: &mut Vec<u8>, pieces: &[Bytes], first: bool, next: Option<PrintedOffset>) {
+        let last = next.is_some();
+        if first {
+            begin_data(out);
         }
         match self {
             Self::Json => {
@@ -89,8 +87,8 @@ impl EventEncoding {
             Self::Text => text(out, pieces),
             Self::Base64 => base64(out, pieces),
         }
-        if last {
-            out.extend_from_slice(EVENT_END);
+        if let Some(next) = next {
+            end_event(out, next);
         }
     }
 
@@ -146,9 +144,14 @@ fn unfinished(backwards: impl Iterator<Item = u8>) -> usize {
 }
 
 /// Writes a data event up to its first byte of data.
-pub(super) fn begin_data(out: &mut Vec<u8>, next: PrintedOffset) {
-    put(out, format_args!("id: {next}\nevent: data\n"));
+pub(in crate::http) fn begin_data(out: &mut Vec<u8>) {
+    out.extend_from_slice(b"event: data\n");
     out.extend_from_slice(LINE);
+}
+
+/// Ends the last line of data, and the event.
+pub(in crate::http) fn end_event(out: &mut Vec<u8>, id: impl fmt::Display) {
+    put(out, format_args!("\nid: {id}\n\n"));
 }
 
 /// Appends formatted text without allocating a `String`.

@@ -1,36 +1,38 @@
 //! The options that determine the bytes of an event stream, and its control events.
 
-use super::event::{EventEncoding, put};
+use super::event::{EventEncoding, end_event, put};
 use crate::{
     http::{
         offsets::PrintedOffset,
         query::cursor::{Cursor, StreamIdentity},
+        rewrite::Form,
     },
-    stream::{IncarnationToken, Offset},
+    stream::Offset,
 };
 
 /// Readers of one incarnation get the same events if these are equal.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::http) struct EventFormat {
     pub(in crate::http) encoding: EventEncoding,
-    /// `envelope=true`
-    pub(in crate::http) envelope: bool,
-    /// Set with `offsets=qualified`.
-    pub(in crate::http) qualifier: Option<IncarnationToken>,
+    pub(in crate::http) form: Form,
     /// Set with `http.identity_in_cursors`.
     pub(in crate::http) identity: Option<StreamIdentity>,
 }
 
 impl EventFormat {
-    /// The key of this format among the shared events of an incarnation.
+    /// The key of this format among the shared events of an incarnation. `http.state_offsets` is the same for all of them.
     pub(super) fn key(&self) -> u8 {
-        let flags = [self.envelope, self.qualifier.is_some(), self.identity.is_some()];
+        let flags = [
+            self.form.envelope,
+            self.form.qualifier.is_some(),
+            self.identity.is_some(),
+        ];
         let key = self.encoding as u8;
         flags.into_iter().fold(key, |key, flag| key << 1 | u8::from(flag))
     }
 
     pub(super) fn offset(&self, offset: Offset) -> PrintedOffset {
-        PrintedOffset(offset, self.qualifier)
+        PrintedOffset(offset, self.form.qualifier)
     }
 
     /// Writes a control event: the position of the reader. The end of a closed stream has no cursor, because nothing follows.
@@ -40,14 +42,15 @@ impl EventFormat {
         let id = self.offset(next);
         put(
             out,
-            format_args!("id: {id}\nevent: control\ndata:{{\"streamNextOffset\":\"{id}\","),
+            format_args!("event: control\ndata:{{\"streamNextOffset\":\"{id}\","),
         );
         match interval.map(|interval| Cursor::new(interval, self.identity, next)) {
             None => out.extend_from_slice(b"\"streamClosed\":true"),
             Some(cursor) if up_to_date => put(out, format_args!("\"streamCursor\":\"{cursor}\",\"upToDate\":true")),
             Some(cursor) => put(out, format_args!("\"streamCursor\":\"{cursor}\"")),
         }
-        out.extend_from_slice(b"}\n\n");
+        out.push(b'}');
+        end_event(out, id);
         if let Some(identity) = self.identity {
             let id = PrintedOffset(next, Some(identity.token));
             put(out, format_args!("id: {id}\n\n"));
@@ -62,8 +65,11 @@ mod tests {
 
     const PLAIN: EventFormat = EventFormat {
         encoding: EventEncoding::Json,
-        envelope: false,
-        qualifier: None,
+        form: Form {
+            envelope: false,
+            state_offsets: false,
+            qualifier: None,
+        },
         identity: None,
     };
 
@@ -76,7 +82,7 @@ mod tests {
     }
 
     fn event(id: &str, state: &str) -> String {
-        format!("id: {id}\nevent: control\ndata:{{\"streamNextOffset\":\"{id}\",{state}}}\n\n")
+        format!("event: control\ndata:{{\"streamNextOffset\":\"{id}\",{state}}}\nid: {id}\n\n")
     }
 
     #[test]
@@ -99,9 +105,12 @@ mod tests {
             control(EventFormat { identity, ..PLAIN }, Some(9), false),
             event(NEXT, &format!(r#""streamCursor":"{cursor}""#)) + &format!("id: {qualified}\n\n")
         );
-        let qualifier = Some(token);
+        let form = Form {
+            qualifier: Some(token),
+            ..PLAIN.form
+        };
         assert_eq!(
-            control(EventFormat { qualifier, ..PLAIN }, None, true),
+            control(EventFormat { form, ..PLAIN }, None, true),
             event(&qualified, r#""streamClosed":true"#)
         );
     }

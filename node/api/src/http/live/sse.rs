@@ -21,21 +21,21 @@ use net::{rt::Instant, serve::InputEnd};
 
 use super::{
     cursor::Cursors,
-    enveloped::{self, Part},
     event::EventEncoding,
     format::EventFormat,
     heartbeat::Heartbeats,
+    rewritten::{self, Part},
 };
 use crate::{
     config::Config,
     http::{
         authorization::Lease,
-        envelope::Encoder,
         headers::{STREAM_NEXT_OFFSET, value},
         json,
         query::cursor::Cursor,
         response::put_start,
         response_body::ResponseBody,
+        rewrite::Encoder,
     },
     service::{
         ReadFailure,
@@ -92,8 +92,8 @@ enum State {
     Between(Box<Reading>),
     /// The bytes of an event are being fetched, and whether they are its first.
     Fetching(BoxFuture<'static, Fetched>, bool),
-    /// A part of an event with envelopes is being encoded.
-    Enveloping(BoxFuture<'static, (Box<Reading>, Result<Part, ReadFailure>)>),
+    /// A part of an event with rewritten messages is being encoded.
+    Rewriting(BoxFuture<'static, (Box<Reading>, Result<Part, ReadFailure>)>),
     /// The data of an event is sent; this is its control event.
     PendingControl(Box<Reading>, Bytes),
     /// Nothing follows.
@@ -191,12 +191,12 @@ impl EventStream {
                     }
                     Poll::Ready((_, Err(failure))) => self.log_error(&failure),
                 },
-                State::Enveloping(mut encoding) => match encoding.as_mut().poll(cx) {
+                State::Rewriting(mut encoding) => match encoding.as_mut().poll(cx) {
                     Poll::Pending => {
-                        self.state = State::Enveloping(encoding);
+                        self.state = State::Rewriting(encoding);
                         return Poll::Pending;
                     }
-                    Poll::Ready((reading, Ok(part))) => return Poll::Ready(Some(self.enveloped(reading, part))),
+                    Poll::Ready((reading, Ok(part))) => return Poll::Ready(Some(self.rewritten(reading, part))),
                     Poll::Ready((_, Err(failure))) => self.log_error(&failure),
                 },
                 State::Between(reading) => match self.next(reading, cx) {
@@ -233,8 +233,8 @@ impl EventStream {
             Poll::Pending => {}
         }
         if reading.left() > 0 {
-            self.state = if self.format.envelope {
-                self.envelop(reading, None)
+            self.state = if self.format.form.rewrites() {
+                self.rewrite(reading, None)
             } else {
                 self.fetch(reading, true)
             };
@@ -341,11 +341,11 @@ impl EventStream {
                 return None;
             }
             let mut whole = Vec::with_capacity(self.format.encoding.event_len(len));
-            if self.format.envelope {
-                enveloped::whole(&mut whole, reading, &pieces, next, self.format, self.event_bytes)?;
+            if self.format.form.rewrites() {
+                rewritten::whole(&mut whole, reading, &pieces, next, self.format, self.event_bytes)?;
             } else {
                 let id = self.format.offset(next);
-                self.format.encoding.write(&mut whole, &pieces, Some(id), true);
+                self.format.encoding.write(&mut whole, &pieces, true, Some(id));
             }
             let data_len = whole.len();
             let cursor = self.cursors.now();
@@ -388,9 +388,7 @@ impl EventStream {
         let len: usize = pieces.iter().map(Bytes::len).sum();
         let mut out = Vec::with_capacity(self.format.encoding.event_len(len));
         if reading.left() > 0 {
-            self.format
-                .encoding
-                .write(&mut out, &pieces, first.then(|| self.format.offset(plan.end)), false);
+            self.format.encoding.write(&mut out, &pieces, first, None);
             self.state = self.fetch(reading, false);
             return Some(out.into());
         }
@@ -405,7 +403,7 @@ impl EventStream {
         if !pieces.is_empty() {
             self.format
                 .encoding
-                .write(&mut out, &pieces, first.then(|| self.format.offset(next)), true);
+                .write(&mut out, &pieces, first, Some(self.format.offset(next)));
         } else if self.sent_position {
             self.state = State::Between(reading);
             return None;
@@ -417,19 +415,19 @@ impl EventStream {
         Some(out.into())
     }
 
-    /// Encodes the next part of an event with envelopes.
-    fn envelop(&self, mut reading: Box<Reading>, encoder: Option<Encoder>) -> State {
+    /// Encodes the next part of an event with rewritten messages.
+    fn rewrite(&self, mut reading: Box<Reading>, encoder: Option<Encoder>) -> State {
         let format = self.format;
-        State::Enveloping(Box::pin(async move {
-            let part = enveloped::part(&mut reading, encoder, format).await;
+        State::Rewriting(Box::pin(async move {
+            let part = rewritten::part(&mut reading, encoder, format).await;
             (reading, part)
         }))
     }
 
     /// The bytes of a part, and after the last one the control event.
-    fn enveloped(&mut self, mut reading: Box<Reading>, Part { mut bytes, rest }: Part) -> Bytes {
+    fn rewritten(&mut self, mut reading: Box<Reading>, Part { mut bytes, rest }: Part) -> Bytes {
         if rest.is_some() {
-            self.state = self.envelop(reading, rest);
+            self.state = self.rewrite(reading, rest);
             return bytes.into();
         }
         let plan = *reading.plan();

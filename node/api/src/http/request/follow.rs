@@ -1,19 +1,19 @@
-//! Parser of `GET /v1/follow`.
+//! Parser of the head of a request to `/v1/follow`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use http::{Method, Uri, request::Parts};
-use percent_encoding::percent_decode_str;
+use http::{Uri, request::Parts};
+use net::serve::Limits;
 
 use crate::{
     http::{
-        errors::{ApiError, ErrorCode, not_allowed},
+        errors::{ApiError, ErrorCode},
         headers::{LAST_EVENT_ID, STREAM_INCARNATION, single},
         query,
     },
     service::{
         Window,
-        follow::{Checkpoint, FollowQuery, Selection, Start, StartOffset},
+        follow::{Checkpoint, FollowQuery, POSITIONS_BYTES_MAX, Selection, Start, StartOffset},
     },
     stream::{NAME_BYTES_MAX, ReadPosition, StreamName},
 };
@@ -23,38 +23,85 @@ use crate::{
 pub(in crate::http) struct FollowRequest {
     pub(in crate::http) query: FollowQuery,
     /// The listed streams as the client spelled them; empty for a prefix.
-    pub(in crate::http) paths: Vec<String>,
+    pub(in crate::http) paths: BTreeMap<StreamName, String>,
     /// `?envelope=true`
     pub(in crate::http) envelope: bool,
     /// `?offsets=qualified`
     pub(in crate::http) qualified: bool,
 }
 
-/// Parses a request that may list up to `streams_max` streams.
-pub(super) fn request(head: &Parts, streams_max: usize) -> Result<FollowRequest, ApiError> {
-    if head.method != Method::GET {
-        return Err(not_allowed("GET, OPTIONS"));
-    }
+/// The query of a `POST`, whose body selects the streams.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::http) struct FollowOptions {
+    /// The start in the streams without a position, with `window`.
+    pub(super) from: ReadPosition,
+    pub(super) window: Window,
+    pub(super) local: bool,
+    pub(super) envelope: bool,
+    pub(super) qualified: bool,
+}
+
+/// What a reconnection may add to a request besides its id, such as `Cache-Control`.
+const RECONNECTION_BYTES: usize = 256;
+
+/// What HTTP/2 counts for each header besides its name and value (RFC 9113, 6.5.2).
+const HEADER_OVERHEAD: usize = 32;
+
+/// Parses the parameters that both methods have, except `offset`.
+fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
     if head.headers.contains_key(STREAM_INCARNATION) {
         return Err(ErrorCode::BadHeader
             .with_message("Stream-Incarnation does not apply to /v1/follow; use qualified offsets or an event id"));
     }
-    let names = ["prefix", "offset", "tail", "since", "envelope", "last_event_id"];
-    let [prefix, offset, tail, since, envelope, last_event_id] = query::parameters(&head.uri, names)?;
-    let paths = paths(&head.uri, streams_max)?;
+    let [tail, since, envelope] = query::parameters(&head.uri, ["tail", "since", "envelope"])?;
+    Ok(FollowOptions {
+        from: ReadPosition::Start,
+        window: Window {
+            tail: tail.as_deref().map(query::tail).transpose()?,
+            since_ms: since.as_deref().map(query::since).transpose()?,
+            ..Window::default()
+        },
+        local: query::is_local(&head.uri)?,
+        envelope: query::envelope(envelope.as_deref())?,
+        qualified: query::is_qualified(&head.uri)?,
+    })
+}
+
+/// Parses the head of a `POST`.
+pub(super) fn post(head: &Parts) -> Result<FollowOptions, ApiError> {
+    let options = options(head)?;
+    let is_misplaced = |(name, _): &(&str, _)| ["stream", "prefix", "last_event_id"].contains(name);
+    if let Some((name, _)) = query::pairs(&head.uri).find(is_misplaced) {
+        return Err(bad_query(format!(
+            "{name} applies only to GET; a POST has its streams, prefix and positions in the body"
+        )));
+    }
+    let [offset] = query::parameters(&head.uri, ["offset"])?;
+    match offset.as_deref() {
+        None | Some("-1") => Ok(options),
+        Some("now") => Ok(FollowOptions {
+            from: ReadPosition::Now,
+            ..options
+        }),
+        Some(_) => {
+            Err(ErrorCode::BadOffset.with_message("offset must be -1 or now; a POST has its positions in the body"))
+        }
+    }
+}
+
+/// Parses a `GET` that may list up to `streams_max` streams.
+pub(super) fn get(head: &Parts, streams_max: usize) -> Result<FollowRequest, ApiError> {
+    let options @ FollowOptions { window, .. } = options(head)?;
+    let [prefix, offset, last_event_id] = query::parameters(&head.uri, ["prefix", "offset", "last_event_id"])?;
+    let (streams, paths) = listed(&head.uri, streams_max)?;
     let selection = match prefix {
-        None if !paths.is_empty() => listed(&paths)?,
-        Some(prefix) if paths.is_empty() => with_prefix(&prefix)?,
+        None if !paths.is_empty() => Selection::Streams(streams.into()),
+        Some(prefix) if paths.is_empty() => with_prefix(&prefix).map_err(bad_query)?,
         _ => {
             return Err(bad_query(
                 "either stream, which may be repeated, or prefix is required, but not both",
             ));
         }
-    };
-    let window = Window {
-        tail: tail.as_deref().map(query::tail).transpose()?,
-        since_ms: since.as_deref().map(query::since).transpose()?,
-        ..Window::default()
     };
     let offsets = offset.map(|list| offsets(&list, paths.len())).transpose()?;
     let start = match (checkpoint(head, last_event_id.as_deref())?, offsets) {
@@ -68,16 +115,35 @@ pub(super) fn request(head: &Parts, streams_max: usize) -> Result<FollowRequest,
             ));
         }
     };
+    if !start.may_resume() {
+        check_room_for_id(head, if paths.is_empty() { streams_max } else { paths.len() })?;
+    }
     Ok(FollowRequest {
         query: FollowQuery {
             selection,
             start,
-            local: query::is_local(&head.uri)?,
+            local: options.local,
         },
         paths,
-        envelope: query::envelope(envelope.as_deref())?,
-        qualified: query::is_qualified(&head.uri)?,
+        envelope: options.envelope,
+        qualified: options.qualified,
     })
+}
+
+/// Rejects a request that would be too long with the id of this many streams: an event source gives up after any error.
+fn check_room_for_id(head: &Parts, streams: usize) -> Result<(), ApiError> {
+    let headers = head.headers.iter();
+    let headers = headers.map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD);
+    // The method, the scheme, the authority and the path are headers in HTTP/2.
+    let bytes = head.uri.to_string().len() + 4 * (":authority".len() + HEADER_OVERHEAD) + headers.sum::<usize>();
+    let (id_bytes, limit) = (Checkpoint::len_max(streams), Limits::default().head_bytes_max);
+    if bytes + RECONNECTION_BYTES + id_bytes <= limit {
+        return Ok(());
+    }
+    Err(bad_query(format!(
+        "this request could not be resumed: it has {bytes} bytes, an event id adds up to {id_bytes}, and the limit is \
+         {limit}; send the streams in the body of a POST, or split them over several requests"
+    )))
 }
 
 /// 400 for a request that lists or matches more than `limit` streams.
@@ -88,49 +154,55 @@ pub(in crate::http) fn too_many_streams(limit: usize) -> ApiError {
         .with_field("limit", limit)
 }
 
+/// 400 for a prefix whose closed streams are more than a client can report.
+pub(in crate::http) fn too_many_positions() -> ApiError {
+    let message = format!(
+        "the positions in the streams of this prefix exceed {POSITIONS_BYTES_MAX} bytes; delete closed streams, or use a \
+         longer prefix"
+    );
+    ErrorCode::TooManyStreams
+        .with_message(message)
+        .with_field("max_bytes", POSITIONS_BYTES_MAX)
+}
+
 fn bad_query(message: impl Into<String>) -> ApiError {
     ErrorCode::BadQuery.with_message(message.into())
 }
 
-/// The values of the repeated parameter `stream`.
-fn paths(uri: &Uri, streams_max: usize) -> Result<Vec<String>, ApiError> {
-    let pairs = uri.query().unwrap_or("").split('&');
-    let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    let values = pairs.filter(|(name, _)| *name == "stream").map(|(_, value)| value);
+/// The streams of the repeated parameter `stream`: in their order, and with their spelling.
+fn listed(uri: &Uri, streams_max: usize) -> Result<(Vec<StreamName>, BTreeMap<StreamName, String>), ApiError> {
+    let values = query::pairs(uri).filter(|(name, _)| *name == "stream");
     if values.clone().count() > streams_max {
         return Err(too_many_streams(streams_max));
     }
-    let decode = |value| match percent_decode_str(value).decode_utf8() {
-        Ok(path) => Ok(path.into_owned()),
-        Err(_) => Err(bad_query("stream is not valid UTF-8 after percent-decoding")),
-    };
-    values.map(decode).collect()
-}
-
-fn listed(paths: &[String]) -> Result<Selection, ApiError> {
-    let parse = |path: &String| StreamName::flat(path).map_err(|bad| bad_query(format!("invalid stream: {bad}")));
-    let streams = paths.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let mut distinct = BTreeSet::new();
-    if let Some(repeated) = streams.iter().find(|stream| !distinct.insert(*stream)) {
-        return Err(bad_query(format!("stream lists {repeated} more than once")));
+    let (mut streams, mut paths) = (Vec::new(), BTreeMap::new());
+    for (name, value) in values {
+        let path = query::decode(name, value)?.into_owned();
+        let stream = stream(&path).map_err(bad_query)?;
+        if paths.insert(stream.clone(), path).is_some() {
+            return Err(bad_query(format!("stream lists {stream} more than once")));
+        }
+        streams.push(stream);
     }
-    Ok(Selection::Streams(streams.into()))
+    Ok((streams, paths))
 }
 
-fn with_prefix(text: &str) -> Result<Selection, ApiError> {
+pub(super) fn stream(path: &str) -> Result<StreamName, String> {
+    StreamName::flat(path).map_err(|bad| format!("invalid stream: {bad}"))
+}
+
+pub(super) fn with_prefix(text: &str) -> Result<Selection, String> {
     if text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
-        return Err(bad_query(format!(
+        return Err(format!(
             "prefix must be at most {NAME_BYTES_MAX} bytes long, and must not contain control characters"
-        )));
+        ));
     }
     match text.split_once('/') {
         Some((bucket, prefix)) if StreamName::flat(bucket).is_ok() => Ok(Selection::Prefix {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
         }),
-        _ => Err(bad_query(
-            "prefix must start with a bucket and a slash, as in chat/ or inbox/ann/",
-        )),
+        _ => Err("prefix must start with a bucket and a slash, as in chat/ or inbox/ann/".to_owned()),
     }
 }
 

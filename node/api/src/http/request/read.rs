@@ -7,9 +7,10 @@ use crate::{
         errors::{ApiError, ErrorCode},
         headers::{LAST_EVENT_ID, condition, incarnation, single},
         query::{self, Query, cursor::Cursor},
+        rewrite::Form,
     },
-    service::Window,
-    stream::{Condition, ETag, IncarnationToken, Offset, ReadPlan, ReadPosition},
+    service::{Window, read::Reading},
+    stream::{Condition, ETag, IncarnationToken, Offset, ReadPosition},
 };
 
 /// The kind of a live read.
@@ -67,6 +68,8 @@ pub(in crate::http) struct ReadRequest {
     pub(in crate::http) cursor: Option<Cursor>,
     /// `?envelope=true`
     pub(in crate::http) envelope: bool,
+    /// `http.state_offsets`
+    pub(in crate::http) state_offsets: bool,
     /// `?offsets=qualified`
     pub(in crate::http) qualified: bool,
     /// `?consistency=local`: this node answers from its own state.
@@ -80,9 +83,13 @@ pub(in crate::http) struct ReadRequest {
 }
 
 impl ReadRequest {
-    /// The token that qualifies the offsets in the body, which is `token` or none.
-    pub(in crate::http) fn qualifier(&self, token: IncarnationToken) -> Option<IncarnationToken> {
-        self.qualified.then_some(token)
+    /// How the messages of a stream are sent.
+    pub(in crate::http) fn form(&self, reading: &Reading) -> Form {
+        Form {
+            envelope: self.envelope,
+            state_offsets: self.state_offsets && reading.is_json(),
+            qualifier: self.qualified.then_some(reading.token()),
+        }
     }
 
     pub(in crate::http) fn is_sse(&self) -> bool {
@@ -90,16 +97,16 @@ impl ReadRequest {
     }
 
     /// Whether the client has these bytes already.
-    pub(in crate::http) fn has(&self, plan: &ReadPlan) -> bool {
+    pub(in crate::http) fn has(&self, reading: &Reading) -> bool {
         let condition = self.if_none_match.as_ref();
-        condition.is_some_and(|condition| self.tag(plan).is_some_and(|tag| condition.has(&tag)))
+        condition.is_some_and(|condition| self.tag(reading).is_some_and(|tag| condition.has(&tag)))
     }
 
     /// Whether `If-Match` allows this response: `*` does, and so does its own strong tag (RFC 9110, 13.1.1).
-    pub(in crate::http) fn allows(&self, plan: &ReadPlan) -> bool {
+    pub(in crate::http) fn allows(&self, reading: &Reading) -> bool {
         match &self.if_match {
             Some(Condition::Tags(tags)) => {
-                let own = self.tag(plan);
+                let own = self.tag(reading);
                 tags.iter().any(|tag| !tag.weak && Some(tag.etag) == own)
             }
             _ => true,
@@ -107,10 +114,11 @@ impl ReadRequest {
     }
 
     /// The tag of the response. Events, and reads from now on, have none: they do not name bytes.
-    pub(in crate::http) fn tag(&self, plan: &ReadPlan) -> Option<ETag> {
+    pub(in crate::http) fn tag(&self, reading: &Reading) -> Option<ETag> {
         (self.read_from != ReadPosition::Now && !self.is_sse()).then(|| ETag {
             envelope: self.envelope,
-            ..plan.etag()
+            state_offsets: self.form(reading).state_offsets,
+            ..reading.plan().etag()
         })
     }
 }
@@ -126,8 +134,9 @@ pub(in crate::http) struct HeadRequest {
     pub(in crate::http) if_none_match: Option<Condition>,
 }
 
-pub(super) fn read(uri: &Uri, headers: &HeaderMap) -> Result<ReadRequest, ApiError> {
-    let query = Query::parse(uri)?;
+pub(super) fn read(uri: &Uri, headers: &HeaderMap, state_offsets: bool) -> Result<ReadRequest, ApiError> {
+    let mut query = Query::parse(uri)?;
+    query.live.take_if(|live| live == "false");
     let [tail, before, since, envelope] = query::parameters(uri, ["tail", "before", "since", "envelope"])?;
     let last_event = match query.live.as_deref() {
         Some("sse") => last_event_id(headers)?,
@@ -154,7 +163,7 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap) -> Result<ReadRequest, ApiErr
         }
         Some("long-poll") => Some(Mode::LongPoll),
         Some("sse") => Some(Mode::Sse),
-        Some(_) => return Err(ErrorCode::BadLive.with_message("live must be long-poll or sse")),
+        Some(_) => return Err(ErrorCode::BadLive.with_message("live must be long-poll, sse or false")),
     };
     let max_bytes = query.max_bytes.as_deref().map(query::max_bytes).transpose()?;
     let (before, before_token) = match before {
@@ -183,6 +192,7 @@ pub(super) fn read(uri: &Uri, headers: &HeaderMap) -> Result<ReadRequest, ApiErr
         // Any other value than a cursor of this server is ignored.
         cursor: query.cursor.as_deref().and_then(Cursor::parse),
         envelope: query::envelope(envelope.as_deref())?,
+        state_offsets,
         qualified: query::is_qualified(uri)?,
         local: query.local,
         max_bytes,

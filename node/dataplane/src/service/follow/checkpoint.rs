@@ -16,7 +16,7 @@ const STREAMS_MAX: usize = 1024;
 
 const VARINT_BYTES_MAX: usize = 10;
 const ENTRY_BYTES_MAX: usize = 7 + VARINT_BYTES_MAX;
-const TEXT_BYTES_MAX: usize = (1 + STREAMS_MAX * ENTRY_BYTES_MAX).div_ceil(3) * 4;
+const TEXT_BYTES_MAX: usize = Checkpoint::len_max(STREAMS_MAX);
 
 /// What the last item of a stream reported. It is part of a checkpoint, so that a resumed response neither repeats nor omits it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +32,14 @@ pub enum Progress {
 /// A parsed checkpoint: the next offset in each incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checkpoint(pub(super) BTreeMap<IncarnationToken, (Offset, Progress)>);
+
+impl Checkpoint {
+    /// The longest text for this many streams.
+    #[must_use]
+    pub const fn len_max(streams: usize) -> usize {
+        (1 + streams * ENTRY_BYTES_MAX).div_ceil(3) * 4
+    }
+}
 
 /// The text is not a checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

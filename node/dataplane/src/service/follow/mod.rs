@@ -2,7 +2,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `start` | resolves start offsets or a checkpoint |
+//! | `start` | resolves start offsets, a checkpoint or positions |
+//! | `discovery` | the streams of a prefix, and its limits |
 //! | `checkpoint` | the positions in all streams, as an event id |
 //! | `ready` | the queue of streams that have changed |
 //!
@@ -10,6 +11,7 @@
 //! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority.
 
 mod checkpoint;
+mod discovery;
 mod ready;
 mod start;
 
@@ -23,24 +25,25 @@ use futures_util::future::join_all;
 use net::rt::Instant;
 
 pub use checkpoint::{Checkpoint, Progress};
+pub use discovery::{POSITIONS_BYTES_MAX, position_bytes};
 pub use ready::Key;
-pub use start::{FollowQuery, Start, StartOffset};
+pub use start::{FollowQuery, Positions, Start, StartOffset, Tracked};
 
 use super::{
     error::{ReadError, ReadFailure},
     fork_chain::ForkChain,
-    listing::{self, Listing},
-    mirror::{Known, Mirrors, PrefixMirror, Watch},
+    mirror::{Known, Mirrors, Watch},
     read::{Identity, Reading},
     reader::Reader,
     renewals::KeepAlive,
     view::View,
-    waiters::{Created, PrefixWaiter, TooMany},
+    waiters::TooMany,
 };
 use crate::{
     ids::GroupId,
     stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
 };
+use discovery::Discovery;
 use ready::ReadyQueue;
 
 /// Which streams are followed.
@@ -57,6 +60,8 @@ pub enum Selection {
 pub enum FollowError {
     #[error("the prefix matches more streams than http.follow_streams")]
     TooManyStreams,
+    #[error("the positions in the streams of the prefix do not fit into a request")]
+    TooManyPositions,
     #[error("too many waiting readers")]
     TooManyWaiters,
     /// The start of one stream cannot be resolved.
@@ -98,20 +103,12 @@ pub struct Follower {
     next_key: Key,
     ready: Arc<ReadyQueue>,
     discovery: Option<Discovery>,
-    /// Incarnations that the client knows, and that were gone at the start.
-    deleted: Vec<IncarnationToken>,
+    /// Incarnations that the client knows, that are not followed, and that are gone.
+    deleted: Vec<Deleted>,
 }
 
-/// The state of following a prefix.
-struct Discovery {
-    waiter: PrefixWaiter,
-    /// Reports the creations in groups that have no replica here.
-    mirror: Option<Arc<PrefixMirror>>,
-    /// The names in [`Follower::streams`].
-    names: BTreeMap<String, Key>,
-    /// Some new streams had to wait until deleted ones are removed.
-    is_incomplete: bool,
-}
+/// An incarnation that is gone, with its stream unless the client has only sent a checkpoint.
+pub type Deleted = (IncarnationToken, Option<StreamName>);
 
 struct Followed {
     waiter: Watch,
@@ -153,9 +150,13 @@ async fn live_row(view: &View, stream: &StreamName) -> Result<Option<Arc<StreamR
 }
 
 impl Follower {
-    /// The number of followed streams.
+    /// The number of streams that count towards the limits.
     pub fn stream_count(&self) -> usize {
-        self.streams.len()
+        if !self.discovery.as_ref().is_some_and(Discovery::exempts_closed) {
+            return self.streams.len();
+        }
+        let is_closed = |stream: &&Followed| stream.row.as_ref().is_some_and(|row| row.closed.is_some());
+        self.streams.len() - self.streams.values().filter(is_closed).count()
     }
 
     /// The name of a stream, unless it was removed.
@@ -170,8 +171,7 @@ impl Follower {
 
     /// Ready if a stream may have changed or been created.
     pub fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let has_new = |found: &Discovery| found.is_incomplete || found.waiter.poll_created(cx.waker()).is_ready();
-        if self.discovery.as_ref().is_some_and(has_new) {
+        if self.discovery.as_ref().is_some_and(|found| found.has_new(cx.waker())) {
             return Poll::Ready(());
         }
         self.ready.poll(cx.waker())
@@ -197,8 +197,8 @@ impl Follower {
         }
     }
 
-    /// The incarnations that were found deleted at the start. They are not in the checkpoint.
-    pub fn take_deleted(&mut self) -> Vec<IncarnationToken> {
+    /// The incarnations that were found deleted while they were not followed. They are not in the checkpoint.
+    pub fn take_deleted(&mut self) -> Vec<Deleted> {
         std::mem::take(&mut self.deleted)
     }
 
@@ -209,47 +209,6 @@ impl Follower {
             Some((position.identity.token, position.next, position.reported?))
         });
         checkpoint::encode(positions)
-    }
-
-    /// Adds the streams that were created with the prefix.
-    ///
-    /// # Errors
-    /// If there are too many, or the index fails.
-    pub async fn discover(&mut self) -> Result<(), FollowError> {
-        let capacity = self.limit() - self.streams.len();
-        let (Some(discovery), Selection::Prefix { bucket, prefix }) = (&mut self.discovery, &self.selection) else {
-            return Ok(());
-        };
-        let names = match discovery.waiter.take() {
-            Created::Names(names) if !discovery.is_incomplete && names.len() <= capacity => names,
-            // Only a listing shows how many streams exist: some of the created and followed ones may be deleted.
-            _ => {
-                // A replica may have been released.
-                discovery.mirror = self.mirrors.mirror_prefix(bucket, prefix);
-                self.list(bucket, prefix).await?
-            }
-        };
-        let mut new = Vec::new();
-        for name in names {
-            let key = self.discovery.as_ref().and_then(|discovery| discovery.names.get(&name));
-            match key.and_then(|key| self.streams.get_mut(key)) {
-                Some(stream) => stream.discovered_at = self.mirrors.floor(stream.waiter.group()),
-                None => new.push(StreamName::from_parts(bucket, &name)),
-            }
-        }
-        let is_incomplete = new.len() > capacity;
-        if is_incomplete {
-            for key in self.streams.keys() {
-                self.ready.push(*key);
-            }
-        }
-        if let Some(discovery) = &mut self.discovery {
-            discovery.is_incomplete = is_incomplete;
-        }
-        for stream in new.iter().take(capacity) {
-            self.add(stream, None, None)?;
-        }
-        Ok(())
     }
 
     /// Looks up a stream, and plans at most `want_bytes` of it. `None` if there is nothing to report.
@@ -280,7 +239,7 @@ impl Follower {
         }
         let Presence::Present(row) = presence else {
             if let (Presence::Absent, Some(discovery)) = (presence, &mut self.discovery) {
-                discovery.names.remove(stream.waiter.stream().name());
+                discovery.remove(stream.waiter.stream().name());
                 self.streams.remove(&key);
             }
             return Ok(None);
@@ -329,6 +288,9 @@ impl Follower {
         } else {
             Progress::UpToDate
         };
+        if let (Progress::Closed, Some(discovery)) = (progress, &mut self.discovery) {
+            discovery.finish(key);
+        }
         let has_news = next > position.next || Some(progress) > position.reported;
         has_news.then(|| {
             position.report(next, progress);
@@ -394,31 +356,12 @@ impl Follower {
             position,
         };
         if let Some(discovery) = &mut self.discovery {
-            discovery.names.insert(stream.name().to_owned(), key);
+            discovery.insert(stream.name(), key);
         }
         self.streams.insert(key, followed);
         self.next_key += 1;
         self.ready.push(key);
         Ok(())
-    }
-
-    /// The names with a prefix, as of the read floors.
-    async fn list(&self, bucket: &str, prefix: &str) -> Result<BTreeSet<String>, FollowError> {
-        let groups = &self.reader.leaders.groups;
-        let views: Vec<_> = groups.ids().map(|group| (self.reader.views.of(group), 0)).collect();
-        let listing = Listing {
-            prefix: prefix.to_owned(),
-            after: None,
-            limit: self.limit(),
-            local: true,
-            only: None,
-        };
-        let page = Box::pin(listing::gather(&views, bucket, &listing)).await;
-        let page = page.map_err(ReadError::from)?;
-        if page.has_more {
-            return Err(FollowError::TooManyStreams);
-        }
-        Ok(page.streams.into_keys().collect())
     }
 
     /// Waits until this node can serve all groups of the selection, with one barrier per group. Returns their leaders' times.
@@ -456,6 +399,10 @@ impl Position {
             is_known: false,
             _keep_alive: keep_alive,
         }
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.reported == Some(Progress::Closed)
     }
 
     fn report(&mut self, next: Offset, progress: Progress) {

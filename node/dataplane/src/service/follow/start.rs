@@ -1,4 +1,4 @@
-//! The start of a follower: resolves start offsets, or a checkpoint, to a position in every stream.
+//! The start of a follower: resolves start offsets, a checkpoint or the positions of a client to a position in every stream.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
 
-use super::{Checkpoint, Discovery, FollowError, Follower, Position, Progress, Selection, live_row};
+use super::{Checkpoint, Deleted, FollowError, Follower, Position, Progress, Selection, live_row};
 use crate::{
     ids::GroupId,
     service::{
@@ -34,6 +34,34 @@ pub enum Start {
     Offsets(Vec<StartOffset>, Window),
     /// After the event with this id.
     Resume(Checkpoint),
+    /// Where a client says that it is.
+    Positions(Positions),
+}
+
+/// The start of a client that tracks its positions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Positions {
+    pub tracked: BTreeMap<StreamName, Tracked>,
+    /// The start in all other streams. The window applies if it is [`ReadPosition::Start`].
+    pub others: (ReadPosition, Window),
+}
+
+/// What a client knows of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tracked {
+    /// It continues here.
+    At(StartOffset),
+    /// It has read this closed incarnation to its end. Only for a prefix.
+    Finished(IncarnationToken),
+}
+
+impl Tracked {
+    fn token(self) -> Option<IncarnationToken> {
+        match self {
+            Self::At((_, token)) => token,
+            Self::Finished(token) => Some(token),
+        }
+    }
 }
 
 /// A request to follow streams.
@@ -51,6 +79,8 @@ struct Selected {
     view: View,
     found: Option<(Arc<StreamRow>, Identity)>,
     from: StartOffset,
+    /// Applies if `from` is the beginning.
+    window: Window,
     /// From the checkpoint.
     reported: Option<Progress>,
 }
@@ -66,36 +96,72 @@ struct Resolved {
 
 impl Start {
     /// The start in the stream at `index` of the selection, whose current incarnation has this token.
-    fn of(&self, index: usize, current: Option<IncarnationToken>) -> (StartOffset, Option<Progress>) {
+    fn of(
+        &self,
+        index: usize,
+        stream: &StreamName,
+        current: Option<IncarnationToken>,
+    ) -> (StartOffset, Window, Option<Progress>) {
+        let at = |offset| (offset, Window::default(), None);
         match self {
-            Self::Offsets(offsets, _) => {
+            Self::Offsets(offsets, window) => {
                 let offset = offsets.get(index).or(offsets.first());
-                (offset.copied().unwrap_or((ReadPosition::Start, None)), None)
+                (offset.copied().unwrap_or((ReadPosition::Start, None)), *window, None)
             }
             Self::Resume(checkpoint) => match current.and_then(|token| checkpoint.0.get(&token)) {
-                Some((next, progress)) => ((ReadPosition::At(*next), current), Some(*progress)),
-                None => ((ReadPosition::Start, None), None),
+                Some((next, progress)) => ((ReadPosition::At(*next), current), Window::default(), Some(*progress)),
+                None => at((ReadPosition::Start, None)),
+            },
+            Self::Positions(Positions { tracked, others }) => match tracked.get(stream) {
+                Some(Tracked::At(offset)) => at(*offset),
+                Some(Tracked::Finished(token)) => at((ReadPosition::Now, Some(*token))),
+                None => ((others.0, None), others.1, None),
             },
         }
     }
 
-    /// The tokens that the client has, and that none of these streams has.
-    fn unmatched(&self, selected: &[Selected]) -> Vec<IncarnationToken> {
+    /// Whether the client has read this closed stream to its end.
+    fn is_finished(&self, stream: &StreamName, row: &StreamRow, token: IncarnationToken) -> bool {
+        let Self::Positions(positions) = self else { return false };
+        row.closed.is_some() && positions.tracked.get(stream) == Some(&Tracked::Finished(token))
+    }
+
+    /// Whether the client may have followed these streams before.
+    #[must_use]
+    pub fn may_resume(&self) -> bool {
+        !matches!(self, Self::Offsets(..))
+    }
+
+    /// The incarnations that the client has, and that these streams do not have.
+    fn unmatched(&self, selected: &[Selected]) -> Vec<Deleted> {
         let known: BTreeSet<_> = match self {
             Self::Offsets(offsets, _) => offsets.iter().filter_map(|(_, token)| *token).collect(),
             Self::Resume(checkpoint) => checkpoint.0.keys().copied().collect(),
+            Self::Positions(positions) => {
+                let current: BTreeMap<_, _> = selected.iter().map(|one| (&one.stream, one.token())).collect();
+                let gone = |(stream, tracked): (&StreamName, &Tracked)| {
+                    let token = tracked.token()?;
+                    (current.get(stream) != Some(&Some(token))).then(|| (token, Some(stream.clone())))
+                };
+                return positions.tracked.iter().filter_map(gone).collect();
+            }
         };
         let current: BTreeSet<_> = selected.iter().filter_map(Selected::token).collect();
-        known.difference(&current).copied().collect()
+        known.difference(&current).map(|token| (*token, None)).collect()
     }
 
     /// Whether the client may have seen a later state than this one.
     fn may_be_ahead_of(&self, selected: &[Selected]) -> bool {
-        let is_ahead = |selected: &Selected| match (selected.from.0, &selected.found) {
-            (ReadPosition::At(offset), Some((row, _))) => offset > row.tail,
-            (ReadPosition::At(offset), None) => offset > Offset(0),
-            // The client may have seen the deletion of a stream that is not in its checkpoint.
-            (_, found) => found.is_some() && matches!(self, Self::Resume(_)),
+        let is_ahead = |selected: &Selected| match (selected.from, &selected.found) {
+            ((ReadPosition::At(offset), _), Some((row, _))) => offset > row.tail,
+            ((ReadPosition::At(offset), _), None) => offset > Offset(0),
+            // The client may have seen the deletion of a stream in which it has no position.
+            ((ReadPosition::Start, _), Some(_)) => self.may_resume() && selected.window == Window::default(),
+            // Or the end of a stream that is still open here.
+            ((ReadPosition::Now, token), Some((row, _))) => {
+                self.may_resume() && token.is_some() && row.closed.is_none()
+            }
+            (_, None) => false,
         };
         selected.iter().any(is_ahead) || !self.unmatched(selected).is_empty()
     }
@@ -136,22 +202,27 @@ impl Follower {
             deleted: Vec::new(),
         };
         // Before the listing, so that every stream is listed or reported as created.
-        follower.watch_prefix()?;
+        follower.watch_prefix(matches!(start, Start::Positions(_)))?;
         let mut selected = follower.select(&start, local, deadline).await?;
         if local && start.may_be_ahead_of(&selected) {
             local = false;
             selected = follower.select(&start, local, deadline).await?;
         }
-        follower.needs_barrier = local && matches!(start, Start::Resume(_));
+        follower.needs_barrier = local && start.may_resume();
         follower.deleted = start.unmatched(&selected);
-        let window = match start {
-            Start::Offsets(_, window) => window,
-            Start::Resume(_) => Window::default(),
-        };
+        selected.retain(
+            |Selected { stream, found, .. }| match (found, &mut follower.discovery) {
+                (Some((row, identity)), Some(discovery)) if start.is_finished(stream, row, identity.token) => {
+                    discovery.insert_finished(stream.name(), row.incarnation, identity.token);
+                    false
+                }
+                _ => true,
+            },
+        );
         for batch in selected.chunks(CONCURRENCY.get()) {
             let mut resolving = Vec::new();
             for selected in batch {
-                resolving.push(follower.resolve(selected, window, deadline));
+                resolving.push(follower.resolve(selected, deadline));
             }
             for (Selected { stream, .. }, resolved) in batch.iter().zip(join_all(resolving).await) {
                 let Resolved { row, position } =
@@ -162,26 +233,14 @@ impl Follower {
         Ok(follower)
     }
 
-    fn watch_prefix(&mut self) -> Result<(), FollowError> {
-        if let Selection::Prefix { bucket, prefix } = &self.selection {
-            self.discovery = Some(Discovery {
-                waiter: self.mirrors.waiters.wait_for_prefix(bucket, prefix, self.limit())?,
-                mirror: self.mirrors.mirror_prefix(bucket, prefix),
-                names: BTreeMap::new(),
-                is_incomplete: false,
-            });
-        }
-        Ok(())
-    }
-
     /// Looks up the streams of the selection.
-    async fn select(&self, start: &Start, local: bool, deadline: Instant) -> Result<Vec<Selected>, FollowError> {
+    async fn select(&mut self, start: &Start, local: bool, deadline: Instant) -> Result<Vec<Selected>, FollowError> {
         let leaders_ms = self.prepare_read(local, deadline).await?;
-        let streams: Vec<StreamName> = match &self.selection {
+        let streams: Vec<StreamName> = match self.selection.clone() {
             Selection::Streams(streams) => streams.to_vec(),
             Selection::Prefix { bucket, prefix } => {
-                let names = self.list(bucket, prefix).await?;
-                names.iter().map(|name| StreamName::from_parts(bucket, name)).collect()
+                let names = self.list(&bucket, &prefix).await?;
+                names.keys().map(|name| StreamName::from_parts(&bucket, name)).collect()
             }
         };
         let mut looking_up = Vec::new();
@@ -197,12 +256,13 @@ impl Follower {
                 let identity = Identity::of(&view, &stream, &row);
                 (row, identity)
             });
-            let (from, reported) = start.of(index, found.as_ref().map(|(_, identity)| identity.token));
+            let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, identity)| identity.token));
             selected.push(Selected {
                 stream,
                 view,
                 found,
                 from,
+                window,
                 reported,
             });
         }
@@ -267,7 +327,7 @@ impl Follower {
     }
 
     /// Resolves the start in a stream.
-    async fn resolve(&self, selected: &Selected, window: Window, deadline: Instant) -> Result<Resolved, ReadError> {
+    async fn resolve(&self, selected: &Selected, deadline: Instant) -> Result<Resolved, ReadError> {
         let (stream, (read_from, expected)) = (&selected.stream, selected.from);
         let Some((row, identity)) = &selected.found else {
             return Ok(Resolved::default());
@@ -280,7 +340,7 @@ impl Follower {
             return Ok(beginning());
         }
         let query = Query {
-            window,
+            window: selected.window,
             ..Query::new(stream.clone(), read_from, true, deadline)
         };
         let mut newest = row.clone();

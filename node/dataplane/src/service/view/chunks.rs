@@ -91,6 +91,17 @@ impl View {
         self.query(AppendEnds(Span { incarnation, from, to })).await
     }
 
+    /// As [`View::append_ends`], from this node's replica. `None` if it has none, or the bytes are gone.
+    pub(crate) fn append_ends_at_hand(
+        &self,
+        incarnation: u64,
+        from: Offset,
+        to: Offset,
+    ) -> Option<(Vec<Offset>, Offset)> {
+        let ends = AppendEnds(Span { incarnation, from, to });
+        self.locally(|replica| ends.run(replica))?.ok()
+    }
+
     /// The commit times of the bytes from `from` on, at most up to `to`: at least one run.
     pub(crate) async fn times(&self, incarnation: u64, from: Offset, to: Offset) -> Result<Vec<TimedRun>, ReadFailure> {
         let runs = self.times_at_hand(incarnation, from, to);

@@ -75,6 +75,7 @@ fn a_condition_is_a_star_or_a_list_of_tags() {
         closed,
         more: false,
         envelope: false,
+        state_offsets: false,
     };
     let tag = |etag| Tag { weak: false, etag };
     let table = [
@@ -137,6 +138,7 @@ fn if_none_match_compares_whole_tags() {
         closed: false,
         more: false,
         envelope: false,
+        state_offsets: false,
     };
     let has = |header: &str| Condition::parse(header).expect("legal").has(&now);
     assert!(has("*") && has("\"1:0:5\"") && has("W/\"1:0:5\"") && has("\"x\", \"1:0:5\""));

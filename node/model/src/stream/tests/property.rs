@@ -18,6 +18,7 @@ fn condition() -> impl Strategy<Value = Option<Condition>> {
             closed,
             more: false,
             envelope: false,
+            state_offsets: false,
         },
     });
     let tags = prop::collection::vec(tag, 0..3).prop_map(Condition::Tags);
@@ -238,8 +239,9 @@ proptest! {
     }
 
     #[test]
-    fn tags_read_back(incarnation: u64, start: u64, end: u64, closed: bool, before_tail: bool, envelope: bool) {
-        let etag = ETag { incarnation, start, end, closed, more: before_tail && !closed, envelope };
+    fn tags_read_back(incarnation: u64, start: u64, end: u64, closed: bool, before_tail: bool, form: (bool, bool)) {
+        let (more, (envelope, state_offsets)) = (before_tail && !closed, form);
+        let etag = ETag { incarnation, start, end, closed, more, envelope, state_offsets };
         let condition = Condition::parse(&etag.to_string()).expect("just printed");
         prop_assert!(condition.has(&etag));
     }

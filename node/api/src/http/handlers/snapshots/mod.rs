@@ -35,6 +35,7 @@ use crate::{
         request::{Expected, ReadRequest, SnapshotRequest},
         response::{self, HttpResult},
         response_body::ResponseBody,
+        rewrite::StateOffsets,
         routes::{Route, route},
     },
     service::read::Reading,
@@ -68,7 +69,7 @@ pub(super) async fn snapshots(
         SnapshotRequest::Fetch { offset, local } => fetch(cx, &target, offset, local).await,
         SnapshotRequest::Remove { offset } => remove(cx, &target, offset).await,
         SnapshotRequest::Trim { offset } => trim(cx, head, target, offset).await,
-        SnapshotRequest::Bootstrap { local } => bootstrap(cx, &target, local).await,
+        SnapshotRequest::Bootstrap { local } => bootstrap(cx, head, &target, local).await,
     }
 }
 
@@ -197,7 +198,7 @@ async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> Htt
 }
 
 /// The newest snapshot and everything after it, as of one moment.
-async fn bootstrap(cx: &Context, target: &Target, local: bool) -> HttpResult {
+async fn bootstrap(cx: &Context, head: &Parts, target: &Target, local: bool) -> HttpResult {
     let (row, snapshot, rest) = target.bootstrap(cx, local).await?;
     let boundary = boundary(cx);
     let newest = row.snapshot.as_deref();
@@ -206,7 +207,10 @@ async fn bootstrap(cx: &Context, target: &Target, local: bool) -> HttpResult {
         ..row.position()
     };
     let mut response = response::at_position(StatusCode::OK, &position);
-    *response.body_mut() = multipart::body(snapshot, rest, &boundary);
+    let qualifier = query::is_qualified(&head.uri)?.then_some(rest.token());
+    let has_offsets = cx.node.config.http.state_offsets && rest.is_json();
+    let state_offsets = has_offsets.then(|| StateOffsets::new(qualifier));
+    *response.body_mut() = multipart::body(snapshot, rest, state_offsets, &boundary);
     let headers = response.headers_mut();
     let content_type = value(format!("multipart/mixed; boundary={boundary}"));
     headers.insert(header::CONTENT_TYPE, content_type);

@@ -12,7 +12,7 @@ use futures_util::stream;
 use net::rt::Quantum;
 
 use crate::{
-    http::{json, response_body::ResponseBody},
+    http::{json, response_body::ResponseBody, rewrite::StateOffsets},
     service::{ReadFailure, read::Reading},
     stream::Offset,
 };
@@ -37,6 +37,7 @@ struct Parts {
     /// The next ends of appends, all of them up to `known`.
     ends: VecDeque<Offset>,
     known: Offset,
+    state_offsets: Option<StateOffsets>,
     stage: Stage,
 }
 
@@ -55,7 +56,12 @@ enum Stage {
 }
 
 /// The body of a bootstrap: the snapshot, if there is one, then the rest, separated by `boundary`.
-pub(super) fn body(snapshot: Option<Reading>, rest: Reading, boundary: &str) -> ResponseBody {
+pub(super) fn body(
+    snapshot: Option<Reading>,
+    rest: Reading,
+    state_offsets: Option<StateOffsets>,
+    boundary: &str,
+) -> ResponseBody {
     let at = rest.plan().start;
     let parts = Parts {
         delimiter: format!("--{boundary}").into(),
@@ -65,13 +71,17 @@ pub(super) fn body(snapshot: Option<Reading>, rest: Reading, boundary: &str) -> 
         at,
         ends: VecDeque::new(),
         known: at,
+        state_offsets,
         stage: Stage::Start,
     };
     let pieces = stream::try_unfold(Box::new(parts), |mut parts| async move {
         if parts.stage == Stage::End {
             return Ok(None);
         }
-        let piece = parts.next().await?;
+        let mut piece = Bytes::new();
+        while piece.is_empty() {
+            piece = parts.next().await?;
+        }
         Ok(Some((piece, parts)))
     });
     // How many parts there are is known only at the end.
@@ -79,7 +89,7 @@ pub(super) fn body(snapshot: Option<Reading>, rest: Reading, boundary: &str) -> 
 }
 
 impl Parts {
-    /// The next bytes of the body: at least one.
+    /// The next bytes of the body; none if all that were read are held back.
     async fn next(&mut self) -> Result<Bytes, ReadFailure> {
         let mut out = BytesMut::new();
         if self.stage == Stage::Start {
@@ -115,7 +125,12 @@ impl Parts {
         }
         let piece = self.piece.split_to(self.piece.len().min(STEP_BYTES.get()));
         let kind = self.rest.content_type().to_owned();
-        if self.rest.is_json() {
+        if let Some(offsets) = &mut self.state_offsets {
+            let mut rewritten = Vec::new();
+            offsets.write_all(&self.rest, self.at, &piece, &mut rewritten).await?;
+            self.at = Offset(self.at.0 + piece.len() as u64);
+            self.messages(&mut out, &kind, rewritten.into());
+        } else if self.rest.is_json() {
             self.messages(&mut out, &kind, piece);
         } else {
             self.appends(&mut out, &kind, piece).await?;

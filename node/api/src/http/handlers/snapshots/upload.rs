@@ -71,6 +71,7 @@ pub(super) async fn publish(
 ) -> HttpResult {
     let limits = body::Limits {
         max_bytes: cx.node.config.http.max_snapshot,
+        remedy: "raise http.max_snapshot",
         ..cx.bodies.limits(&head.headers)
     };
     limits.check(&body)?;

@@ -19,5 +19,6 @@ pub(super) async fn read_body(
 ) -> Result<(Bytes, Reservation), ApiError> {
     let mut limits = cx.bodies.limits(&head.headers);
     limits.max_bytes = limits.max_bytes.min(subscription_body::BYTES_MAX);
+    limits.remedy = "list fewer streams in one request";
     body::collect(body, limits, &cx.bodies.budget).await
 }

@@ -8,15 +8,15 @@ use crate::stream::is_json;
 fn written(encoding: EventEncoding, pieces: &[&[u8]]) -> String {
     let pieces: Vec<Bytes> = pieces.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
     let mut out = Vec::new();
-    encoding.write(&mut out, &pieces, Some(NEXT), true);
+    encoding.write(&mut out, &pieces, true, Some(NEXT));
     let event = String::from_utf8(out).expect("events are UTF-8");
-    event.strip_prefix(ID).expect("an id").to_owned()
+    event.strip_suffix(END).expect("an id").to_owned() + "\n"
 }
 
 const NEXT: PrintedOffset = PrintedOffset(Offset(7), None);
 
-/// The first line of an event whose next offset is 7.
-const ID: &str = "id: 00000000000000000007\n";
+/// The last line and the end of an event whose next offset is 7.
+const END: &str = "id: 00000000000000000007\n\n";
 
 /// The events as a browser parses them: kind and data.
 fn parse_events(text: &str) -> Vec<(String, String)> {
@@ -99,9 +99,9 @@ fn json_is_one_array_however_it_is_cut() {
         "event: data\ndata:[1,{\"a\":2}]\n\n"
     );
     let mut out = Vec::new();
-    EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"1\n{\"a")], Some(NEXT), false);
-    EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"\":2}\n")], None, true);
-    assert_eq!(out, format!("{ID}event: data\ndata:[1,{{\"a\":2}}]\n\n").as_bytes());
+    EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"1\n{\"a")], true, None);
+    EventEncoding::Json.write(&mut out, &[Bytes::from_static(b"\":2}\n")], false, Some(NEXT));
+    assert_eq!(out, format!("event: data\ndata:[1,{{\"a\":2}}]\n{END}").as_bytes());
 }
 
 #[test]

@@ -41,13 +41,13 @@ fn invalid_and_repeated_parameters_are_refused() {
     ];
     for (query, expected) in table {
         let uri: Uri = format!("/v1/stream/s{query}").parse().unwrap();
-        let found = read(&uri, &HeaderMap::new())
+        let found = read(&uri, &HeaderMap::new(), false)
             .map(|read| read.read_from)
             .map_err(|error| error.code);
         assert_eq!(found, expected, "{query}");
     }
     let uri: Uri = "/v1/stream/s?consistency=local".parse().unwrap();
-    assert!(read(&uri, &HeaderMap::new()).unwrap().local);
+    assert!(read(&uri, &HeaderMap::new(), false).unwrap().local);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn an_event_source_resumes_after_its_last_event() {
         let uri: Uri = format!("/v1/stream/s{query}").parse().unwrap();
         let mut headers = HeaderMap::new();
         headers.insert(LAST_EVENT_ID, HeaderValue::from_bytes(id.as_bytes()).unwrap());
-        let found = read(&uri, &headers)
+        let found = read(&uri, &headers, false)
             .map(|read| (read.read_from, read.live.is_some_and(|live| live.reconnects)))
             .map_err(|error| error.code);
         assert_eq!(found, expected, "{query} {id}");
@@ -100,7 +100,7 @@ fn max_bytes_is_a_whole_number_above_0() {
     ];
     for (given, expected) in table {
         let uri: Uri = format!("/v1/stream/s?max_bytes={given}").parse().unwrap();
-        let found = read(&uri, &HeaderMap::new()).map_err(|error| error.code);
+        let found = read(&uri, &HeaderMap::new(), false).map_err(|error| error.code);
         assert_eq!(found.map(|read| read.max_bytes), expected.map(Some), "{given}");
     }
 }
@@ -114,7 +114,7 @@ fn an_invalid_cursor_is_ignored() {
         ("", None),
     ] {
         let uri: Uri = format!("/v1/stream/s?offset=-1&live=sse{given}").parse().unwrap();
-        let found = read(&uri, &HeaderMap::new()).unwrap().cursor;
+        let found = read(&uri, &HeaderMap::new(), false).unwrap().cursor;
         assert_eq!(found.map(|cursor| cursor.interval), cursor, "{given}");
     }
 }
@@ -125,7 +125,7 @@ fn parse(query: &str, headers: &[(&'static str, &[u8])]) -> Result<ReadRequest, 
     for (name, value) in headers {
         map.append(*name, HeaderValue::from_bytes(value).expect("a header value"));
     }
-    read(&uri, &map)
+    read(&uri, &map, false)
 }
 
 #[test]

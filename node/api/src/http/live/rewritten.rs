@@ -1,15 +1,15 @@
-//! Data events with `envelope=true`. An envelope can be many times as long as its message, so long events are encoded in parts.
+//! Data events whose messages are rewritten. An envelope can be many times as long as its message, so long events are encoded in parts.
 
 use bytes::Bytes;
 
 use super::{
-    event::{EVENT_END, begin_data},
+    event::{begin_data, end_event},
     format::EventFormat,
 };
 use crate::{
     http::{
-        envelope::{self, Encoder},
         json,
+        rewrite::{self, Encoder},
     },
     service::{ReadFailure, read::Reading},
     stream::Offset,
@@ -31,19 +31,19 @@ pub(super) async fn part(
     let mut bytes = Vec::new();
     if encoder.is_none() {
         reading.align_end(json::END).await?;
-        begin_data(&mut bytes, format.offset(reading.plan().end));
+        begin_data(&mut bytes);
     }
-    let mut encoder = encoder.unwrap_or_else(|| Encoder::new(format.qualifier));
+    let mut encoder = encoder.unwrap_or_else(|| Encoder::new(format.form));
     let is_last = encoder.next(reading, &mut bytes).await?;
     if is_last {
-        bytes.extend_from_slice(EVENT_END);
+        end_event(&mut bytes, format.offset(reading.plan().end));
     }
     let rest = (!is_last).then_some(encoder);
     Ok(Part { bytes, rest })
 }
 
 /// Writes the whole event of `pieces`, which lie between the reader's position and `next`. `None` if it may exceed `max_len`, or if
-/// the commit times cannot be read; [`part`] handles both.
+/// their index is not at hand; [`part`] handles both.
 pub(super) fn whole(
     out: &mut Vec<u8>,
     reading: &Reading,
@@ -52,11 +52,11 @@ pub(super) fn whole(
     format: EventFormat,
     max_len: u64,
 ) -> Option<()> {
-    if envelope::max_len(pieces) as u64 > max_len {
+    if format.form.max_len(pieces) as u64 > max_len {
         return None;
     }
-    begin_data(out, format.offset(next));
-    envelope::encode(reading, reading.at(), pieces, format.qualifier, out).ok()?;
-    out.extend_from_slice(EVENT_END);
+    begin_data(out);
+    rewrite::encode(reading, reading.at(), pieces, format.form, out).ok()?;
+    end_event(out, format.offset(next));
     Some(())
 }

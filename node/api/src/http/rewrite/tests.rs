@@ -14,13 +14,13 @@ fn steps(
     (piece_bytes, step_bytes): (usize, usize),
 ) -> Vec<Vec<u8>> {
     let times = |at: Offset| runs.iter().copied().filter(|run| run.end > at).take(2).collect();
-    let (mut encoder, mut steps) = (Encoder::new(qualifier), Vec::new());
+    let (mut encoder, mut steps) = (Encoder::new(envelopes(qualifier)), Vec::new());
     encoder.at = Offset(from);
     for piece in stored.chunks(piece_bytes) {
         encoder.piece = Bytes::copy_from_slice(piece);
         while !encoder.piece.is_empty() {
             let mut out = Vec::new();
-            encoder.write(&times, &mut out, step_bytes);
+            encoder.write(&times, &|_| Vec::new(), &mut out, step_bytes);
             steps.push(out);
         }
     }
@@ -28,6 +28,14 @@ fn steps(
     encoder.finish(&mut out);
     steps.push(out);
     steps
+}
+
+fn envelopes(qualifier: Option<IncarnationToken>) -> Form {
+    Form {
+        envelope: true,
+        state_offsets: false,
+        qualifier,
+    }
 }
 
 fn token() -> IncarnationToken {
@@ -53,14 +61,14 @@ fn an_envelope_has_offsets_and_time_around_the_stored_text() {
 
 #[test]
 fn encoding_stops_before_a_message_whose_time_is_missing() {
-    let mut encoder = Encoder::new(None);
+    let mut encoder = Encoder::new(envelopes(None));
     encoder.piece = Bytes::from_static(b"1\n2\n");
     encoder.runs.push_back(TimedRun {
         end: Offset(2),
         time_ms: None,
     });
     let mut out = Vec::new();
-    encoder.write(&|_| Vec::new(), &mut out, STEP_BYTES.get());
+    encoder.write(&|_| Vec::new(), &|_| Vec::new(), &mut out, STEP_BYTES.get());
     assert_eq!(encoder.piece, "2\n");
     assert!(out.ends_with(br#""value":1,"next":"00000000000000000002"}"#));
 }
@@ -97,7 +105,7 @@ proptest! {
         prop_assert!(steps.iter().all(|step| (1..=sizes.1 + OVERHEAD_MAX).contains(&step.len())));
         let encoded = steps.concat();
         prop_assert!(!encoded.contains(&b'\n'));
-        prop_assert!(encoded.len() <= max_len(&[stored.into()]));
+        prop_assert!(encoded.len() <= envelopes(qualifier).max_len(&[stored.into()]));
         prop_assert_eq!(serde_json::from_slice::<Vec<Value>>(&encoded).expect("JSON"), expected);
     }
 }

@@ -1,0 +1,255 @@
+//! JSON arrays whose messages differ from the stored ones: envelopes, and [`state_offsets`].
+//!
+//! An envelope is `{"offset", "time", "value", "next"}`. `next` comes last, so that a message of any length is sent while it is fetched.
+//! An envelope may be 75 times as long as its stored message, so the output is produced in steps of bounded size. It has no line feeds,
+//! and thus fits into one line of an event.
+
+mod state_offsets;
+
+use std::{collections::VecDeque, io::Write as _};
+
+use bytes::{Buf as _, Bytes};
+use net::rt::{self, Quantum};
+
+pub(super) use state_offsets::StateOffsets;
+
+use super::{json, offsets::PrintedOffset};
+use crate::{
+    service::{
+        ReadFailure,
+        read::{Reading, TimedRun},
+    },
+    stream::{IncarnationToken, Offset},
+    timestamp,
+};
+
+/// The output of one step; the last message may exceed it by its overhead, and by `headers` that were held back.
+const STEP_BYTES: Quantum = Quantum::new(16..=64 * 1024);
+
+/// The most that an envelope adds to its message: with qualified offsets and a time.
+const OVERHEAD_MAX: usize = 150;
+
+/// How the messages of a JSON stream are sent.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Form {
+    /// `envelope=true`
+    pub(super) envelope: bool,
+    /// `http.state_offsets`
+    pub(super) state_offsets: bool,
+    /// Set with `offsets=qualified`.
+    pub(super) qualifier: Option<IncarnationToken>,
+}
+
+impl Form {
+    /// Whether messages may differ from the stored ones, and so need an [`Encoder`].
+    pub(super) fn rewrites(self) -> bool {
+        self.envelope || self.state_offsets
+    }
+
+    /// An upper bound of what [`encode`] writes for these pieces, unless a message repeats the name `headers`.
+    pub(super) fn max_len(self, pieces: &[Bytes]) -> usize {
+        let bytes = pieces.iter().flat_map(|piece| piece.iter());
+        let messages = bytes.filter(|byte| **byte == json::END).count();
+        let overhead =
+            usize::from(self.envelope) * OVERHEAD_MAX + usize::from(self.state_offsets) * state_offsets::OVERHEAD_MAX;
+        pieces.iter().map(Bytes::len).sum::<usize>() + messages * overhead + "[]".len()
+    }
+}
+
+/// Writes the array for whole messages that are in memory: the bytes of the stream of `reading` from `from` on.
+///
+/// # Errors
+/// If their times or the ends of their appends are not at hand: they were trimmed or deleted, or only another node knows them.
+/// `out` then has a part of the array.
+pub(super) fn encode(
+    reading: &Reading,
+    from: Offset,
+    pieces: &[Bytes],
+    form: Form,
+    out: &mut Vec<u8>,
+) -> Result<(), ReadFailure> {
+    let mut encoder = Encoder::new(form);
+    let end = Offset(from.0 + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>());
+    encoder.at = from;
+    for piece in pieces {
+        encoder.piece = piece.clone();
+        encoder.write_at_hand(reading, end, out, usize::MAX);
+        if !encoder.piece.is_empty() {
+            return Err(ReadFailure::of("the index of these messages is not on this node"));
+        }
+    }
+    encoder.finish(out);
+    Ok(())
+}
+
+/// Encodes one array.
+pub(super) struct Encoder {
+    form: Form,
+    state_offsets: Option<StateOffsets>,
+    /// Fetched bytes that are not encoded yet.
+    piece: Bytes,
+    /// The offset of these.
+    at: Offset,
+    state: State,
+    /// The commit times of the next bytes.
+    runs: VecDeque<TimedRun>,
+    /// The last time that was written, and its text. All messages of an append have the same.
+    formatted: Option<(u64, String)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Nothing is written yet.
+    Start,
+    /// In a message.
+    Inside,
+    /// After a message.
+    Between,
+}
+
+impl Encoder {
+    pub(super) fn new(form: Form) -> Self {
+        Self {
+            form,
+            state_offsets: form.state_offsets.then(|| StateOffsets::new(form.qualifier)),
+            piece: Bytes::new(),
+            at: Offset(0),
+            state: State::Start,
+            runs: VecDeque::new(),
+            formatted: None,
+        }
+    }
+
+    /// Writes the next part of the array of all that is left of `reading`, which must be whole messages: at least one byte, and at most
+    /// about [`STEP_BYTES`]. Returns whether the array is complete.
+    ///
+    /// # Errors
+    /// If the bytes, their times or the ends of their appends cannot be read.
+    pub(super) async fn next(&mut self, reading: &mut Reading, out: &mut Vec<u8>) -> Result<bool, ReadFailure> {
+        if self.state != State::Start {
+            // The connection asks for more for as long as it can send: other tasks run between two steps.
+            rt::yield_now().await;
+        }
+        let begin = out.len();
+        while out.len() == begin {
+            if self.piece.is_empty() && reading.left() > 0 {
+                self.at = reading.at();
+                self.piece = reading.next().await?;
+            }
+            self.write_at_hand(reading, reading.at(), out, begin + STEP_BYTES.get());
+            if self.piece.is_empty() && reading.left() == 0 {
+                self.finish(out);
+                return Ok(true);
+            }
+            match &mut self.state_offsets {
+                _ if self.piece.is_empty() || out.len() > begin => {}
+                Some(offsets) if self.state == State::Inside => offsets.look_up(reading, self.at).await?,
+                _ => self.runs = reading.times(self.at, reading.at()).await?.into(),
+            }
+        }
+        Ok(false)
+    }
+
+    /// [`Self::write`] with what this node knows of the bytes before `fetched`.
+    fn write_at_hand(&mut self, reading: &Reading, fetched: Offset, out: &mut Vec<u8>, limit: usize) {
+        let times = |from| reading.times_at_hand(from, fetched);
+        self.write(&times, &|from| reading.ends_at_hand(from, fetched), out, limit);
+    }
+
+    /// Encodes `piece` until it is empty, `out` has `limit` bytes, or a time or the end of an append is missing. `times` and `ends` return
+    /// the next ones from an offset on.
+    fn write(
+        &mut self,
+        times: &impl Fn(Offset) -> Vec<TimedRun>,
+        ends: &impl Fn(Offset) -> Vec<Offset>,
+        out: &mut Vec<u8>,
+        limit: usize,
+    ) {
+        while !self.piece.is_empty() && out.len() < limit {
+            let part = self.piece.len().min(limit - out.len());
+            if self.state != State::Inside && self.open(times, out).is_none() {
+                return;
+            }
+            let end = self.piece[..part].iter().position(|byte| *byte == json::END);
+            let text = &self.piece[..end.unwrap_or(part)];
+            let written = if let Some(offsets) = &mut self.state_offsets {
+                offsets.write(self.at, text, ends, out)
+            } else {
+                out.extend_from_slice(text);
+                text.len()
+            };
+            let is_stopped = written < text.len();
+            let is_closed = end.is_some() && !is_stopped;
+            let consumed = written + usize::from(is_closed);
+            self.piece.advance(consumed);
+            self.at = Offset(self.at.0 + consumed as u64);
+            if is_closed {
+                self.close(out);
+            } else if is_stopped {
+                return;
+            }
+        }
+    }
+
+    /// The run of the next byte, if it is known.
+    fn run(&mut self) -> Option<TimedRun> {
+        while self.runs.front().is_some_and(|run| run.end <= self.at) {
+            self.runs.pop_front();
+        }
+        self.runs.front().copied()
+    }
+
+    /// Begins a message. `None`, and nothing is written, if its time is missing.
+    fn open(&mut self, times: &impl Fn(Offset) -> Vec<TimedRun>, out: &mut Vec<u8>) -> Option<()> {
+        let separator = if self.state == State::Start { b'[' } else { b',' };
+        if self.form.envelope {
+            if self.run().is_none() {
+                self.runs = times(self.at).into();
+            }
+            let time_ms = self.run()?.time_ms;
+            out.push(separator);
+            self.open_envelope(out, time_ms);
+        } else {
+            out.push(separator);
+        }
+        self.state = State::Inside;
+        Some(())
+    }
+
+    fn open_envelope(&mut self, out: &mut Vec<u8>, time_ms: Option<u64>) {
+        out.extend_from_slice(br#"{"offset":"#);
+        self.write_offset(out);
+        out.extend_from_slice(br#","time":"#);
+        match time_ms {
+            Some(time_ms) => {
+                self.formatted.take_if(|(formatted_ms, _)| *formatted_ms != time_ms);
+                let format = || (time_ms, format!("\"{}\"", timestamp::format(time_ms)));
+                out.extend_from_slice(self.formatted.get_or_insert_with(format).1.as_bytes());
+            }
+            None => out.extend_from_slice(b"null"),
+        }
+        out.extend_from_slice(br#","value":"#);
+    }
+
+    fn close(&mut self, out: &mut Vec<u8>) {
+        if self.form.envelope {
+            out.extend_from_slice(br#","next":"#);
+            self.write_offset(out);
+            out.push(b'}');
+        }
+        self.state = State::Between;
+    }
+
+    fn write_offset(&self, out: &mut Vec<u8>) {
+        let written = write!(out, "\"{}\"", PrintedOffset(self.at, self.form.qualifier));
+        debug_assert!(written.is_ok(), "a write to memory failed");
+    }
+
+    fn finish(&self, out: &mut Vec<u8>) {
+        debug_assert!(self.state != State::Inside, "the array ends inside a message");
+        out.extend_from_slice(if self.state == State::Start { b"[]" } else { b"]" });
+    }
+}
+
+#[cfg(test)]
+mod tests;
