@@ -1,0 +1,35 @@
+// Compiled, but not run: the declarations of the packed package accept correct programs, and reject these mistakes.
+import { IdempotentProducer } from "@durable-streams/client";
+import { Holdfast, HoldfastError, type Message, type Position, type Positions } from "@holdfast/client";
+
+interface Chat {
+  text: string;
+}
+
+const holdfast = new Holdfast({ urls: ["http://a", "http://b"], token: async () => "token" });
+
+export const producer = new IdempotentProducer(holdfast.stream("a"), "id", { fetch: holdfast.fetch });
+
+export async function read(from?: Position, all?: Positions): Promise<string[]> {
+  const history = holdfast.history<Chat>("a", { last: 50, from });
+  const messages: Message<Chat>[] = await history.older();
+  for await (const update of holdfast.follow<Chat>({ prefix: "a/", from: all })) messages.push(...update.messages);
+  return messages.map(({ value }) => value.text);
+}
+
+export async function receive(request: Request): Promise<Response> {
+  try {
+    const signature = request.headers.get("webhook-signature");
+    const webhook = await holdfast.verifyWebhook({ subscription: "id", signature, body: await request.arrayBuffer() });
+    return Response.json(await holdfast.handleWebhook<Chat>(webhook, ({ value }) => value.text));
+  } catch (error) {
+    return new Response(null, { status: error instanceof HoldfastError && error.code === "invalid_webhook" ? 401 : 500 });
+  }
+}
+
+// @ts-expect-error A list and a prefix exclude each other.
+holdfast.follow({ streams: ["a"], prefix: "a/" });
+// @ts-expect-error The handler gets the type of the messages.
+await holdfast.work<Chat>("id", ({ value }) => value.missing);
+// @ts-expect-error A receiver must name its subscription.
+await holdfast.verifyWebhook({ signature: "", body: "" });

@@ -1,0 +1,113 @@
+// `verifyWebhook()` and `handleWebhook()`: with the cluster's webhooks, and with keys of the test where a rotation would take 25 minutes.
+import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
+import { buffer } from "node:stream/consumers";
+import { describe, it } from "node:test";
+
+import { Holdfast } from "@holdfast/client";
+
+import { create, range, status, subscription, TOGETHER, until, urls } from "./cluster.mjs";
+import { serve } from "./servers.mjs";
+
+const BODY = '{"subscription_id":"mine","streams":[],"note":"ü"}';
+const INVALID = { code: "invalid_webhook", status: 401 };
+
+function signingKey(kid) {
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
+  const signature = (time = Math.floor(Date.now() / 1000)) =>
+    `t=${time},kid=${kid},ed25519=${sign(null, Buffer.from(`${time}.${BODY}`), privateKey).toString("base64url")}`;
+  return { jwk: { ...publicKey.export({ format: "jwk" }), kid }, signature };
+}
+
+/** A client whose cluster publishes `keys`, or fails without them. `advance` moves the clock. */
+async function receiver(test, keys) {
+  let now = Date.now();
+  test.mock.method(Date, "now", () => now);
+  const state = { keys, fetches: 0, advance: (seconds) => { now += seconds * 1000; } };
+  const url = await serve(test, (_, response) => {
+    state.fetches++;
+    response.writeHead(state.keys ? 200 : 503).end(JSON.stringify({ keys: state.keys?.map(({ jwk }) => jwk) }));
+  });
+  const holdfast = new Holdfast({ urls: url, retryMs: 0, token: () => assert.fail("the keys need no token") });
+  state.verify = (signature, request) => holdfast.verifyWebhook({ subscription: "mine", signature, body: BODY, ...request });
+  return state;
+}
+
+describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
+  it("verifies and handles the cluster's webhooks, and fails only the stream whose handler throws", async (test) => {
+    const holdfast = new Holdfast({ urls });
+    const [handled, failed] = [[], new Set()];
+    const handler = ({ value }, { stream }) => (value === "bad" ? assert.fail("rejected") : handled.push([stream, value]));
+    const url = await serve(test, async (request, response) => {
+      const signature = request.headers["webhook-signature"];
+      const webhook = await holdfast.verifyWebhook({ subscription: "hooks", signature, body: await buffer(request) });
+      const result = await holdfast.handleWebhook(webhook, handler, { onError: (_, stream) => failed.add(stream) });
+      response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(result));
+    });
+    await subscription("PUT", "hooks", { type: "webhook", pattern: "hooks/*", webhook: { url }, max_attempts: 1 });
+    await create("hooks/bad", ["bad"]);
+    await create("hooks/a b+ü", [1, 2]);
+    await until(async () => handled.length >= 2 && (await status("hooks")).parked_streams === 1);
+    await until(async () => (await status("hooks")).wakes_in_flight === 0);
+    assert.deepEqual([handled, [...failed]], [[["hooks/a b+ü", 1], ["hooks/a b+ü", 2]], ["hooks/bad"]]);
+  });
+
+  it("does not acknowledge a webhook whose handling was aborted", async () => {
+    const tail_offset = (await create("aborted/a", [1, 2])).headers.get("stream-next-offset");
+    const webhook = { generation: 1, streams: [{ path: "aborted/a", acked_offset: "0".repeat(20), tail_offset, has_pending: true }] };
+    const controller = new AbortController();
+    const handled = [];
+    const handler = ({ value }) => controller.abort(handled.push(value));
+    await assert.rejects(new Holdfast({ urls }).handleWebhook(webhook, handler, { signal: controller.signal }));
+    assert.deepEqual(handled, [1]);
+  });
+
+  it("accepts only a recent signature over this body for this subscription", async (test) => {
+    const key = signingKey("one");
+    const { verify } = await receiver(test, [key]);
+    const bytes = new TextEncoder().encode(BODY);
+    for (const body of [BODY, Buffer.from(BODY), bytes.buffer]) assert.deepEqual(await verify(key.signature(), { body }), JSON.parse(BODY));
+    const now = Math.floor(Date.now() / 1000);
+    for (const [name, signature, request] of [
+      ["another body", key.signature(), { body: `${BODY} ` }],
+      ["another subscription", key.signature(), { subscription: "theirs" }],
+      ["an old signature", key.signature(now - 600)],
+      ["a future signature", key.signature(now + 600)],
+      ["another timestamp", key.signature(now - 600).replace(/\d+/, now)],
+      ["another key with this id", signingKey("one").signature()],
+      ["a truncated signature", key.signature().slice(0, -1)],
+      ["no signature", undefined],
+    ]) {
+      await assert.rejects(verify(signature, request), INVALID, name);
+    }
+    await assert.rejects(verify(key.signature(), { body: JSON.parse(BODY) }), TypeError);
+  });
+
+  it("adopts a new key, and drops a withdrawn one", async (test) => {
+    const [previous, next] = [signingKey("previous"), signingKey("next")];
+    const cluster = await receiver(test, [previous]);
+    await cluster.verify(previous.signature());
+    cluster.keys = [previous, next];
+    cluster.advance(60);
+    for (const key of [next, previous]) await cluster.verify(key.signature());
+    cluster.keys = [next];
+    cluster.advance(301);
+    await assert.rejects(cluster.verify(previous.signature()), INVALID);
+    await cluster.verify(next.signature());
+    assert.equal(cluster.fetches, 3);
+  });
+
+  it("fetches the keys once per interval, whatever key ids arrive and whether the fetch succeeds", async (test) => {
+    const key = signingKey("known");
+    const cluster = await receiver(test, [key]);
+    const unknown = (number) => cluster.verify(key.signature().replace("known", number));
+    await Promise.all(range(0, 50).map((number) => assert.rejects(unknown(number), INVALID)));
+    for (const number of range(50, 100)) await assert.rejects(unknown(number), INVALID);
+    assert.equal(cluster.fetches, 1);
+    cluster.keys = undefined;
+    cluster.advance(60);
+    for (const number of range(0, 50)) await assert.rejects(unknown(number), { status: 503 });
+    await cluster.verify(key.signature());
+    assert.equal(cluster.fetches, 2);
+  });
+});

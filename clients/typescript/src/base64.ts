@@ -1,0 +1,6 @@
+// Base64 without Node.js's `Buffer`.
+
+/** Decodes base64 or base64url. Throws if the text is neither. */
+export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
+  return Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (character) => character.charCodeAt(0));
+}

@@ -1,0 +1,266 @@
+// Follows many streams over one connection (`POST /v1/follow`), and keeps the position in each.
+import { fromBase64 } from "./base64.js";
+import { DELETED, hasCode, HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
+import { AS_MESSAGES, incarnationOf, isBeginning, type Message } from "./message.js";
+import { query, streamPath } from "./paths.js";
+import { isEventStream, serverEvents } from "./sse.js";
+import type { Transport } from "./transport.js";
+import { backoffMs, onAbort, sleep } from "./waiting.js";
+
+/** The part of a stream that has been delivered. It can be stored as JSON. */
+export interface Position {
+  /** The offset at which reading continues. */
+  readonly next: string;
+  /** The offset of the oldest delivered message, unless it is known that none precedes it. */
+  readonly oldest?: string;
+  readonly closed?: boolean;
+}
+
+export type Positions = Readonly<Record<string, Position>>;
+
+export interface Update<T = unknown> {
+  /** `deleted`: discard what you have of this stream. `trimmed`: messages were removed before they could be delivered. */
+  type: "messages" | "deleted" | "trimmed";
+  stream: string;
+  /** Empty for `deleted` and `trimmed`, and if only `upToDate` or `closed` is new. */
+  messages: Message<T>[];
+  upToDate: boolean;
+  closed: boolean;
+}
+
+export interface ReadOptions {
+  /** A stream without a position starts at its last N messages, or at its tail if N is 0. Default: at its beginning. */
+  last?: number;
+  /** A stream without a position starts at this commit time. With `last`, the later start applies. */
+  since?: Date;
+  /** Ends the iteration without an error. */
+  signal?: AbortSignal;
+  /** Called with true when the first event arrives, with false when an attempt to connect fails, and so on. */
+  onConnection?: (connected: boolean) => void;
+}
+
+export type FollowOptions = ReadOptions & {
+  /** The `positions` of an earlier `follow()`. */
+  from?: Positions;
+} & ({ streams: Iterable<string>; prefix?: undefined } | { prefix: string; streams?: undefined });
+
+/** An item of a `data` event. */
+interface Item<T> {
+  stream: string;
+  offset: string;
+  streamNextOffset: string;
+  data?: Message<T>[] | string;
+  encoding?: "base64";
+  upToDate?: boolean;
+  streamClosed?: boolean;
+  error?: "offset_trimmed" | "stream_deleted";
+}
+
+/** One incarnation of a selected stream. */
+interface Followed {
+  /** Absent until the server has chosen the start. */
+  position?: Position;
+  /** As of the last update. */
+  upToDate?: boolean;
+  isLoadingOlder?: boolean;
+}
+
+/** The position in a listed stream that does not exist. */
+const MISSING: Position = { next: "-1" };
+const PAGE_DEFAULT = 50;
+/** The server ends every response after at least this time. One that ends earlier has failed. */
+const LIFETIME_MIN_MS = 1000;
+
+/** An endless sequence of updates. An iteration that follows a `break` or an error continues at the same positions. */
+export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
+  readonly #transport: Transport;
+  readonly #options: FollowOptions;
+  readonly #streams = new Map<string, Followed>();
+  /** Under a prefix: any stream without a position was created after the start, and is read from its beginning. */
+  #hasStarted: boolean;
+  #isConnected: boolean | undefined;
+  /** Present during an iteration. Aborting it causes a reconnect. */
+  #connection: AbortController | undefined;
+
+  constructor(transport: Transport, options: FollowOptions) {
+    const { streams, prefix, from } = options;
+    if ((streams === undefined) === (prefix === undefined)) throw new TypeError("follow() needs either streams or prefix");
+    if (typeof streams === "string") throw new TypeError("streams must be a list of names");
+    this.#transport = transport;
+    this.#options = options;
+    this.#hasStarted = from !== undefined;
+    const saved = new Map(Object.entries(from ?? {}));
+    const names = streams ?? [...saved.keys()].filter((name) => name.startsWith(prefix));
+    for (const name of names) this.#streams.set(name, { position: saved.get(name) });
+  }
+
+  /** A copy of the positions after the last update that was yielded, for `from`. Undefined until the start is known. */
+  get positions(): Positions | undefined {
+    if (!this.#hasStarted) return undefined;
+    return Object.fromEntries([...this.#streams].flatMap(([name, { position }]) => (position ? [[name, position]] : [])));
+  }
+
+  /** Follows another stream: from a saved position, or else as `last` and `since` say. Has no effect if it is followed already. */
+  add(stream: string, from?: Position): void {
+    this.#requireList();
+    if (this.#streams.has(stream)) return;
+    this.#streams.set(stream, { position: from });
+    this.#connection?.abort();
+  }
+
+  /** Stops following a stream, and forgets its position. No further update of it is yielded. */
+  remove(stream: string): void {
+    this.#requireList();
+    if (this.#streams.delete(stream)) this.#connection?.abort();
+  }
+
+  /** Whether `older()` may return messages. */
+  hasOlder(stream: string): boolean {
+    return this.#streams.get(stream)?.position?.oldest !== undefined;
+  }
+
+  /**
+   * The messages of a JSON stream that precede the oldest one delivered, in stream order.
+   * The result is empty if there are none, before the stream's first update, and while another call for the stream is in flight.
+   */
+  async older(stream: string, count = this.#options.last || PAGE_DEFAULT): Promise<Message<T>[]> {
+    const followed = this.#streams.get(stream);
+    const before = followed?.position?.oldest;
+    if (!followed || !before || followed.isLoadingOlder) return [];
+    followed.isLoadingOlder = true;
+    try {
+      const { messages, oldest } = await this.#page(stream, before, count);
+      // The stream may have been deleted, trimmed or removed meanwhile.
+      if (this.#streams.get(stream) !== followed || followed.position?.oldest !== before) return [];
+      followed.position = { ...followed.position, oldest };
+      return messages;
+    } finally {
+      followed.isLoadingOlder = false;
+    }
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Update<T>, void> {
+    if (this.#connection) throw new TypeError("another iteration is in progress");
+    const { signal } = this.#options;
+    const unlink = onAbort(signal, () => this.#connection?.abort());
+    try {
+      for (let failures = 0; !signal?.aborted;) {
+        const connection = (this.#connection = new AbortController());
+        const startedAt = performance.now();
+        try {
+          yield* this.#read(connection.signal);
+        } catch (error) {
+          if (!connection.signal.aborted) throw error;
+        }
+        if (performance.now() - startedAt >= LIFETIME_MIN_MS) failures = 0;
+        else if (!connection.signal.aborted) await sleep(backoffMs(failures++), connection.signal);
+      }
+    } finally {
+      unlink();
+      this.#connection?.abort();
+      this.#connection = undefined;
+    }
+  }
+
+  /** Yields the updates of one response. */
+  async *#read(signal: AbortSignal): AsyncGenerator<Update<T>, void> {
+    while (this.#options.prefix === undefined && this.#streams.size === 0 && !signal.aborted) await sleep(Infinity, signal);
+    const path = `/v1/follow${query({ ...this.#start(), ...AS_MESSAGES })}`;
+    const onRetry = () => this.#setConnected(false);
+    const response = await this.#transport.request(path, { json: this.#selection(), idempotent: true, retryMs: Infinity, signal, onRetry });
+    if (!isEventStream(response)) throw new HoldfastError(UNEXPECTED_RESPONSE, `${path} did not return an event stream`, response);
+
+    let isFirst = true;
+    for await (const { type, data } of serverEvents(response.body!)) {
+      if (signal.aborted) return;
+      if (type === "overflow") throw new HoldfastError("too_many_streams", `the prefix has outgrown the server's limit: ${data}`);
+      if (type !== "data") continue;
+      const items = JSON.parse(data) as Item<T>[];
+      if (isFirst) this.#begin(items);
+      isFirst = false;
+      for (const item of items) {
+        // The positions cover only what was yielded, so the next response repeats the remaining items.
+        if (signal.aborted) return;
+        const update = this.#apply(item);
+        if (update) yield update;
+      }
+    }
+  }
+
+  /** The parameters for streams without a position. */
+  #start(): Record<string, string | number | undefined> {
+    const { prefix, last, since } = this.#options;
+    if (prefix !== undefined && this.#hasStarted) return {};
+    return last === 0 ? { offset: "now" } : { tail: last, since: since?.toISOString() };
+  }
+
+  #selection(): object {
+    const { prefix } = this.#options;
+    const streams: [string, string | null][] = [];
+    const closed: [string, string][] = [];
+    for (const [name, { position }] of this.#streams) {
+      if (prefix !== undefined && position?.closed) closed.push([name, incarnationOf(position.next)]);
+      else streams.push([name, position?.next ?? null]);
+    }
+    return { streams: Object.fromEntries(streams), ...(prefix !== undefined && { prefix, closed: Object.fromEntries(closed) }) };
+  }
+
+  /** Records the start of every stream from the first event of a response, so that it is not chosen a second time. */
+  #begin(items: Item<T>[]): void {
+    for (const { stream, offset, error } of items) {
+      if (error || this.#streams.get(stream)?.position) continue;
+      this.#streams.set(stream, { position: { next: offset, oldest: isBeginning(offset) ? undefined : offset } });
+    }
+    for (const followed of this.#streams.values()) followed.position ??= MISSING;
+    this.#hasStarted = true;
+    this.#setConnected(true);
+  }
+
+  /** Advances the position past an item. Returns an update, unless the item has nothing new. */
+  #apply(item: Item<T>): Update<T> | undefined {
+    const { stream, streamNextOffset: next, error, upToDate = false, streamClosed: closed = false } = item;
+    if (error === "stream_deleted") {
+      if (this.#options.prefix === undefined) this.#streams.set(stream, { position: MISSING });
+      else this.#streams.delete(stream);
+      return { type: "deleted", stream, messages: [], upToDate, closed };
+    }
+    const followed = this.#streams.get(stream) ?? {};
+    const messages = messagesOf(item);
+    const isNew = messages.length > 0 || upToDate !== followed.upToDate || closed !== (followed.position?.closed ?? false);
+    followed.position = { next, oldest: error ? undefined : followed.position?.oldest, closed };
+    followed.upToDate = upToDate;
+    this.#streams.set(stream, followed);
+    if (error) return { type: "trimmed", stream, messages, upToDate, closed };
+    return isNew ? { type: "messages", stream, messages, upToDate, closed } : undefined;
+  }
+
+  async #page(stream: string, before: string, tail: number): Promise<{ messages: Message<T>[]; oldest?: string }> {
+    try {
+      const path = streamPath(stream) + query({ tail, before, ...AS_MESSAGES });
+      const response = await this.#transport.request(path, { signal: this.#options.signal });
+      const start = response.headers.get("stream-offset") ?? undefined;
+      const oldest = start === response.headers.get("stream-earliest-offset") ? undefined : start;
+      return { messages: (await response.json()) as Message<T>[], oldest };
+    } catch (error) {
+      if (hasCode(error, "offset_trimmed", ...DELETED)) return { messages: [] };
+      throw error;
+    }
+  }
+
+  #setConnected(isConnected: boolean): void {
+    if (this.#isConnected === isConnected) return;
+    this.#isConnected = isConnected;
+    this.#options.onConnection?.(isConnected);
+  }
+
+  #requireList(): void {
+    if (this.#options.prefix !== undefined) throw new TypeError("streams cannot be added to or removed from a prefix");
+  }
+}
+
+function messagesOf<T>({ data, encoding, offset, streamNextOffset: next }: Item<T>): Message<T>[] {
+  if (!data) return [];
+  if (typeof data !== "string") return data;
+  const value = encoding === "base64" ? fromBase64(data) : data;
+  return [{ value: value as T, offset, next, time: null }];
+}

@@ -1,0 +1,21 @@
+// The paths of streams and subscriptions.
+
+/** @throws TypeError for a name that would address something else once the URL is normalized. */
+export function streamPath(stream: string): string {
+  return `/v1/stream/${stream.split("/").map((part) => segment(part, stream)).join("/")}`;
+}
+
+export function subscriptionPath(id: string): string {
+  return `/v1/stream/__ds/subscriptions/${segment(id, id)}`;
+}
+
+/** A query string without the parameters that are `undefined`. */
+export function query(parameters: Record<string, string | number | boolean | undefined>): string {
+  const pairs = Object.entries(parameters).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(value)}`));
+  return `?${pairs.join("&")}`;
+}
+
+function segment(text: string, name: string): string {
+  if (["", ".", ".."].includes(text)) throw new TypeError(`the name ${JSON.stringify(name)} has an empty, "." or ".." segment`);
+  return encodeURIComponent(text);
+}

@@ -1,0 +1,69 @@
+// Verifies and handles the requests of a webhook subscription.
+import { fromBase64 } from "./base64.js";
+import { HoldfastError } from "./error.js";
+import type { SigningKeys } from "./keys.js";
+import type { Transport } from "./transport.js";
+import { type ErrorListener, type Failure, type Handler, handleWake, logError, type Wake } from "./wake.js";
+
+export interface WebhookRequest {
+  /** The id of the subscription that this receiver serves. One key signs for all subscriptions, including those of other clients. */
+  subscription: string;
+  /** The value of the header `Webhook-Signature`. */
+  signature: string | string[] | null | undefined;
+  /** The body as it was received. JSON that was parsed and serialized again may differ. */
+  body: string | Uint8Array | ArrayBuffer;
+}
+
+/** The body of a webhook. */
+export interface Webhook extends Wake {
+  subscription_id: string;
+  callback_url: string;
+  callback_token: string;
+}
+
+export interface WebhookOptions {
+  /** Is passed to the handler. When it aborts, no further message is handled, and the call rejects. */
+  signal?: AbortSignal;
+  /** Called when a handler throws, or pending messages were trimmed. Default: `console.error`. */
+  onError?: ErrorListener;
+}
+
+/** The body of a response that acknowledges all streams of the wake, except those that have failed. */
+export interface WebhookResult {
+  done: true;
+  failed: Failure[];
+}
+
+/** An Ed25519 signature has 64 bytes, or 86 characters. */
+const SIGNATURE = /^t=(\d+),kid=([^,]+),ed25519=([\w-]{86})$/;
+/** Bounds the time in which a captured request can be replayed. */
+const TOLERANCE_S = 300;
+
+export async function verifyWebhook(keys: SigningKeys, { subscription, signature: header, body }: WebhookRequest): Promise<Webhook> {
+  const bytes = bytesOf(body);
+  const invalid = (reason: string) => new HoldfastError("invalid_webhook", reason, { status: 401 });
+  const [, time, kid, signature] = SIGNATURE.exec(String(header)) ?? [];
+  if (!time || !kid || !signature) throw invalid("Webhook-Signature is missing or malformed");
+  if (Math.abs(Date.now() / 1000 - Number(time)) > TOLERANCE_S) throw invalid(`the timestamp is more than ${TOLERANCE_S} s from the current time`);
+  const key = await keys.get(kid);
+  if (!key) throw invalid("the signing key is unknown");
+  const signed = await new Blob([`${time}.`, bytes]).arrayBuffer();
+  if (!(await crypto.subtle.verify("Ed25519", key, fromBase64(signature), signed))) throw invalid("the signature does not match the body");
+  const webhook = JSON.parse(new TextDecoder().decode(bytes)) as Webhook;
+  if (webhook.subscription_id !== subscription) throw invalid("the webhook belongs to another subscription");
+  return webhook;
+}
+
+export async function handleWebhook<T>(transport: Transport, webhook: Webhook, handler: Handler<T>, options: WebhookOptions): Promise<WebhookResult> {
+  const { signal = new AbortController().signal, onError = logError } = options;
+  const failed = await handleWake(transport, webhook, { handler, signal, onError });
+  // `done` would acknowledge the messages that were not handled.
+  signal.throwIfAborted();
+  return { done: true, failed };
+}
+
+function bytesOf(body: WebhookRequest["body"]): Uint8Array<ArrayBuffer> {
+  if (typeof body === "string") return new TextEncoder().encode(body);
+  if (body instanceof ArrayBuffer || ArrayBuffer.isView(body)) return new Uint8Array(body);
+  throw new TypeError("body must be the text or the bytes of the request, not parsed JSON");
+}
