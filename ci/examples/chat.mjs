@@ -25,7 +25,7 @@ export async function chat({ node, folder, open }) {
   const reader = await open("about:blank");
   const reads = [];
   reader.on("request", (request) => {
-    if (request.method() === "GET" && request.url().startsWith(node.url)) reads.push(new URL(request.url()));
+    if (request.method() !== "OPTIONS" && request.url().startsWith(node.url)) reads.push(request);
   });
   await reader.goto(url);
   await lists(reader, numbered(99_951, 100_000));
@@ -47,8 +47,8 @@ export async function chat({ node, folder, open }) {
   await send(writer, "second");
   for (const page of [reader, writer]) await lists(page, ["first message of the new room", "second"]);
 
-  const follows = reads.filter(({ pathname }) => pathname === "/v1/follow");
-  assert(follows.length > 0 && follows.every(({ searchParams }) => searchParams.getAll("stream").length === 3));
+  const follows = reads.filter((request) => new URL(request.url()).pathname === "/v1/follow");
+  assert(follows.length > 0 && follows.every((request) => Object.keys(request.postDataJSON().streams).length === 3));
   assert.equal(reads.length - follows.length, 2, "only the two older pages have requests of their own");
   await server.kill();
 }

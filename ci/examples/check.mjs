@@ -235,7 +235,7 @@ const rust = (node) => {
 
 async function clients(node) {
   const page = join(docs, "clients.md");
-  const cwd = join(work, "clients");
+  const cwd = join(work, "programs");
   mkdirSync(cwd, { recursive: true });
   writeFileSync(join(cwd, "package.json"), "{}");
   await node.run(`[ -x ${work}/venv/bin/python ] || python3 -m venv ${work}/venv`, cwd).succeeds();

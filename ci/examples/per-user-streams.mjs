@@ -38,7 +38,7 @@ export async function perUserStreams({ folder, guide, env: inherited, open, show
     page.liveTokens = new Set();
     page.on("response", (response) => {
       const request = response.request();
-      if (request.method() === "GET" && request.url().includes("live=sse") && response.ok()) {
+      if (request.method() === "POST" && request.url().includes("/v1/follow") && response.ok()) {
         page.liveTokens.add(request.headers().authorization);
       }
     });

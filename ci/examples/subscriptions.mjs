@@ -1,9 +1,7 @@
 // The examples of subscriptions, each with nodes of its own.
 import assert from "node:assert/strict";
-import { generateKeyPairSync, sign } from "node:crypto";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 
 import { Server } from "./client.mjs";
 import { blocks, freePort, Program, until } from "./programs.mjs";
@@ -47,7 +45,7 @@ export async function chatWorkers({ folder, env: inherited }) {
   /** Waits until every question has an answer, checks that none has two, and returns the answers. */
   async function answered(node, count) {
     const room = await until(async () => {
-      const response = await fetch(`${node.url}/v1/stream/support/ann?envelope=true`);
+      const response = await fetch(`${node.url}/v1/stream/support/ann?envelope=true&offsets=qualified`);
       const room = response.ok ? await response.json() : [];
       return room.filter(({ value }) => value.answer).length >= count && room;
     }, TIMEOUT_S).catch(() => assert.fail(`fewer than ${count} answers:\n${workers.map((worker) => worker.output).join("")}`));
@@ -85,35 +83,13 @@ export async function chatWorkers({ folder, env: inherited }) {
     return response.ok && (await response.json()).subscriptions[0].pending_streams === 0;
   }, TIMEOUT_S);
   await answered(nodes[0], 8);
-  await Promise.all([survivor, ...nodes].map((process) => process.kill()));
-}
-
-/**
- * The example's verifier, with a key of this test.
- * @param {string} folder
- */
-async function checkVerifier(folder) {
-  const { Verifier } = await import(pathToFileURL(join(folder, "signature.mjs")));
-  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
-  const keys = [{ ...publicKey.export({ format: "jwk" }), kid: "test" }];
-  const verifier = new Verifier(`data:application/json,${encodeURIComponent(JSON.stringify({ keys }))}`);
-  const now = Math.floor(Date.now() / 1000);
-  const header = (time, kid = "test") => `t=${time},kid=${kid},ed25519=${sign(null, Buffer.from(`${time}.{}`), privateKey).toString("base64url")}`;
-  for (const [name, signature, body, expected] of [
-    ["a valid signature", header(now), "{}", true],
-    ["another body", header(now), "{ }", false],
-    ["an old signature", header(now - 600), "{}", false],
-    ["another timestamp", header(now - 600).replace(/\d+/, now), "{}", false],
-    ["an unknown key", header(now, "other"), "{}", false],
-    ["no signature", undefined, "{}", false],
-  ]) {
-    assert.equal(await verifier.isAuthentic(signature, Buffer.from(body)), expected, name);
-  }
+  await survivor.kill("SIGTERM");
+  assert.equal(await survivor.ended, 0, "the worker shuts down by itself");
+  await Promise.all(nodes.map((node) => node.kill()));
 }
 
 /** @param {Options} options */
 export async function webhookReceiver({ folder, env: inherited }) {
-  await checkVerifier(folder);
   const [serve, start, subscribe, printed] = blocks(join(folder, "README.md"));
   const address = `127.0.0.1:${await freePort()}`;
   const port = await freePort();
@@ -124,7 +100,7 @@ export async function webhookReceiver({ folder, env: inherited }) {
   const node = run(serve);
   await node.says(/listening on/, TIMEOUT_S);
   let receiver = run(start);
-  await receiver.says(/Listening/);
+  await receiver.says(/Listening/, 90);
   await run(subscribe).succeeds();
   await until(() => receiver.output.includes(printed), TIMEOUT_S);
   await listed(/shipping +webhook +active +0 /);

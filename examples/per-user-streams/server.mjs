@@ -3,12 +3,14 @@ import { createHmac, randomUUID } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 
-import { DurableStream } from "@durable-streams/client";
+import { Holdfast } from "@holdfast/client";
 
 const { HOLDFAST_URL = "http://127.0.0.1:4437", JWT_SECRET, PORT = 8080 } = process.env;
 const TOKEN_SECONDS = Number(process.env.TOKEN_SECONDS ?? 60);
 const ORIGIN = `http://127.0.0.1:${PORT}`;
 const USERS = ["ann", "anna", "bob"];
+/** The page's script, and the modules of its two packages. */
+const SCRIPT = /^\/(page\.mjs|node_modules\/@[\w-]+\/client\/dist\/\w+\.js)$/;
 
 /** The user of each session id. */
 const sessions = new Map();
@@ -23,28 +25,17 @@ function signToken(claims) {
 /** Succeeds if the stream exists. Users have no create permission, so this token has it as a scope. */
 async function createNotes(user) {
   const token = signToken({ sub: user, scope: `create:=users/${user}/notes` });
-  await DurableStream.create({
-    url: `${HOLDFAST_URL}/v1/stream/users/${user}/notes`,
-    headers: { authorization: `Bearer ${token}` },
-    contentType: "application/json",
-    backoffOptions: { initialDelay: 200, maxDelay: 1000, multiplier: 2, maxRetries: 3 },
-  });
+  await new Holdfast({ urls: HOLDFAST_URL, token, retryMs: 3000 }).stream(`users/${user}/notes`).create();
 }
-
-const files = new Map([
-  ["/", ["text/html", "index.html"]],
-  ["/page.mjs", ["text/javascript", "page.mjs"]],
-  ["/client.js", ["text/javascript", "node_modules/@durable-streams/client/dist/index.js"]],
-]);
 
 async function handle(request, response) {
   const send = (status, body, headers) =>
     response.writeHead(status, { "content-type": "text/plain", "cache-control": "no-store", ...headers }).end(body);
   const { pathname, searchParams } = new URL(request.url, ORIGIN);
-  if (request.method === "GET" && files.has(pathname)) {
+  if (request.method === "GET" && (pathname === "/" || SCRIPT.test(pathname))) {
     // The node permits exactly this origin, and `localhost` is a different one.
     if (request.headers.host !== `127.0.0.1:${PORT}`) return send(302, "", { location: ORIGIN });
-    const [type, file] = files.get(pathname);
+    const [type, file] = pathname === "/" ? ["text/html", "index.html"] : ["text/javascript", `.${pathname}`];
     return send(200, await readFile(new URL(file, import.meta.url)), { "content-type": type });
   }
   if (request.method !== "POST") return send(404, "not found");
@@ -67,7 +58,7 @@ async function handle(request, response) {
     case "/token": {
       const user = sessions.get(session);
       if (!user) return send(401, "not signed in");
-      const grant = { user, token: signToken({ sub: user }), expiresIn: TOKEN_SECONDS, server: HOLDFAST_URL };
+      const grant = { user, token: signToken({ sub: user }), server: HOLDFAST_URL };
       return send(200, JSON.stringify(grant), { "content-type": "application/json" });
     }
     default:
