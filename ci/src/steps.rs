@@ -70,9 +70,13 @@ pub const STEPS: &[Step] = &[
     Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .of(Deployment, &["ci/monitoring/", "monitoring/", "docs/monitoring.md"]).installs(&["ci/monitoring/run install"]),
     Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background()
-        .of(Clients, &["ci/examples/", "examples/", "docs/clients.md", "docs/quickstart.md", "docs/per-user-streams.md"]).installs(&["ci/examples/run install"]),
+        .of(Clients, &["ci/examples/", "examples/", "clients/typescript/", "ci/typescript/build", "docs/clients.md", "docs/quickstart.md", "docs/per-user-streams.md"]).installs(&["ci/examples/run install"]),
+    Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/typescript/run")).needs(SERVER).after(&["examples"]).in_background()
+        .of(Clients, &["ci/typescript/", "clients/typescript/"]).installs(&["ci/typescript/run install"]),
+    Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .of(Clients, &["ci/ecosystem/", "docs/electric-agents.md"]).installs(&["ci/ecosystem/run install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples", "typescript", "ecosystem"]).in_background()
         .of(Backends, &["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(shell, &[])).needs(&["build-engines"])
         .of(Engines, &["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
