@@ -1,7 +1,9 @@
 //! Decoders of JSON arrays, server-sent events and base64.
 
+use std::fmt;
+
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
-use serde::de::IgnoredAny;
+use serde::de::{Deserializer, IgnoredAny, Visitor};
 
 use super::failure::Failure;
 
@@ -20,16 +22,53 @@ pub(super) fn json_messages(array: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// A member of a JSON object, with the server's spelling. `None` if it is missing, or if this is no object.
 pub(super) fn json_member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let members = json_members(object)?;
+    let member = members.iter().find(|member| member.name == name.as_bytes())?;
+    Some(member.value)
+}
+
+/// A member of a JSON object.
+pub(super) struct JsonMember<'a> {
+    /// With its escapes decoded.
+    pub(super) name: Vec<u8>,
+    pub(super) value: &'a [u8],
+    /// The name and the value, with the server's spelling.
+    pub(super) text: &'a [u8],
+}
+
+/// Splits a JSON object into its members. `None` if it is no object.
+pub(super) fn json_members(object: &[u8]) -> Option<Vec<JsonMember<'_>>> {
     let mut rest = object.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")?.trim_ascii();
-    loop {
-        let key: String = serde_json::from_slice(take_value(&mut rest)?).ok()?;
+    let mut members = Vec::new();
+    while !rest.is_empty() {
+        let start = rest;
+        let name = json_string(take_value(&mut rest)?)?;
         rest = rest.strip_prefix(b":")?.trim_ascii_start();
         let value = take_value(&mut rest)?;
-        if key == name {
-            return Some(value);
+        let text = &start[..start.len() - rest.len()];
+        members.push(JsonMember { name, value, text });
+        if !rest.is_empty() {
+            rest = rest.strip_prefix(b",")?.trim_ascii_start();
         }
-        rest = rest.strip_prefix(b",")?.trim_ascii_start();
     }
+    Some(members)
+}
+
+/// Decodes a JSON string to WTF-8, because it may have unpaired surrogates. `None` if it is no string.
+pub(super) fn json_string(text: &[u8]) -> Option<Vec<u8>> {
+    struct Wtf8;
+    impl Visitor<'_> for Wtf8 {
+        type Value = Vec<u8>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a string")
+        }
+
+        fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
+            Ok(bytes.to_vec())
+        }
+    }
+    serde_json::Deserializer::from_slice(text).deserialize_bytes(Wtf8).ok()
 }
 
 /// Removes the first JSON value, and the whitespace after it.

@@ -7,6 +7,7 @@
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
 //! | `manage`, `bucket`, `retention` | create, update, close, delete, list and inspect streams and buckets |
+//! | `compact` | folds State Protocol events into a snapshot |
 //! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
 //! | `bench` | measures a server |
@@ -24,6 +25,7 @@ mod bench;
 mod bucket;
 mod client;
 mod cluster;
+mod compact;
 mod decode;
 mod failure;
 mod follow;
@@ -168,6 +170,8 @@ enum StreamCommand {
         #[command(flatten)]
         retention: RetentionChange,
     },
+    /// Fold State Protocol events by type and key, and publish the result as a snapshot.
+    Compact(compact::CompactArgs),
     /// Close a stream, so that it accepts no more appends.
     Close {
         #[arg(help = STREAM_HELP)]
@@ -374,6 +378,7 @@ impl StreamCommand {
             }
             Self::Follow(args) => follow::follow(&server, args, io).await,
             Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
+            Self::Compact(args) => compact::compact(&server, args, io).await,
             Self::Close { stream } => {
                 let target = target(&stream)?;
                 let request = || {

@@ -4,7 +4,7 @@ use http::Uri;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::failure::Failure;
-use crate::http_client::parse_url;
+use crate::http_client::{origin, parse_url};
 
 /// Characters that are percent-encoded in a path.
 const IN_PATH: &AsciiSet = &CONTROLS
@@ -51,6 +51,19 @@ pub(super) fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
 pub(super) fn named_stream(server: &str, name: &str) -> Result<Uri, Failure> {
     let server = server.trim_end_matches('/');
     url(format!("{server}/v1/stream/{}", utf8_percent_encode(name, IN_PATH)))
+}
+
+/// The URL of a stream's `snapshot` or `retention`, given that of the stream.
+pub(super) fn resource(stream: &Uri, kind: &str) -> Result<Uri, Failure> {
+    let path = stream.path();
+    let in_bucket = path.strip_prefix('/').filter(|name| name.split('/').count() == 2);
+    let Some((base, name)) = path.split_once("/v1/stream/").or(in_bucket.map(|name| ("", name))) else {
+        return Err(Failure::misused(format!(
+            "{path} does not have a {kind} route: use the stream's name below /v1/stream/"
+        )));
+    };
+    let query = stream.query().map_or(String::new(), |query| format!("?{query}"));
+    url(format!("{}{base}/v1/{kind}/{name}{query}", origin(stream)))
 }
 
 /// The URL of a subscription, followed by `suffix`.
@@ -133,5 +146,22 @@ mod tests {
             "http://h:1/v1/stream/log?offset=-1&prefix=a%26b%3Dc"
         );
         assert!(stream("nonsense", "log").is_err());
+    }
+
+    #[test]
+    fn a_stream_url_leads_to_its_snapshot() {
+        let table = [
+            ("a/v1/stream/b c", Some("http://h:1/v1/snapshot/a/v1/stream/b%20c")),
+            ("/bucket/log", Some("http://h:1/v1/snapshot/bucket/log")),
+            (
+                "https://o/base/v1/stream/a?x=1",
+                Some("https://o/base/v1/snapshot/a?x=1"),
+            ),
+            ("/a/b/c", None),
+        ];
+        for (name, expected) in table {
+            let found = resource(&stream("http://h:1", name).unwrap(), "snapshot");
+            assert_eq!(found.ok().map(|uri| uri.to_string()).as_deref(), expected, "{name}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! `holdfast stream …` against a node in this process, and against another server (`reference`).
 
 mod cluster;
+mod compact;
 mod limits;
 mod reads;
 mod reference;
