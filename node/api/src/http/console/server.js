@@ -109,6 +109,16 @@ function setTrouble(request, text) {
   events.dispatchEvent(new Event("trouble"));
 }
 
+/**
+ * A path with the parameters that are defined. A space becomes `%20`, because the node may read `+` as a plus sign.
+ * @param {string} path
+ * @param {Record<string, string | number | boolean | undefined>} query
+ */
+export function withQuery(path, query) {
+  const parameters = new URLSearchParams(Object.entries(query).filter(([, value]) => value !== undefined));
+  return parameters.size ? `${path}?${String(parameters).replaceAll("+", "%20")}` : path;
+}
+
 let isLocal = false;
 /** Aborts the reads that wait for a quorum. */
 let linearizableReads = new AbortController();
@@ -132,11 +142,10 @@ export function readLocally(wanted) {
  */
 export async function read(path, query, options) {
   for (;;) {
-    const entries = Object.entries({ ...query, consistency: isLocal ? "local" : undefined });
-    const parameters = new URLSearchParams(entries.filter(([, value]) => value !== undefined));
+    const url = withQuery(path, { ...query, consistency: isLocal ? "local" : undefined });
     const signal = isLocal ? options.signal : AbortSignal.any([options.signal, linearizableReads.signal]);
     try {
-      const response = await get(parameters.size ? `${path}?${parameters}` : path, { ...options, signal });
+      const response = await get(url, { ...options, signal });
       options.signal.throwIfAborted();
       return response;
     } catch (error) {

@@ -1,6 +1,6 @@
 // The page of one subscription: its configuration, backlog, wakes in flight, failing streams and cursors.
 import { ago, capital, count, counted, duration, element, pageOf, pause, size, table, untilVisible, update, userText } from "./page.js";
-import { get } from "./server.js";
+import { get, withQuery } from "./server.js";
 
 /**
  * An entry of `/cluster/subscriptions`.
@@ -82,7 +82,7 @@ export async function showSubscription(view, id, query, signal) {
     /** @param {string | null} cursor */
     const pageAt = (cursor) => `${pageOf("subscriptions", id)}${cursor ? `?${new URLSearchParams({ [parameter]: cursor })}` : ""}`;
     for (;;) {
-      const { body } = await get(`${path}${route}?${new URLSearchParams(after ? { after } : {})}`, { as: "json", signal });
+      const { body } = await get(withQuery(`${path}${route}`, { after: after || undefined }), { as: "json", signal });
       const pager = element("p", { class: "actions" },
         after && element("a", { href: pageAt(null) }, "First page"),
         body.has_more && element("a", { href: pageAt(body.next_cursor) }, "Next page"));

@@ -1,6 +1,6 @@
 // The subscriptions of the cluster, with their backlog, lease holder and last error.
 import { count, counted, element, pageOf, pause, table, untilVisible, update, userText } from "./page.js";
-import { get } from "./server.js";
+import { get, withQuery } from "./server.js";
 import { backlogOf, errorOf, fromNow, holderOf, REFRESH_MS, showSubscription, stateOf } from "./subscription.js";
 
 /** @typedef {import("./subscription.js").Report} Report */
@@ -20,7 +20,7 @@ export async function showSubscriptions(view, names, query, signal) {
   const content = element("div");
   view.append(element("h1", {}, "Subscriptions"), content);
   const after = query.get("after");
-  const path = `/cluster/subscriptions?${new URLSearchParams({ limit: PAGE_LENGTH, ...(after && { after }) })}`;
+  const path = withQuery("/cluster/subscriptions", { limit: PAGE_LENGTH, after: after || undefined });
   for (;;) {
     const { body: page } = await get(path, { as: "json", signal });
     update(content, element("div", {},
