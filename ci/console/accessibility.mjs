@@ -2,7 +2,7 @@
 /* global document, getComputedStyle, Node */
 import assert from "node:assert/strict";
 
-import { eventually, JSON_TYPE, picture, shows } from "./harness.mjs";
+import { eventually, JSON_TYPE, lastCopied, picture, shows } from "./harness.mjs";
 
 /** @param {import("./harness.mjs").Node} node */
 export async function keyboard(node) {
@@ -37,7 +37,7 @@ export async function keyboard(node) {
   await shows(page, ".content", "by keyboard");
   await page.getByRole("region", { name: "Stream content" }).focus();
   for (const key of ["ArrowDown", "ArrowRight", "Enter"]) await keyboard.press(key);
-  await eventually(async () => (await page.evaluate(() => navigator.clipboard.readText())) === "by keyboard\n");
+  await eventually(async () => await lastCopied(page) === "by keyboard\n");
   await tabTo("Delete stream");
   await keyboard.press("Enter");
   await keyboard.press("Escape");
@@ -67,6 +67,14 @@ const weakTexts = (page) => page.evaluate(() => {
   return weak;
 });
 
+/** Asserts that the page does not scroll sideways, and that all its text has enough contrast. */
+export async function assertReadable(page, name) {
+  const { width } = page.viewportSize();
+  const wide = await page.evaluate(() => document.documentElement.scrollWidth);
+  assert(wide <= width, `${name} is ${wide} px wide on a screen of ${width} px`);
+  assert.deepEqual(await weakTexts(page), [], name);
+}
+
 /** Every view on a phone of 360 px and at 200 % zoom, light and dark: nothing is cut, and everything is readable. */
 export async function phone(node) {
   const message = '{"text":"a message for a small screen, which is longer than a line of it"}';
@@ -79,10 +87,8 @@ export async function phone(node) {
       await shows(page, "main", { stream: "a small screen", cluster: "Healthy", rates: "Requests" }[name] ?? "Last append");
       for (const width of [360, 640]) {
         await page.setViewportSize({ width, height: 740 });
-        const wide = await page.evaluate(() => document.documentElement.scrollWidth);
-        assert(wide <= width, `${name} is ${wide} px wide on a screen of ${width} px`);
+        await assertReadable(page, `${name}, ${colorScheme}`);
       }
-      assert.deepEqual(await weakTexts(page), [], `${name}, ${colorScheme}`);
       await page.setViewportSize({ width: 360, height: 740 });
       await picture(page, `phone-${colorScheme}-${name}`);
     }

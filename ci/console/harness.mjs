@@ -58,6 +58,12 @@ export class Node {
       permissions: ["clipboard-read", "clipboard-write"], ...options,
     });
     context.setDefaultTimeout(1000 * TIMEOUT_S);
+    // All pages share the browser's clipboard, and the lanes run concurrently. So each page records what it has written there.
+    await context.addInitScript(() => {
+      const { clipboard } = navigator;
+      const write = clipboard?.writeText.bind(clipboard);
+      if (write) clipboard.writeText = (text) => write(text).then(() => { globalThis.lastCopied = text; });
+    });
     const page = await context.newPage();
     this.pages.push(page);
     page.errors = [];
@@ -96,12 +102,16 @@ export const button = (page, name) => page.getByRole("button", { name, exact: tr
 export const link = (page, name) => page.getByRole("link", { name, exact: true });
 export const picture = (page, name) => page.screenshot({ path: join(work, `${name}.png`), fullPage: true });
 
-/** Clicks a Copy button, and returns the content of the clipboard. */
+/** The text that a page has last written to the clipboard. */
+export const lastCopied = (page) => page.evaluate(() => globalThis.lastCopied);
+
+/** Clicks a Copy button, and returns what it has copied. */
 export async function copied(page, place) {
+  await page.evaluate(() => delete globalThis.lastCopied);
   await place.hover();
   await button(place, "Copy").click();
   await shows(page, "#announcer", "Copied");
-  return await page.evaluate(() => navigator.clipboard.readText());
+  return await eventually(() => lastCopied(page));
 }
 
 /** Enters a token on the sign-in page. */
