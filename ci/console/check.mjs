@@ -8,6 +8,7 @@ import { Server } from "./client.mjs";
 import * as cluster from "./cluster.mjs";
 import { browser, Node, only, picture, work } from "./harness.mjs";
 import * as lists from "./lists.mjs";
+import * as matrix from "./matrix.mjs";
 import * as navigation from "./navigation.mjs";
 import { parsers } from "./parsers.mjs";
 import { killAll } from "./programs.mjs";
@@ -21,6 +22,8 @@ const LANES = {
     "a node that goes away": cluster.nodeAway,
     "tokens and permissions": access.tokens,
     "rates and a single node": cluster.rates,
+    "a large cluster: rebalancing": matrix.rebalancing,
+    "a large cluster: failures": matrix.failures,
     "parsers, with random input": parsers,
   },
   lists: {
@@ -32,6 +35,8 @@ const LANES = {
     "deleted and recreated streams": streams.deleted,
     "keyboard only": accessibility.keyboard,
     "phone, zoom, and dark mode": accessibility.phone,
+    "a large cluster: layout": matrix.layout,
+    "a large cluster: contrast and small screens": matrix.readability,
   },
   content: {
     "JSON messages": streams.messages,

@@ -15,11 +15,12 @@ export async function lostNodes(lane) {
   const restricted = await lane.open("#/missing", { node, expected: /status of 503|ERR_/ });
   await restricted.route("**/cluster/permissions", (route) => route.fulfill({ json: { access_control: true, permissions: ["read"] } }));
   await restricted.reload();
-  await shows(page, "main", "All 3 nodes are reachable, and each of the 4 groups has a leader.");
+  await shows(page, ".verdict", /^Healthy[^]*4 of 4 groups writable\s+3 of 3 nodes reachable\s+Tolerated failures\s+1 node/);
 
   await nodes[2].server.kill();
-  await shows(page, ".verdict", /^Degraded[^]*Node 3 is unreachable[^]*Writes are available/);
-  await shows(page, "tbody", /Node 3[^]*unreachable/);
+  await shows(page, ".verdict", /^Degraded[^]*Node 3 is unreachable[^]*4 of 4 groups writable\s+2 of 3 nodes reachable/);
+  await shows(page, "#matrix .down", /^Node 3\s+unreachable/);
+  assert.equal(await page.getByRole("img", { name: "voter, unreachable" }).count(), 4);
   await picture(page, "degraded-cluster");
   for (const [hash, heading] of [["#/rates", "Rates"], ["#/bucket/chat", "chat"], ["#/", "Streams"], ["#/stream/chat/room", "room"]]) {
     await page.goto(`${node.url}/${hash}`);
@@ -37,8 +38,10 @@ export async function lostNodes(lane) {
   await picture(page, "no-quorum");
   await link(page, "Details").click();
   await shows(page, ".verdict h2", "Writes are unavailable");
-  const groups = page.getByRole("table", { name: "Groups" }).locator("tbody tr");
-  await shows(page, groups, /^(\s*Group \d\s+no leader\s+1, 2, 3\s+\S+ \w+\s+[\d,]+\s+unknown\s*){4}$/);
+  await shows(page, ".verdict", /Nodes 2, 3 are unreachable[^]*0 of 4 groups writable/);
+  await page.getByText("Group details").click();
+  const groups = page.getByRole("table", { name: "Groups", exact: true }).locator("tbody tr");
+  await shows(page, groups, /^(\s*Group \d\s+no leader\s+1, 2, 3\s[^G]*){4}$/);
   await picture(page, "no-quorum-cluster");
   await shows(restricted, "#health", "Writes are unavailable. This node cannot confirm a leader with a quorum in 4 groups.");
   await picture(restricted, "no-quorum-restricted");
@@ -53,29 +56,12 @@ export async function placement(lane) {
   await Promise.all(nodes.map((member) => member.start()));
   const node = nodes[3];
   const page = await lane.open("#/cluster", { node, expected: /status of 503/ });
-  const rows = (name) => page.getByRole("table", { name }).locator("tbody tr");
-  await shows(page, "#placement", "Each group is to have 3 voters. No moves are pending.");
-  await shows(page, rows("Replicas by node"), /^(\s*Node \d\s+none\s+3\s+\d\s+\S+ \w+\s+\d, \d, \d\s*){4}$/);
-  await shows(page, rows("Groups"), "no replica");
+  // The fourth node gets its share of the replicas.
+  const replicas = async () => String(await page.locator("#matrix tbody tr").evaluateAll((rows) =>
+    rows.map((row) => row.querySelectorAll(".leader, .voter").length)));
+  await eventually(async () => await replicas() === "3,3,3,3");
   await shows(page, ".verdict h2", "Healthy");
   await picture(page, "placement");
-
-  // A real move of so little data ends between two polls.
-  const report = await (await fetch(`http://${node.address}/cluster/nodes`)).json();
-  report.nodes[0].zone = "<img src=x onerror=alert(1)>";
-  Object.assign(report.placement, {
-    balanced: false,
-    tolerated_zone_failures: 0,
-    unsatisfied: ["too few zones"],
-    moves: [{ group: 2, from: 1, to: 4, reason: "ordered", bytes: 8 << 20, bytes_remaining: 2 << 20 }],
-  });
-  report.operations = { 1: { do: "move", group: 2, from: 1, to: 4, state: "running", began_ms: Date.now(), changed_ms: Date.now() } };
-  await page.route("**/cluster/nodes", (route) => route.fulfill({ json: report }));
-  await page.reload();
-  await shows(page, rows("Moves in progress"), /Group 2\s+node 1\s+node 4\s+ordered\s+2 MiB of 8 MiB/);
-  await shows(page, "#placement", /rebalancing[^]*Too few zones[^]*<img src=x/);
-  await shows(page, rows("Operations"), "Move group 2 from node 1 to node 4");
-  await picture(page, "placement-moving");
   await page.close();
   await Promise.all(nodes.map((member) => member.server.kill()));
 }
@@ -100,7 +86,7 @@ export async function nodeAway(node) {
 /** @param {Node} node */
 export async function rates(node) {
   const page = await node.open("#/cluster");
-  await shows(page, "main", "This is a single node with 4 groups.");
+  await shows(page, ".overview", /4 of 4 groups writable\s+Single node[^]*Data is not replicated[^]*Backup\s+Not configured/);
   await picture(page, "one-node");
   await link(page, "Rates").click();
   await node.call("PUT", "/v1/stream/load/one");

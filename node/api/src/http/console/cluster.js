@@ -1,7 +1,8 @@
-// The cluster: what is wrong now, its nodes, placement, groups and operations, and where the bytes of streams are.
+// The cluster page: the overview and the matrix, then moves, operations, storage and the details of groups.
 import { healthUpdates } from "./health.js";
-import { ago, capital, count, counted, duration, element, rounded, size, table, update } from "./page.js";
-import { placement } from "./placement.js";
+import { matrix } from "./matrix.js";
+import { overview } from "./overview.js";
+import { ago, capital, count, element, size, table, update } from "./page.js";
 import { send } from "./server.js";
 
 /** The cluster as the node that served this page sees it. */
@@ -10,16 +11,17 @@ export async function showCluster(view, names, query, signal) {
   const content = element("div", {}, element("p", { class: "note" }, "Collecting reports from the nodes…"));
   view.append(element("h1", {}, "Cluster"), content);
   for await (const health of healthUpdates(signal)) {
-    let sections = [element("section", { class: "card verdict bad", role: "status" },
-      element("h2", {}, "Health unknown"), element("p", {}, "This node did not report the state of the cluster."))];
+    let sections = [element("section", { class: "card verdict bad" }, element("div", { role: "status" },
+      element("h2", {}, "Health unknown"), element("p", {}, "This node did not report the state of the cluster.")))];
     try {
       const paths = ["/cluster/status", "/cluster/hot-cold-stats"];
       const responses = await Promise.all(paths.map((path) => send("GET", path, { as: "json", signal })));
       const [node, storage] = responses.map(({ body }) => body);
-      const { cluster } = health;
-      if (cluster) {
+      if (health.cluster) {
+        const cluster = health.cluster.nodes ? health.cluster : localView(node);
         sections = [
-          verdict(health, node), nodes(cluster, node), placement(cluster), groups(cluster, node), stored(storage, cluster), operations(cluster),
+          overview(health, node, storage), matrix(cluster, node), moves(cluster), operations(cluster), stored(storage, cluster),
+          groups(cluster, node),
         ];
       }
     } catch (error) {
@@ -29,106 +31,70 @@ export async function showCluster(view, names, query, signal) {
   }
 }
 
-/** @param {import("./health.js").Health} health */
-function verdict({ level, title, problems, cluster }, node) {
-  if (level !== "healthy") {
-    return element("section", { class: `card verdict ${level === "degraded" ? "warning" : "bad"}`, role: "status" },
-      element("h2", {}, title),
-      element("ul", {}, problems.map((problem) => element("li", {}, withCode(capital(problem))))),
-      cluster.writes_available && !cluster.outage && element("p", {}, `Writes are available. ${tolerance(cluster)}`));
-  }
-  const groups = counted(node.groups.length, "group");
-  return element("section", { class: "card verdict good", role: "status" },
-    element("h2", {}, title),
-    element("p", {}, node.members.length > 1
-      ? `All ${node.members.length} nodes are reachable, and each of the ${groups} has a leader.`
-      : `This is a single node with ${groups}.`),
-    node.members.length > 1 && element("p", {}, tolerance(cluster)),
-    (cluster.warnings ?? []).map((warning) => element("p", { class: "note" }, capital(warning))));
+/**
+ * What `/cluster/status` tells of nodes and groups, for when `/cluster/nodes` fails. It has no leaders: a replica keeps naming its last
+ * leader after the quorum is lost.
+ */
+function localView({ node_id, advertise, peers, groups }) {
+  const others = peers.map((peer) => ({ node: peer.node_id, address: peer.address, reachable: peer.state === "connected" }));
+  return {
+    nodes: [{ node: node_id, address: advertise, reachable: true }, ...others].sort((one, other) => one.node - other.node),
+    groups: groups.map(({ group, voters }) => ({ group, members: voters.map((node) => ({ node, voter: true })) })),
+  };
 }
 
-/** The node puts commands between backticks. */
-const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? element("code", {}, part) : part));
-
-function tolerance({ tolerated_failures: failures, placement }) {
-  if (!failures) return "The cluster tolerates no further failure.";
-  const zones = placement?.tolerated_zone_failures ?? null;
-  const ofZones = zones === null ? "" : zones ? `, or the loss of ${counted(zones, "zone")}` : ", but not the loss of a zone";
-  return `The cluster tolerates ${counted(failures, "failure")}${ofZones}.`;
-}
-
-const PEER_STATES = { connected: "connected", connecting: "connecting", unreachable: "unreachable", closed: "disconnected" };
-const ROLES = { active: "active", drained: "drained", leaving: "leaving" };
-
-function nodes(cluster, node) {
-  const peers = new Map(node.peers.map((peer) => [peer.node_id, peer]));
-  const known = (value, format) => (typeof value === "number" ? format(value) : element("span", { class: "note" }, "unknown"));
-  const all = cluster.nodes ?? [
-    { node: node.node_id, address: node.advertise }, ...node.peers.map((peer) => ({ node: peer.node_id, address: peer.address })),
-  ];
-  const rows = all.map(({ node: number, address, role, kind = "storage", lag, free_bytes, corrupt_records }) => {
-    const peer = peers.get(number);
-    const isHere = number === node.node_id;
-    const state = isHere ? "this node" : PEER_STATES[peer?.state] ?? "unknown";
-    return [
-      [`Node ${number}`, element("small", {}, address)],
-      [kind !== "storage" && kind, (kind === "storage" || role !== "active") && (ROLES[role] ?? "unknown")].filter(Boolean).join(", "),
-      [element("span", { class: isHere || peer?.state === "connected" ? "state ok" : "state" }, state),
-        peer?.reason && element("small", {}, peer.reason),
-        peer?.reason && peer.last_answer_ms && element("small", {}, `last response ${duration(peer.last_answer_ms / 1000)} ago`)],
-      peer?.state === "connected" && peer.round_trip_us !== undefined ? `${rounded(peer.round_trip_us / 1000)} ms` : "",
-      peer?.queued_bytes ? size(peer.queued_bytes) : "",
-      known(lag, count),
-      known(free_bytes, size),
-      known(corrupt_records, count),
-    ];
-  });
+function moves({ placement }) {
+  if (!placement?.moves.length) return element("section", { hidden: true });
+  const rows = placement.moves.map(({ group, from, to, reason, bytes, bytes_remaining: remaining }) => [
+    `Group ${group}`,
+    from === null ? "new replica" : `node ${from}`,
+    to === null ? "removed" : `node ${to}`,
+    reason,
+    to !== null && (remaining === null ? element("span", { class: "note" }, "unknown") : [
+      `${size(remaining)} of ${size(bytes)}`,
+      element("progress", { max: bytes || 1, value: bytes - remaining, "aria-label": `Progress of group ${group}` }),
+    ]),
+  ]);
   return element("section", {},
-    element("h2", {}, "Nodes"),
-    element("p", { class: "note" }, `Reported by node ${node.node_id}, version ${node.version}.`),
-    table("Nodes", [
-      "Node", "Role", "Connection",
-      ...["Round-trip time", "Send queue", "Lag", "Free space", "Corrupt records"].map((title) => [title, "number"]),
-    ], rows, true));
+    element("h2", {}, "Moves in progress"),
+    filledTable("Moves in progress", ["Moving", "From", "To", "Reason", ["Remaining", "number"]], rows));
 }
 
-/** The voters of a group. One that was replaced or removed is marked. */
-function voters({ voters, members }) {
-  const names = members?.filter(({ voter }) => voter).map(({ node, former }) => (former ? `${node} (old)` : node));
-  return (names ?? voters).join(", ");
+/** A table without the columns in which every cell is `false`. */
+function filledTable(caption, columns, rows) {
+  const isFilled = (_, at) => rows.some((row) => row[at] !== false);
+  return table(caption, columns.filter(isFilled), rows.map((row) => row.filter(isFilled)), true);
 }
 
 function groups(cluster, node) {
-  const known = new Map((cluster.groups ?? []).map((group) => [group.group, group]));
-  const rows = node.groups.map((here) => {
-    // A replica keeps naming its last leader after the quorum is lost; only the survey confirms one.
-    const group = known.get(here.group) ?? { ...here, leader: undefined };
-    const isChanging = group.as_wanted === false;
-    const isLocal = here.is_local ?? true;
-    const behind = (here.committed?.index ?? 0) - (here.applied?.index ?? 0);
-    const lag = behind > 0 ? `${count(behind)} ${behind === 1 ? "entry" : "entries"}` : "none";
+  const replicas = new Map(node.groups.filter((replica) => replica.is_local).map((replica) => [replica.group, replica]));
+  const rows = cluster.groups.map(({ group, leader, members, hot_bytes, as_wanted, waits_for }) => {
+    const names = (isVoter) =>
+      members.filter(({ voter }) => voter === isVoter).map(({ node, former }) => (former ? `${node} (old)` : node)).join(", ");
+    const here = replicas.get(group);
+    const behind = (here?.committed?.index ?? 0) - (here?.applied?.index ?? 0);
     return [
-      `Group ${here.group}`,
-      group.leader ? `node ${group.leader}` : element("span", { class: "state" }, "no leader"),
-      [voters(group), group.learners?.length > 0 && element("small", {}, `learners: ${group.learners.join(", ")}`)],
-      typeof group.hot_bytes === "number" && size(group.hot_bytes),
-      isLocal && count(here.committed?.index ?? 0),
-      isLocal && group.leader ? lag : element("span", { class: "note" }, isLocal ? "unknown" : "no replica"),
-      isChanging && `changing${group.waits_for ? `: ${group.waits_for}` : ""}`,
+      `Group ${group}`,
+      leader ? `node ${leader}` : element("span", { class: "state" }, "no leader"),
+      names(true),
+      names(false) || false,
+      typeof hot_bytes === "number" && size(hot_bytes),
+      here !== undefined && count(here.committed?.index ?? 0),
+      behind > 0 && count(behind),
+      as_wanted === false && `changing${waits_for ? `: ${waits_for}` : ""}`,
     ];
   });
-  return element("section", {},
-    element("h2", {}, "Groups"),
-    element("p", { class: "note" },
-      "Each stream belongs to one Raft group. An append is acknowledged when a quorum of the group's voters has stored it."),
-    table("Groups", [
-      "Group", "Leader", "Voters", ...["Hot data", "Commit index", "Local lag"].map((title) => [title, "number"]), "Membership",
-    ], rows, true));
+  return element("section", {}, element("details", {},
+    element("summary", {}, "Group details"),
+    filledTable("Groups", [
+      "Group", "Leader", "Voters", "Learners", ...["Hot data", "Local commit index", "Local lag"].map((title) => [title, "number"]),
+      "Membership",
+    ], rows)));
 }
 
 function stored({ backend, total, traffic }, { placement }) {
   const hasReplicas = !placement?.placed || total?.replicas > 0;
-  if (!total || !hasReplicas) return element("section");
+  if (!total || !hasReplicas) return element("section", { hidden: true });
   const stores = { local: "local directory", s3: "S3" };
   const rows = [
     ["Hot data", size(total.hot_bytes)],

@@ -1,5 +1,6 @@
 // Polls the health of the cluster, and shows it above every page unless it is healthy.
 import { capital, counted, element, nextEvent, pause, untilVisible, update } from "./page.js";
+import { activityOf, problemsOf } from "./problems.js";
 import { get, readLocally, send } from "./server.js";
 import { may, sessionEvents } from "./session.js";
 
@@ -9,9 +10,10 @@ const OUTAGE_TITLES = { partial: "Partial outage", isolated: "Node isolated" };
 
 /**
  * @typedef {object} Health
- * @property {"healthy" | "degraded" | "unavailable" | "unknown"} level
+ * @property {"healthy" | "rebalancing" | "degraded" | "unavailable" | "unknown"} level
  * @property {string} title
  * @property {string[]} problems The most severe first.
+ * @property {string} [activity] The planned changes that are in progress.
  * @property {boolean} isCutOff Whether this node cannot serve linearizable reads.
  * @property {object} [cluster] The body of `/cluster/nodes`, which needs the `metrics` permission.
  */
@@ -82,22 +84,23 @@ async function poll(signal) {
   // The survey names the cause; the probes only show its effect.
   const probed = cluster?.problems?.length ? [] : isCutOff ? unconfirmed : serving.reasons ?? [];
   const problems = [
-    ...(cluster?.problems ?? []).map((problem) => problem.replace(`${WRITES_UNAVAILABLE}: `, "")),
+    ...(cluster?.nodes ? problemsOf(cluster) : []).map((problem) => problem.replace(`${WRITES_UNAVAILABLE}: `, "")),
     ...probed,
     cluster?.error && `cannot list the nodes: ${cluster.error.message}`,
     storage?.backpressure?.disk_full && "this node's disk is nearly full: the node transfers leadership or rejects appends",
     storage?.backpressure?.cold_behind && "tiering is falling behind: appends are rejected until it catches up",
   ].filter(Boolean);
+  const activity = cluster?.nodes && activityOf(cluster);
   const outage = OUTAGE_TITLES[cluster?.outage?.scope];
   const [level, title] = outage || isUnavailable ? ["unavailable", outage ?? capital(WRITES_UNAVAILABLE)]
-    : problems.length ? ["degraded", "Degraded"] : ["healthy", "Healthy"];
-  return { level, title, problems, isCutOff, cluster };
+    : problems.length ? ["degraded", "Degraded"] : activity ? ["rebalancing", "Rebalancing"] : ["healthy", "Healthy"];
+  return { level, title, problems, activity, isCutOff, cluster };
 }
 
 /** @param {Health} health */
 function publish(banner, health) {
   current = health;
-  const { level, title, problems: [first, ...others], isCutOff } = health;
+  const { level, title, problems: [first = health.activity, ...others], isCutOff } = health;
   readLocally(isCutOff);
   banner.hidden = level === "healthy" || level === "unknown";
   banner.className = level;

@@ -19,7 +19,7 @@ function filled(node, attributes, children) {
   return node;
 }
 
-/** Changes the children of `shown` to those of `wanted`. Elements that stay are kept, and with them focus and selection. */
+/** Changes the children of `shown` to those of `wanted`. Elements that stay are kept, and with them focus, selection and open details. */
 export function update(shown, wanted) {
   const before = [...shown.childNodes];
   [...wanted.childNodes].forEach((node, at) => {
@@ -29,7 +29,7 @@ export function update(shown, wanted) {
     else if (node.nodeType === Node.TEXT_NODE) {
       if (old.data !== node.data) old.data = node.data;
     } else {
-      for (const { name } of [...old.attributes]) if (!node.hasAttribute(name)) old.removeAttribute(name);
+      for (const { name } of [...old.attributes]) if (name !== "open" && !node.hasAttribute(name)) old.removeAttribute(name);
       for (const { name, value } of node.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
       update(old, node);
     }

@@ -1,0 +1,68 @@
+// The top of the cluster page: the state and its problems, availability, fault tolerance, capacity and the backup.
+import { capital, count, counted, element, size } from "./page.js";
+
+const TONES = { healthy: "good", rebalancing: "planned", degraded: "warning", unavailable: "bad" };
+
+/**
+ * @param {import("./health.js").Health} health
+ * @param {object} node The body of `/cluster/status`.
+ * @param {object} storage The body of `/cluster/hot-cold-stats`.
+ */
+export function overview({ level, title, problems, activity, cluster }, node, storage) {
+  const figures = cluster.nodes && [availability(cluster), tolerance(cluster), capacity(cluster), backup(storage, node)];
+  return element("section", { class: `card verdict ${TONES[level]}` },
+    element("div", { role: "status" },
+      element("h2", {}, title),
+      problems.length > 0 && element("ul", {}, problems.map((problem) => element("li", {}, withCode(capital(problem))))),
+      activity && element("p", {}, `${capital(activity)}.`),
+      [...cluster.warnings ?? [], ...cluster.placement?.unsatisfied ?? []].map((text) => element("p", { class: "note" }, capital(text)))),
+    figures && element("dl", { class: "overview" }, figures));
+}
+
+/** The node puts commands between backticks. */
+const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? element("code", {}, part) : part));
+
+/** @param {"caution" | "alarm" | false} [tone] */
+const figure = (name, value, note, tone) =>
+  element("div", {}, element("dt", {}, name), element("dd", {}, element("strong", { class: tone }, value), element("small", {}, note)));
+
+function availability({ nodes, groups, outage }) {
+  const writable = groups.length - (outage?.groups.length ?? 0);
+  const reachable = nodes.filter((node) => node.reachable).length;
+  const note = nodes.length > 1 ? `${reachable} of ${nodes.length} nodes reachable` : "Single node";
+  return figure("Availability", `${writable} of ${counted(groups.length, "group")} writable`,
+    outage?.scope === "isolated" ? `Through this node. ${note}` : note, Boolean(outage) && "alarm");
+}
+
+function tolerance({ nodes, outage, tolerated_failures: failures, placement }) {
+  const name = "Tolerated failures";
+  if (outage) return figure(name, "None", "An outage is in progress", "alarm");
+  if (nodes.length === 1) return figure(name, "None", "Data is not replicated");
+  if (!failures) return figure(name, "None", "Another failure may stop writes", "caution");
+  const zones = placement?.tolerated_zone_failures ?? null;
+  const ofZones = zones ? `Or the loss of ${counted(zones, "zone")}` : "But not the loss of a zone";
+  return figure(name, counted(failures, "node"), zones === null ? "No zones are configured" : ofZones);
+}
+
+function capacity({ nodes }) {
+  const storing = nodes.filter(({ kind, free_bytes }) => kind !== "edge" && free_bytes !== null);
+  if (!storing.length) return figure("Capacity", "Unknown", "No storage node has reported its disk");
+  const total = (key) => size(storing.reduce((sum, node) => sum + node[key], 0));
+  const tightest = storing.reduce((one, other) => (other.free_bytes < one.free_bytes ? other : one));
+  const least = storing.length > 1 && `. Node ${tightest.node} has the least free space, ${size(tightest.free_bytes)}`;
+  return figure("Capacity", `${total("free_bytes")} free`, [`${total("hot_bytes")} of hot data`, least],
+    storing.some(({ disk }) => disk === "nearly_full" || disk === "full") && "alarm");
+}
+
+/** Only the leader of a group knows how far it is backed up. */
+function backup({ backend, groups = [] }, node) {
+  if (backend !== "s3") return figure("Backup", "Not configured", "Continuous backup requires S3");
+  const led = groups.filter(({ leads }) => leads);
+  if (!led.length) return figure("Backup", "Unknown", "Only leaders know, and this node leads no group");
+  const scope = led.length === node.groups.length ? "In all groups" : `In the ${counted(led.length, "group")} that this node leads`;
+  // A new leader reports 0 until its first backup.
+  if (led.some(({ sweep }) => !sweep?.recorded_entries)) return figure("Backup", "Not confirmed", scope, "caution");
+  const applied = new Map(node.groups.map(({ group, applied }) => [group, applied ? applied.index + 1 : 0]));
+  const behind = led.reduce((sum, { group, sweep }) => sum + Math.max(0, applied.get(group) - sweep.recorded_entries), 0);
+  return figure("Backup", behind ? `${count(behind)} ${behind === 1 ? "entry" : "entries"} behind` : "Up to date", scope);
+}
