@@ -1,4 +1,4 @@
-# Values that use every option of the chart.
+# Values that use nearly every option of the chart.
 image:
   tag: "1.0"
   pullSecrets: [{ name: registry }]
@@ -14,14 +14,24 @@ storage:
 edge:
   replicas: 2
   resources: { limits: { memory: 30G } }
+  service: { type: LoadBalancer, annotations: { service.beta.kubernetes.io/aws-load-balancer-type: nlb } }
+tls: { secretName: certificate }
+access: { secretName: rules }
+s3: { bucket: streams, prefix: production, region: eu-west-1, endpoint: "https://s3.example.org", addressing: path, secretName: s3 }
+service: { type: NodePort }
+ingress:
+  host: streams.example.org
+  className: nginx
+  paths: [/v1, /chat]
+  tlsSecretName: public-certificate
+  annotations: { nginx.ingress.kubernetes.io/backend-protocol: HTTPS }
 removedNodes: [103]
 env:
   HOLDFAST_HTTP_MAX_BODY: 8MiB
   HOLDFAST_HTTP_MAX_WAITERS: 1000000
   HOLDFAST_LOG_FORMAT: text
-envFrom: [{ secretRef: { name: s3 } }]
+envFrom: [{ secretRef: { name: jwt } }]
 volumes: [{ name: tls, secret: { secretName: tls } }]
 volumeMounts: [{ name: tls, mountPath: /etc/holdfast/tls }]
-probeScheme: HTTPS
 serviceAccountName: streams
 podAnnotations: { prometheus.io/scrape: "true" }

@@ -7,11 +7,27 @@ import tempfile
 from pathlib import Path
 
 import yaml  # type: ignore[import-untyped]
-from statefulset import pods_of
+from statefulset import Pod, pods_of
 
 UNITS = {"Mi": 1 << 20, "Gi": 1 << 30, "G": 10**9}
 # See docs/sizing.md.
 FIXED_BYTES, READER_BYTES = 1280 << 20, 24 << 10
+
+
+def mount_secrets(pod: Pod, root: str) -> dict[str, str]:
+    """Writes the files of the chart's Secrets below `root`, and returns the pod's variables with the paths adjusted."""
+    mounts = {mount["name"]: mount["mountPath"] for mount in pod.spec["containers"][0]["volumeMounts"]}
+    assert set(mounts) == {"data"} | {volume["name"] for volume in pod.spec.get("volumes", [])}, pod.name
+    certificate = "-subj /CN=holdfast -addext subjectAltName=DNS:localhost -keyout tls.key -out tls.crt"
+    commands = {
+        "holdfast-tls": f"openssl req -x509 -newkey ed25519 -nodes {certificate}".split(),
+        "holdfast-access": [binary, "token", "create", "reader", "--rights=read", "--file=access.toml"],
+    }
+    for name in commands.keys() & mounts:
+        Path(root + mounts[name]).mkdir(parents=True)
+        subprocess.run(commands[name], cwd=root + mounts[name], check=True, capture_output=True)
+    return {name: root + value if value.startswith("/") else value for name, value in pod.variables().items()}
+
 
 binary, manifest, count = sys.argv[1:]
 documents = [document for document in yaml.safe_load_all(Path(manifest).read_text(encoding="utf-8")) if document]
@@ -22,6 +38,13 @@ assert len({pod.number for pod in pods}) == len(pods) == int(count), [pod.name f
 
 services = [document for document in documents if document["kind"] == "Service"]
 assert {port.get("appProtocol") for service in services for port in service["spec"]["ports"]} == {"tcp"}
+
+# An Ingress routes to the edge nodes if there are any.
+by_role = {service["spec"]["selector"].get("app.kubernetes.io/component"): service for service in services}
+for ingress in (document for document in documents if document["kind"] == "Ingress"):
+    service = by_role.get("edge", by_role["storage"])
+    backend = {"name": service["metadata"]["name"], "port": {"name": service["spec"]["ports"][0]["name"]}}
+    assert all(path["backend"]["service"] == backend for path in ingress["spec"]["rules"][0]["http"]["paths"])
 
 # No pod is ready before the bootstrap, so neither its creation, its name nor its survival may depend on readiness.
 (headless,) = [service for service in services if service["spec"].get("clusterIP") == "None"]
@@ -38,14 +61,18 @@ zones = {pod.variables().get("HOLDFAST_SERVER_ZONE") for pod in pods} - {None}
 for pod in pods:
     variables = pod.variables()
     seeds = [by_address[route] for route in variables["HOLDFAST_CLUSTER_ROUTES"].split(",")]
-    assert len({seed.number for seed in seeds}) == 3, pod.name
+    assert len({seed.number for seed in seeds}) == min(3, len(pods)), pod.name
     assert int(variables["HOLDFAST_CLUSTER_BOOTSTRAP_NODE_ID"]) == seeds[0].number, pod.name
     assert {seed.variables().get("HOLDFAST_SERVER_ZONE") for seed in seeds} >= zones, pod.name
     scheduled = pod.spec.get("nodeSelector", {}).get("topology.kubernetes.io/zone")
     assert variables.get("HOLDFAST_SERVER_ZONE") == scheduled, pod.name
+    probes = [value for key, value in pod.spec["containers"][0].items() if key.endswith("Probe")]
+    scheme = "HTTPS" if "HOLDFAST_TLS_CERTIFICATE" in variables else "HTTP"
+    assert {probe["httpGet"].get("scheme", "HTTP") for probe in probes} == {scheme}, pod.name
     number, unit, _ = re.split("([A-Za-z]+)", pod.spec["containers"][0]["resources"]["limits"]["memory"])
     needed = FIXED_BYTES + int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) * READER_BYTES
     assert 0.8 < needed / (float(number) * UNITS[unit]) <= 1, pod.name
     with tempfile.TemporaryDirectory() as directory:
-        image = {"HOLDFAST_SERVER_LISTEN": "0.0.0.0:4437", "HOLDFAST_SERVER_DATA_DIR": directory}
-        subprocess.run([binary, "config", "check"], env=image | variables, check=True, stdout=subprocess.DEVNULL)
+        image = {"HOLDFAST_SERVER_LISTEN": "0.0.0.0:4437", "HOLDFAST_SERVER_DATA_DIR": f"{directory}/data"}
+        environment = image | mount_secrets(pod, directory)
+        subprocess.run([binary, "config", "check"], env=environment, check=True, stdout=subprocess.DEVNULL)

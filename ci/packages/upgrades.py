@@ -27,6 +27,8 @@ UPGRADES = [
     (ZONES, "zones={a,b,c},removedNodes={102,202,302}", None),
     (ZONES, "zones={a,b,c,d},storage.replicasPerZone=3,edge.replicas=1,image.tag=next", None),
     ("storage.replicas=6", "image.tag=next", "no storage node 4"),
+    ("storage.replicas=1", "storage.replicas=3", None),
+    ("", "storage.replicas=1", "no storage node 2"),
     ("edge.replicas=1", "image.tag=next", "no edge node 1001"),
     ("edge.replicas=1", "removedNodes={1001}", None),
 ]

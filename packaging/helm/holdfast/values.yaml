@@ -21,7 +21,7 @@ zones: []
 zoneLabel: topology.kubernetes.io/zone
 
 storage:
-  # The number of nodes without zones.
+  # The number of nodes without zones: at least 3, or 1 for a trial.
   replicas: 3
   # The number of nodes in each zone. To lower either number, see `removedNodes`.
   replicasPerZone: 1
@@ -57,18 +57,58 @@ edge:
       memory: 4Gi
   nodeSelector: {}
   tolerations: []
+  # Like `service`, for the service NAME-edge.
+  service:
+    type: ClusterIP
+    annotations: {}
+
+tls:
+  # An existing Secret with the keys `tls.crt` and `tls.key`. Clients and probes then use HTTPS.
+  secretName: ""
+
+access:
+  # An existing Secret with the key `access.toml`: see docs/security.md. Without access rules, every client may read and write everything.
+  secretName: ""
+
+# Cold storage and continuous backup: see docs/cold.md. `bucket` enables them.
+s3:
+  bucket: ""
+  prefix: ""
+  region: ""
+  # For object stores other than AWS, most of which need `addressing: path`.
+  endpoint: ""
+  addressing: host
+  # An existing Secret with the keys `access-key-id` and `secret-access-key`. Default: the AWS credential chain, as for `serviceAccountName`.
+  secretName: ""
+
+# The service NAME, for clients of the storage nodes.
+service:
+  # ClusterIP, NodePort or LoadBalancer.
+  type: ClusterIP
+  annotations: {}
+
+# Routes to the edge nodes if there are any, and otherwise to the storage nodes. `host` enables it.
+ingress:
+  host: ""
+  className: ""
+  # Path prefixes. Add those of buckets that clients address without /v1. `/` also exposes the console and the admin routes.
+  paths: [/v1]
+  # An existing Secret with the certificate of `host`.
+  tlsSecretName: ""
+  # The controller must meet the requirements in docs/proxies.md, and connect with HTTPS if `tls.secretName` is set.
+  annotations: {}
 
 # The numbers of nodes that `holdfast cluster remove` has removed. An upgrade that would stop any other node is rejected.
 removedNodes: []
 
 # Further settings of all nodes, such as `HOLDFAST_HTTP_MAX_BODY: 8MiB`.
 env: {}
-# Secrets and ConfigMaps with further variables, such as S3 credentials.
+# Secrets and ConfigMaps with further variables, such as `HOLDFAST_ACCESS_JWT_SECRET`.
 envFrom: []
-# For certificates and access rules.
+# For further files, such as `tls.client_ca`.
 volumes: []
 volumeMounts: []
-# HTTPS with `tls.certificate`.
+# HTTPS if `env` sets `tls.certificate`. `tls.secretName` implies it.
 probeScheme: HTTP
 serviceAccountName: ""
 podAnnotations: {}

@@ -27,7 +27,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{/*
 The three nodes that bootstrap the cluster, and through which the others join it, as a JSON array. They are in different zones where
-possible, and stay the same when the cluster is scaled, so that no pod restarts.
+possible, and stay the same when the cluster is scaled, so that no pod restarts. A trial has only one.
 */}}
 {{- define "holdfast.seeds" -}}
 {{- $seeds := list -}}
@@ -39,10 +39,12 @@ possible, and stay the same when the cluster is scaled, so that no pod restarts.
     {{- end -}}
   {{- end -}}
 {{- end -}}
-{{- if lt (len $seeds) 3 -}}
+{{- if and .Values.zones (lt (len $seeds) 3) -}}
   {{- fail "a cluster needs at least three storage nodes: list more zones, or raise storage.replicasPerZone" -}}
+{{- else if eq (len $seeds) 2 -}}
+  {{- fail "two storage nodes tolerate no failure: set storage.replicas to at least 3, or to 1 for a trial" -}}
 {{- end -}}
-{{- toJson (slice $seeds 0 3) -}}
+{{- toJson (slice $seeds 0 (min 3 (len $seeds))) -}}
 {{- end -}}
 
 {{/* The bytes of a Kubernetes quantity, such as 1.5Gi or 500M. */}}
@@ -54,7 +56,7 @@ possible, and stay the same when the cluster is scaled, so that no pod restarts.
 {{- end -}}
 
 {{/*
-The variables of a pod that follow from its `resources` and from `env`, as a JSON object. `http.max_waiters` is as high as the memory limit
+The variables of a pod that follow from its `resources`, the `settings` and `env`, as a JSON object. `http.max_waiters` is as high as the memory limit
 permits: 1280 MiB are for the default caches and buffers, including those of the index, and each live reader needs 24 KiB (docs/sizing.md).
 */}}
 {{- define "holdfast.variables" -}}
@@ -67,7 +69,7 @@ permits: 1280 MiB are for the default caches and buffers, including those of the
   {{- end -}}
   {{- $_ := set $variables "HOLDFAST_HTTP_MAX_WAITERS" $fitting -}}
 {{- end -}}
-{{- toJson (mergeOverwrite $variables (default dict .env)) -}}
+{{- toJson (mergeOverwrite $variables .settings (default dict .env)) -}}
 {{- end -}}
 
 {{/* For what the cluster cannot run without: neither Helm nor Argo CD deletes it. */}}

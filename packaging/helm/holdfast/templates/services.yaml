@@ -20,6 +20,7 @@ spec:
       targetPort: http
 {{- range $role, $service := dict "storage" $name "edge" (printf "%s-edge" $name) }}
 {{- if or (eq $role "storage") $.Values.edge.replicas }}
+{{- $options := ternary $.Values.service $.Values.edge.service (eq $role "storage") | default dict }}
 ---
 # For clients: the {{ $role }} nodes that are ready.
 apiVersion: v1
@@ -29,7 +30,13 @@ metadata:
   labels: &labels
     {{- include "holdfast.labels" $ | nindent 4 }}
     app.kubernetes.io/component: {{ $role }}
+  {{- with $options.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- if ne (default "ClusterIP" $options.type) "ClusterIP" }}
+  type: {{ $options.type }}
+  {{- end }}
   selector: *labels
   ports:
     # Peers use the same port of the pods, for which a service mesh accepts only one protocol.

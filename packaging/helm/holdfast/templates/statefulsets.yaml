@@ -1,6 +1,9 @@
 {{- include "holdfast.checkLayout" . }}
 {{- $name := include "holdfast.name" . }}
 {{- $seeds := include "holdfast.seeds" . | fromJsonArray }}
+{{- $settings := include "holdfast.settings" . | fromYaml }}
+{{- $secrets := include "holdfast.secrets" . | fromJson }}
+{{- $probeScheme := ternary "HTTPS" .Values.probeScheme (hasKey $secrets "tls") }}
 {{- $routes := list }}
 {{- range $seeds }}
 {{- $routes = append $routes (printf "%s.%s-nodes:4437" .pod $name) }}
@@ -89,8 +92,18 @@ spec:
           labelSelector:
             matchLabels: *labels
       {{- end }}
-      {{- with $.Values.volumes }}
-      volumes: {{- toYaml . | nindent 8 }}
+      {{- if or $secrets $.Values.volumes }}
+      volumes:
+        {{- range $directory, $secret := $secrets }}
+        - name: holdfast-{{ $directory }}
+          secret:
+            secretName: {{ quote $secret }}
+            # 0440: readable through fsGroup.
+            defaultMode: 288
+        {{- end }}
+        {{- with $.Values.volumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- end }}
       containers:
         - name: holdfast
@@ -138,7 +151,16 @@ spec:
                 secretKeyRef:
                   name: {{ quote $.Values.cluster.secretName }}
                   key: cluster-secret
-            {{- range $variable, $value := include "holdfast.variables" (dict "role" $set.role "resources" $pod.resources "env" $.Values.env) | fromJson }}
+            {{- with $secret := ($.Values.s3).secretName }}
+            {{- range list "access-key-id" "secret-access-key" }}
+            - name: HOLDFAST_S3_{{ upper . | replace "-" "_" }}
+              valueFrom:
+                secretKeyRef:
+                  name: {{ quote $secret }}
+                  key: {{ . }}
+            {{- end }}
+            {{- end }}
+            {{- range $variable, $value := include "holdfast.variables" (dict "role" $set.role "resources" $pod.resources "settings" $settings "env" $.Values.env) | fromJson }}
             - name: {{ quote $variable }}
               {{- /* Numbers are floats, which would be printed with an exponent. */}}
               value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
@@ -148,7 +170,7 @@ spec:
             httpGet: &alive
               path: /healthz
               port: http
-              scheme: {{ $.Values.probeScheme }}
+              scheme: {{ $probeScheme }}
             periodSeconds: 2
             failureThreshold: 900
           livenessProbe:
@@ -160,7 +182,7 @@ spec:
             httpGet:
               path: /readyz/serving
               port: http
-              scheme: {{ $.Values.probeScheme }}
+              scheme: {{ $probeScheme }}
             periodSeconds: 5
             timeoutSeconds: 5
           lifecycle:
@@ -177,6 +199,11 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/holdfast
+            {{- range $directory, $_ := $secrets }}
+            - name: holdfast-{{ $directory }}
+              mountPath: {{ include "holdfast.secretsPath" $ }}/{{ $directory }}
+              readOnly: true
+            {{- end }}
             {{- with $.Values.volumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
