@@ -1,6 +1,6 @@
 //! `holdfast stream append`: appends standard input through an idempotent producer, and reports the result.
 
-use std::{pin::pin, time::Duration};
+use std::{io::Write, pin::pin, time::Duration};
 
 use futures_util::StreamExt;
 use http::{Request, Uri};
@@ -11,9 +11,11 @@ use super::{
     AppendArgs, IoStreams,
     client::{Server, header, is_json},
     failure::Failure,
-    input::{Split, chunks},
+    input::{Format, Split, chunks},
     manage, media_type,
-    producer::{Producer, Progress},
+    producer::Producer,
+    progress::Progress,
+    rejection,
     retry::{self, Retry},
     target,
 };
@@ -27,12 +29,13 @@ const SLOW_INPUT: Duration = Duration::from_millis(500);
 pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams) -> Result<(), Failure> {
     let target = target::stream(&server.url, &args.stream)?;
     let (content_type, split) = match &args.content_type {
-        Some(name) => with_split(media_type(name)),
+        Some(name) => given_content_type(server, &target, media_type(name)).await?,
         None => content_type(server, &target, io).await?,
     };
     let producer = Producer {
         server,
         target: &target,
+        is_named: args.producer.is_some(),
         id: args
             .producer
             .unwrap_or_else(|| format!("holdfast-{:016x}", rt::random_u64())),
@@ -44,8 +47,15 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
             .unwrap_or(if args.lines { LINES_IN_FLIGHT } else { 1 })
             .into(),
     };
+    let format = Format {
+        split,
+        is_utf8: split == Split::Json || split == Split::Text && !has_wide_charset(&content_type),
+        lines: args.lines,
+        keep_newlines: args.keep_newlines,
+        split_arrays: args.split_arrays,
+    };
     let input = std::mem::replace(&mut io.stdin, Box::new(std::io::empty()));
-    let mut input = pin!(chunks(input, split, args.lines, args.keep_newlines).peekable());
+    let mut input = pin!(chunks(input, format).peekable());
     // With -t nothing has been sent yet, and a wrong URL must not go unnoticed while the input is slow.
     if args.content_type.is_some() && rt::timeout(SLOW_INPUT, input.as_mut().peek()).await.is_err() {
         match server.call(Request::head(&target), "").await {
@@ -53,36 +63,97 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
             _ => {}
         }
     }
-    let mut progress = Progress::default();
+    let mut progress = Progress::new(server.json);
     let result = producer.append_all(input, &mut progress, io).await;
     progress.clear(io);
-    let Progress {
-        appends,
-        bytes,
-        chunks,
-        last,
-        ..
-    } = progress;
-    result.map_err(|failure| match appends {
-        0 => failure,
-        _ => failure.after(&format!("{appends} appends ({bytes} bytes) were stored")),
-    })?;
-    if appends == 0 && !args.lines {
+    result.map_err(|failure| explain(failure, &progress))?;
+    if progress.appends() == 0 && !args.lines {
         return Err(Failure::misused("standard input is empty: nothing to append"));
     }
-    if server.json {
-        return io.print(json!({
-            "ended": "appended", "url": target.to_string(), "appends": appends, "bytes": bytes,
-            "next_offset": header(&last, "stream-next-offset"), "producer": producer.id, "epoch": args.epoch,
-        }));
-    }
-    let done = match args.lines {
-        true if chunks == 1 => "appended 1 line to".to_owned(),
-        true => format!("appended {chunks} lines to"),
-        false if appends == 1 => format!("appended {bytes} bytes to"),
-        false => format!("appended {bytes} bytes in {appends} chunks to"),
+    report(&producer, progress, io)
+}
+
+/// Adds the position in the input, and what was done before.
+fn explain(failure: Failure, progress: &Progress) -> Failure {
+    let failure = match &progress.failed {
+        Some(chunk) => rejection::explain(failure, chunk),
+        None => failure,
     };
-    manage::report(server, &done, &last, &target.to_string(), io)
+    let Progress { stored, skipped, .. } = progress;
+    let done = [
+        (skipped.appends > 0).then(|| format!("skipped {} as already stored", skipped.describe())),
+        (stored.appends > 0).then(|| format!("stored {}", stored.describe())),
+    ];
+    match done.into_iter().flatten().collect::<Vec<_>>() {
+        done if done.is_empty() => failure,
+        done => failure.after(&done.join(" and ")),
+    }
+}
+
+fn report(producer: &Producer<'_>, progress: Progress, io: &mut IoStreams) -> Result<(), Failure> {
+    let Producer {
+        server,
+        target,
+        id,
+        epoch,
+        ..
+    } = producer;
+    let Progress {
+        stored, skipped, last, ..
+    } = &progress;
+    let about_skipped = (skipped.appends > 0).then(|| {
+        format!(
+            "skipped the first {} as already stored by producer {id} in epoch {epoch}. Only sequence numbers are compared: if this \
+             data is new, append it with a higher --epoch",
+            skipped.describe()
+        )
+    });
+    if server.json {
+        let warnings: Vec<_> = progress.warning.iter().chain(&about_skipped).collect();
+        let mut result = json!({
+            "ended": "appended", "url": target.to_string(), "appends": progress.appends(), "bytes": progress.bytes(),
+            "next_offset": header(last, "stream-next-offset"), "producer": id, "epoch": epoch,
+            "stored_appends": stored.appends, "stored_bytes": stored.bytes, "skipped_appends": skipped.appends,
+        });
+        if stored.appends == 0 {
+            result["changed"] = false.into();
+        }
+        if !warnings.is_empty() {
+            result["warnings"] = json!(warnings);
+        }
+        return io.print(result);
+    }
+    if let Some(warning) = &about_skipped {
+        io.warn(warning);
+    }
+    let summary = match stored.appends {
+        0 if skipped.appends == 0 => format!("appended nothing to {target}: standard input has no lines with content"),
+        0 => format!("appended nothing to {target}{}", manage::tail_suffix(last)),
+        _ => format!(
+            "appended {} to {target}{}",
+            stored.describe(),
+            manage::tail_suffix(last)
+        ),
+    };
+    writeln!(io.stderr, "{summary}").map_err(Failure::local)
+}
+
+/// Whether a content type declares UTF-16 or UTF-32.
+fn has_wide_charset(content_type: &str) -> bool {
+    let content_type = content_type.to_ascii_lowercase();
+    content_type.contains("utf-16") || content_type.contains("utf-32")
+}
+
+/// The content type of `-t`, and how the input is split. Only the stream knows whether a `+json` type holds JSON messages.
+async fn given_content_type(server: &Server, target: &Uri, given: &str) -> Result<(String, Split), Failure> {
+    if node::stream::has_json_suffix(given)
+        && manage::peek(server, Request::head(target))
+            .await?
+            .is_ok_and(|head| is_json(head.headers()))
+    {
+        return Ok((given.to_owned(), Split::Json));
+    }
+    Ok(with_split(given))
 }
 
 fn with_split(content_type: &str) -> (String, Split) {

@@ -7,7 +7,8 @@ use super::{
     IoStreams, ServerArgs, Variables,
     client::Server,
     failure::Failure,
-    manage::{self, Listing},
+    listing::{self, Listing},
+    manage,
     retention::{RetentionArgs, RetentionChange},
     target,
 };
@@ -26,7 +27,7 @@ enum BucketCommand {
     /// List the buckets that the token may read.
     #[command(visible_alias = "ls")]
     List(Listing),
-    /// Create a bucket. Its retention policy is the default for its streams.
+    /// Create a bucket. Its retention policy is the default for its streams. Fails if it already exists.
     Create {
         /// Bucket name: 4 to 64 characters from a-z, 0-9, _ and -.
         bucket: String,
@@ -60,13 +61,10 @@ impl BucketArgs {
 impl BucketCommand {
     async fn execute(self, server: Server, io: &mut IoStreams) -> Result<(), Failure> {
         let result = match self {
-            Self::List(listing) => {
-                let target = target::stream(&server.url, "/cluster/buckets")?;
-                manage::list(&server, &target, "buckets", &listing, io).await
-            }
+            Self::List(names) => listing::buckets(&server, names, io).await,
             Self::Create { bucket, retention } => {
                 let target = target::bucket(&server.url, &bucket, "")?;
-                manage::change(&server, || retention.add_to(Request::put(&target)), "created", io).await
+                manage::create(&server, &target, || retention.add_to(Request::put(&target)), io).await
             }
             Self::Update { bucket, retention } => {
                 let target = target::bucket(&server.url, &bucket, "")?;
@@ -74,7 +72,7 @@ impl BucketCommand {
             }
             Self::Delete { bucket } => {
                 let target = target::bucket(&server.url, &bucket, "")?;
-                manage::change(&server, || Request::delete(&target), "deleted", io).await
+                manage::delete(&server, &target, io).await
             }
         };
         result.map_err(Failure::of_buckets)

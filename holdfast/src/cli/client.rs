@@ -2,6 +2,7 @@
 
 use std::{
     error::Error,
+    io,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -19,7 +20,7 @@ use net::rt::{self, Mutex};
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
-use super::{ServerArgs, Variables, failure::Failure, hints, nodes::Nodes, tls::Certificates};
+use super::{ServerArgs, Variables, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes, tls::Certificates};
 use crate::http_client::{USER_AGENT, origin, redirect, root_cause, tls_error};
 
 /// The server if neither `--url` nor `HOLDFAST_URL` names one.
@@ -50,6 +51,7 @@ pub(super) struct Server {
     /// The base of all URLs: that of the first node.
     pub(super) url: String,
     nodes: Nodes,
+    pub(super) scheme: ImpliedScheme,
     /// `--json`.
     pub(super) json: bool,
     /// The header with the token of `HOLDFAST_TOKEN`.
@@ -75,10 +77,15 @@ impl Server {
             Ok(value)
         });
         let urls = (!args.url.is_empty()).then(|| args.url.join(",")).or(variables.url);
-        let nodes = Nodes::parse(urls.as_deref().unwrap_or(DEFAULT_URL))?;
+        let scheme = ImpliedScheme {
+            has_certificates: args.ca.is_some() || args.cert.is_some(),
+            has_token: authorization.is_some(),
+        };
+        let nodes = Nodes::parse(urls.as_deref().unwrap_or(DEFAULT_URL), scheme)?;
         Ok(Self {
             url: nodes.url(0).to_owned(),
             nodes,
+            scheme,
             json: args.json,
             authorization: authorization.transpose()?,
             certificates: Certificates::read(args)?,
@@ -259,11 +266,11 @@ impl Server {
 
 fn failed_exchange(error: &legacy::Error, url: &Uri, is_safe: bool) -> Failure {
     let server = origin(url);
-    let cause = root_cause(error);
+    let cause = cause(error);
     // With TLS 1.3, the alert that rejects a client certificate arrives after the handshake.
     let rejection = tls_error(error).filter(|tls| error.is_connect() || matches!(tls, rustls::Error::AlertReceived(_)));
     if let Some(tls) = rejection {
-        let message = format!("TLS handshake with {server} failed: {tls}; {}", hints::of_tls(tls));
+        let message = format!("TLS handshake with {server} failed: {}", hints::of_tls(tls));
         Failure::refused("not_trusted", message)
     } else if error.is_connect() {
         Failure::no_response(true, format!("cannot connect to {server}: {cause}"))
@@ -275,6 +282,17 @@ fn failed_exchange(error: &legacy::Error, url: &Uri, is_safe: bool) -> Failure {
     }
 }
 
+/// Why a connection failed.
+fn cause(error: &(dyn Error + 'static)) -> String {
+    let cause = root_cause(error);
+    match cause.downcast_ref::<io::Error>() {
+        _ if tls_error(error).is_some() => "the TLS session failed".to_owned(),
+        // The TLS library adds a link to its manual.
+        Some(error) if error.kind() == io::ErrorKind::UnexpectedEof => "the server closed the connection".to_owned(),
+        _ => cause.to_string(),
+    }
+}
+
 /// The next chunk of a body; `None` at its end.
 pub(super) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, Failure> {
     loop {
@@ -282,7 +300,7 @@ pub(super) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, Fai
             Err(rt::Elapsed) => return Err(Failure::timeout(true, "the response stalled")),
             Ok(None) => return Ok(None),
             Ok(Some(Err(error))) => {
-                let message = format!("the response was truncated: {}", root_cause(&error));
+                let message = format!("the response was truncated: {}", cause(&error));
                 return Err(Failure::no_response(true, message));
             }
             Ok(Some(Ok(frame))) => {
@@ -313,8 +331,13 @@ fn http_client(tls: ClientConfig) -> HttpClient {
 /// Decodes the JSON body of a response.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| {
+        let defect = if error.is_data() {
+            "has unexpected fields"
+        } else {
+            "is not JSON"
+        };
         Failure::invalid_response(&format!(
-            "unexpected response ({error}); check that --url points to a Holdfast node"
+            "the response {defect}: check that --url points to a Holdfast node"
         ))
     })
 }

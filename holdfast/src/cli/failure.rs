@@ -214,6 +214,14 @@ impl Failure {
         self
     }
 
+    /// Omits the advice to create what is missing, for a command that changes or deletes it.
+    pub(super) fn of_existing(self) -> Self {
+        match hints::missing(&self.code) {
+            Some(what) => self.with_message(format!("{what} not found; nothing changed")),
+            None => self,
+        }
+    }
+
     pub(super) fn with_message(mut self, message: impl Into<String>) -> Self {
         self.message = message.into();
         self
@@ -224,9 +232,9 @@ impl Failure {
         self
     }
 
-    /// Names the stream that the failure concerns.
-    pub(super) fn about(mut self, stream: &str) -> Self {
-        self.message = format!("{stream}: {}", self.message);
+    /// Names what the failure concerns.
+    pub(super) fn about(mut self, subject: &str) -> Self {
+        self.message = format!("{subject}: {}", self.message);
         self
     }
 

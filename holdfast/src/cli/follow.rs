@@ -14,13 +14,13 @@ use super::{
     printer::{Columns, Printer},
     retry::Retry,
     source::WindowArgs,
-    target,
+    target, wildcard,
 };
 
 /// Arguments of `holdfast stream follow`.
 #[derive(Args, Debug)]
 pub(super) struct FollowArgs {
-    /// Stream names below /v1/stream/, such as chat/1.
+    /// Stream names below /v1/stream/, such as chat/1. A single name that ends in *, such as chat/*, is the same as --prefix.
     #[arg(value_name = "STREAM", required_unless_present = "prefix", conflicts_with = "prefix")]
     streams: Vec<String>,
     /// Follow all streams whose names begin with this, such as chat/ or chat/room-, including those created later.
@@ -33,19 +33,38 @@ pub(super) struct FollowArgs {
     window: WindowArgs,
     #[command(flatten)]
     columns: Columns,
-    /// Read consistency. local works without a quorum, but may be stale. Default: the server's `http.read_consistency`.
+    /// Read consistency. local works without a quorum, but may be stale. Default: the server's http.read_consistency.
     #[arg(long, value_parser = ["linearizable", "local"])]
     consistency: Option<String>,
 }
 
 impl FollowArgs {
-    fn url(&self, server: &Server) -> Result<Uri, Failure> {
+    /// Turns a single name with a trailing wildcard into the prefix, and completes the prefix.
+    fn resolve_wildcards(&mut self, io: &mut IoStreams) -> Result<(), Failure> {
+        if matches!(&self.streams[..], [name] if name.ends_with('*')) {
+            self.prefix = self.streams.pop();
+        }
+        for warning in self.streams.iter().filter_map(|name| wildcard::literal_name(name)) {
+            io.warn(format_args!(
+                "{warning}; only a single prefix can be followed, with --prefix"
+            ));
+        }
+        let Some(given) = &self.prefix else { return Ok(()) };
+        if given.split('/').next().is_some_and(|bucket| bucket.contains('*')) {
+            return Err(Failure::misused(format!(
+                "cannot follow {given}: a prefix begins with the name of one bucket, as in chat/* or chat/room-*"
+            )));
+        }
+        let prefix = wildcard::prefix(given, io);
         // A bucket name alone means all of its streams.
-        let prefix = self.prefix.as_ref();
-        let prefix = prefix.map(|prefix| format!("{prefix}{}", if prefix.contains('/') { "" } else { "/" }));
+        self.prefix = Some(format!("{prefix}{}", if prefix.contains('/') { "" } else { "/" }));
+        Ok(())
+    }
+
+    fn url(&self, server: &Server) -> Result<Uri, Failure> {
         let mut query = vec![("offset", if self.window.is_set() { "-1" } else { &self.offset })];
         query.extend(self.streams.iter().map(|stream| ("stream", stream.as_str())));
-        query.extend(prefix.as_deref().map(|prefix| ("prefix", prefix)));
+        query.extend(self.prefix.as_deref().map(|prefix| ("prefix", prefix)));
         query.extend(self.consistency.as_deref().map(|level| ("consistency", level)));
         let target = target::with_query(&target::stream(&server.url, "/v1/follow")?, &query)?;
         self.columns.add_to(&self.window.add_to(&target)?)
@@ -60,7 +79,8 @@ struct Item {
 }
 
 /// Prints until a failure is permanent.
-pub(super) async fn follow(server: &Server, args: FollowArgs, io: &mut IoStreams) -> Result<(), Failure> {
+pub(super) async fn follow(server: &Server, mut args: FollowArgs, io: &mut IoStreams) -> Result<(), Failure> {
+    args.resolve_wildcards(io)?;
     let target = args.url(server)?;
     let mut printer = Printer::new(io, args.columns, server.json);
     let mut last_id = Vec::new();

@@ -5,8 +5,12 @@ use http::Request;
 
 use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, target};
 
+const URL_HELP: &str = "Server URL, or HOST:PORT. Default: HOLDFAST_URL, the address in HOLDFAST_SERVER_LISTEN, or http://127.0.0.1:4437. No token is sent";
+const CA_HELP: &str = "PEM file of CA certificates. This command does not verify the server's certificate";
+
 /// Arguments of `holdfast health`.
 #[derive(Args, Debug)]
+#[command(mut_arg("url", |arg| arg.help(URL_HELP)), mut_arg("ca", |arg| arg.help(CA_HELP)))]
 pub(crate) struct HealthArgs {
     #[command(flatten)]
     server: ServerArgs,

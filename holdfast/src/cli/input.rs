@@ -5,8 +5,13 @@ use std::io::{self, BufRead, BufReader, Read};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use net::rt;
+use serde::de::IgnoredAny;
 
-use super::{decode::json_messages, failure::Failure};
+use super::{
+    decode::json_messages,
+    encoding::{wide_encoding, without_bom},
+    failure::Failure,
+};
 
 /// The longest line and JSON text: the upper bound of `http.max_body`.
 const WHOLE_BYTES_MAX: usize = 512 << 20;
@@ -63,8 +68,7 @@ impl Split {
 
     /// The elements of a JSON array.
     fn messages(self, body: &[u8]) -> Option<Vec<&[u8]>> {
-        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-        (self == Self::Json).then(|| json_messages(body)).flatten()
+        (self == Self::Json).then(|| json_messages(without_bom(body))).flatten()
     }
 
     pub(super) fn size(self, body: &[u8]) -> Size {
@@ -109,70 +113,131 @@ fn json_batches(mut messages: &[&[u8]], limit: Size) -> Option<Vec<Bytes>> {
     Some(batches).filter(|batches| !batches.is_empty())
 }
 
-/// Splits the input as it arrives, into lines or chunks. None is empty, because an append needs a body.
-pub(super) fn chunks(
-    input: Box<dyn Read + Send>,
-    split: Split,
-    lines: bool,
-    keep_newlines: bool,
-) -> impl Stream<Item = Result<Bytes, Failure>> {
-    stream::try_unfold(Input::new(input), move |input| async move {
+/// How the input becomes appends.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Format {
+    pub(super) split: Split,
+    /// Whether the stream is meant to hold UTF-8.
+    pub(super) is_utf8: bool,
+    pub(super) lines: bool,
+    pub(super) keep_newlines: bool,
+    pub(super) split_arrays: bool,
+}
+
+/// A line of the input, or a part of the input as a whole. It is never empty, because an append needs a body.
+#[derive(Debug, Clone)]
+pub(super) struct Chunk {
+    pub(super) body: Bytes,
+    /// With `--lines`, its line number, from 1.
+    pub(super) line: Option<u64>,
+    pub(super) caveat: Option<Caveat>,
+}
+
+/// A default that stores a line differently than its author may expect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caveat {
+    LineBreakDropped,
+    ArrayIsOneMessage,
+}
+
+impl Chunk {
+    /// [`Split::cut`] for a chunk.
+    pub(super) fn cut(&self, split: Split, limit: Size) -> Option<Vec<Self>> {
+        let parts = split.cut(&self.body, limit)?.into_iter();
+        Some(parts.map(|body| Self { body, ..*self }).collect())
+    }
+}
+
+/// Splits the input as it arrives.
+pub(super) fn chunks(input: Box<dyn Read + Send>, format: Format) -> impl Stream<Item = Result<Chunk, Failure>> {
+    stream::try_unfold(Input::new(input, format), |mut input| async move {
         // On its own thread: reading a terminal blocks, and the appends in flight must continue.
-        let read = rt::blocking(move || match lines {
-            true => input.next_line(split, keep_newlines),
-            false => input.next_chunk(split),
+        let read = rt::blocking(move || {
+            let next = if input.format.lines {
+                input.next_line()
+            } else {
+                input.next_chunk()
+            };
+            next.map(|next| next.map(|chunk| (chunk, input)))
         });
-        let read = read.await.map_err(|error| Failure::local(io::Error::other(error)))?;
-        read.map_err(Failure::local)
+        read.await.map_err(|error| Failure::local(io::Error::other(error)))?
     })
 }
 
 struct Input {
     reader: BufReader<Box<dyn Read + Send>>,
+    format: Format,
     /// Bytes that were read and belong to the next chunk.
     rest: Vec<u8>,
+    /// The lines or chunks that were read, including empty lines.
+    count: u64,
     whole_bytes_max: usize,
 }
 
 impl Input {
-    fn new(input: Box<dyn Read + Send>) -> Self {
+    fn new(input: Box<dyn Read + Send>, format: Format) -> Self {
         Self {
             reader: BufReader::new(input),
+            format,
             rest: Vec::new(),
+            count: 0,
             whole_bytes_max: WHOLE_BYTES_MAX,
         }
     }
 
-    /// The next line. JSON messages need no separator, so their line breaks and blank lines are dropped.
-    fn next_line(mut self, split: Split, keep_newlines: bool) -> io::Result<Option<(Bytes, Self)>> {
+    fn next_line(&mut self) -> Result<Option<Chunk>, Failure> {
         loop {
             let mut line = Vec::new();
             let limit = self.whole_bytes_max as u64 + 1;
-            (&mut self.reader).take(limit).read_until(b'\n', &mut line)?;
+            (&mut self.reader)
+                .take(limit)
+                .read_until(b'\n', &mut line)
+                .map_err(unreadable)?;
             if line.is_empty() {
                 return Ok(None);
             }
+            self.count_and_check(&line)?;
             if line.len() > self.whole_bytes_max {
-                return Err(io::Error::other(format!(
-                    "a line exceeds {} bytes",
-                    self.whole_bytes_max
+                return Err(too_long(format!(
+                    "line {} exceeds {} bytes",
+                    self.count, self.whole_bytes_max
                 )));
             }
-            if (!keep_newlines || split == Split::Json) && line.ends_with(b"\n") {
-                line.pop();
-                if line.ends_with(b"\r") {
-                    line.pop();
+            let (body, caveat) = match self.format.split {
+                Split::Json => self.json_line(&line),
+                _ if self.format.keep_newlines => (line, None),
+                _ => {
+                    let content = without_line_break(&line);
+                    let has_lost_any = content.len() < line.len() || self.count > 1;
+                    (content.to_vec(), has_lost_any.then_some(Caveat::LineBreakDropped))
                 }
-            }
-            let content = if split == Split::Json { line.trim_ascii() } else { &line };
-            if !content.is_empty() {
-                return Ok(Some((line.into(), self)));
+            };
+            if !body.is_empty() {
+                return Ok(Some(Chunk {
+                    body: body.into(),
+                    line: Some(self.count),
+                    caveat,
+                }));
             }
         }
     }
 
+    /// The body for a line of JSON; empty for a blank line. Messages need no separator, so the line break is dropped.
+    fn json_line(&self, line: &[u8]) -> (Vec<u8>, Option<Caveat>) {
+        let value = without_bom(line).trim_ascii();
+        if value.is_empty() {
+            return (Vec::new(), None);
+        }
+        // The server unwraps one array. Wrapping must not turn an invalid line such as `[1],[2]` into a valid body.
+        if !self.format.split_arrays && value.starts_with(b"[") && serde_json::from_slice::<IgnoredAny>(value).is_ok() {
+            return ([b"[", value, b"]"].concat(), Some(Caveat::ArrayIsOneMessage));
+        }
+        (without_line_break(line).to_vec(), None)
+    }
+
     /// A full chunk, or what is left.
-    fn next_chunk(mut self, split: Split) -> io::Result<Option<(Bytes, Self)>> {
+    fn next_chunk(&mut self) -> Result<Option<Chunk>, Failure> {
+        let split = self.format.split;
         let mut chunk = std::mem::take(&mut self.rest);
         let len_max = if split == Split::Json {
             self.whole_bytes_max
@@ -181,17 +246,54 @@ impl Input {
         };
         // One byte more shows whether the input goes on.
         let wanted = len_max + 1 - chunk.len();
-        (&mut self.reader).take(wanted as u64).read_to_end(&mut chunk)?;
+        (&mut self.reader)
+            .take(wanted as u64)
+            .read_to_end(&mut chunk)
+            .map_err(unreadable)?;
+        self.count_and_check(&chunk)?;
         if chunk.len() > len_max {
             if split == Split::Json {
-                return Err(io::Error::other(format!(
+                return Err(too_long(format!(
                     "the JSON input exceeds {len_max} bytes: write one message per line, and use --lines"
                 )));
             }
             self.rest = chunk.split_off(split_at(&chunk[..len_max], split));
         }
-        Ok((!chunk.is_empty()).then(|| (chunk.into(), self)))
+        Ok((!chunk.is_empty()).then(|| Chunk {
+            body: chunk.into(),
+            line: None,
+            caveat: None,
+        }))
     }
+
+    /// Counts a line or chunk. The first is rejected if its encoding would be stored as garbled text.
+    fn count_and_check(&mut self, read: &[u8]) -> Result<(), Failure> {
+        self.count += 1;
+        // Binary data can begin with the bytes of a byte order mark, but a line of UTF-16 also has NUL bytes.
+        let loses_bytes = self.format.lines && !self.format.keep_newlines;
+        let is_checked = self.count == 1 && (self.format.is_utf8 || loses_bytes && read.contains(&0));
+        match wide_encoding(read).filter(|_| is_checked) {
+            Some(name) => Err(Failure::refused(
+                "input_encoding",
+                format!(
+                    "standard input is {name}, so nothing was appended: convert it with `iconv -f {name} -t UTF-8`"
+                ),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn without_line_break(line: &[u8]) -> &[u8] {
+    line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(line)
+}
+
+fn unreadable(error: io::Error) -> Failure {
+    Failure::local(error).about("cannot read standard input")
+}
+
+fn too_long(message: String) -> Failure {
+    Failure::local(io::Error::other(message))
 }
 
 /// Where a full chunk is split: never at 0.
@@ -215,16 +317,20 @@ fn split_at(chunk: &[u8], split: Split) -> usize {
 mod tests {
     use super::*;
 
-    fn split_up(input: &[u8], split: Split) -> Vec<Vec<u8>> {
-        let mut left = Some(Input::new(Box::new(io::Cursor::new(input.to_vec()))));
-        let mut found = Vec::new();
-        while let Some(input) = left.take() {
-            if let Some((chunk, rest)) = input.next_chunk(split).expect("a chunk") {
-                found.push(chunk.to_vec());
-                left = Some(rest);
-            }
+    fn whole(split: Split) -> Format {
+        Format {
+            split,
+            is_utf8: false,
+            lines: false,
+            keep_newlines: false,
+            split_arrays: false,
         }
-        found
+    }
+
+    fn split_up(input: &[u8], split: Split) -> Vec<Vec<u8>> {
+        let mut input = Input::new(Box::new(io::Cursor::new(input.to_vec())), whole(split));
+        let chunks = std::iter::from_fn(|| input.next_chunk().expect("a chunk"));
+        chunks.map(|chunk| chunk.body.to_vec()).collect()
     }
 
     #[test]
@@ -276,11 +382,11 @@ mod tests {
 
     #[test]
     fn a_json_text_that_is_too_long_is_refused() {
-        let input = Input {
+        let mut input = Input {
             whole_bytes_max: 100,
-            ..Input::new(Box::new(io::repeat(b'1')))
+            ..Input::new(Box::new(io::repeat(b'1')), whole(Split::Json))
         };
-        let Err(error) = input.next_chunk(Split::Json) else {
+        let Err(error) = input.next_chunk() else {
             panic!("an endless text was accepted")
         };
         assert!(error.to_string().contains("--lines"), "{error}");

@@ -1,15 +1,14 @@
-//! Requests that create, close, delete, inspect and list streams and buckets.
+//! Requests that create, close, delete and inspect streams and buckets.
 
 use std::io::Write;
 
 use bytes::Bytes;
-use clap::Args;
-use http::{HeaderMap, Method, Request, Response, Uri, request::Builder};
+use http::{HeaderMap, Request, Response, StatusCode, Uri, request::Builder};
 use serde_json::{Map, Value, json};
 
 use super::{
     IoStreams,
-    client::{Server, header},
+    client::{Server, header, is_true},
     failure::Failure,
     retry, target,
 };
@@ -32,40 +31,106 @@ const PROPERTIES: [(&str, &str, &str); 14] = [
     ("producer-seq", "producer seq", "producer_seq"),
 ];
 
-/// Names per page of a list.
-pub(super) const PAGE_MAX: usize = 1000;
-
-/// Sends a request without a body, and reports what it did: `done`, or `exists` for a PUT that changed nothing.
-pub(super) async fn change(
-    server: &Server,
-    request: impl Fn() -> Builder,
-    done: &str,
-    io: &mut IoStreams,
-) -> Result<(), Failure> {
-    let target = request().uri_ref().map(Uri::to_string).unwrap_or_default();
-    let is_put = request().method_ref() == Some(&Method::PUT);
-    let response = retry::call(server, request, io).await?;
-    let done = if is_put && response.status().as_u16() != 201 {
-        "exists"
-    } else {
-        done
-    };
-    report(server, done, response.headers(), &target, io)
+/// What a successful command did.
+#[derive(Clone, Copy)]
+pub(super) struct Done {
+    /// The value of `ended` in JSON, and the first word of the summary.
+    ended: &'static str,
+    /// If it is known that nothing changed, the beginning of the summary instead.
+    unchanged: Option<&'static str>,
 }
 
-/// Reports what was done: a line on standard error, or JSON on standard output.
-pub(super) fn report(
+impl Done {
+    pub(super) fn new(ended: &'static str) -> Self {
+        Self { ended, unchanged: None }
+    }
+
+    /// The result of a PUT.
+    pub(super) fn of_put(status: StatusCode) -> Self {
+        match status {
+            StatusCode::CREATED => Self::new("created"),
+            _ => Self::new("exists").unchanged_if(true, "exists"),
+        }
+    }
+
+    pub(super) fn unchanged_if(self, is_unchanged: bool, summary: &'static str) -> Self {
+        Self {
+            unchanged: is_unchanged.then_some(summary),
+            ..self
+        }
+    }
+
+    /// Prints a line on standard error, or JSON on standard output.
+    pub(super) fn report(
+        self,
+        server: &Server,
+        target: &Uri,
+        headers: &HeaderMap,
+        io: &mut IoStreams,
+    ) -> Result<(), Failure> {
+        if server.json {
+            let mut object = json_object([("ended", self.ended), ("url", &target.to_string())], headers);
+            if self.unchanged.is_some() {
+                object["changed"] = false.into();
+            }
+            return io.print(object);
+        }
+        let tail = tail_suffix(headers);
+        let written = match self.unchanged {
+            Some(summary) => writeln!(io.stderr, "{summary} {target}{tail}; nothing changed"),
+            None => writeln!(io.stderr, "{} {target}{tail}", self.ended),
+        };
+        written.map_err(Failure::local)
+    }
+}
+
+/// The end of a summary, if the response names the tail.
+pub(super) fn tail_suffix(headers: &HeaderMap) -> String {
+    header(headers, "stream-next-offset").map_or(String::new(), |offset| format!(", tail at {offset}"))
+}
+
+/// Reads the state before a change, because the response to an idempotent request does not tell whether it changed anything.
+///
+/// The command does not depend on the inner result: its token may lack the permission to read.
+///
+/// # Errors
+/// If no request can reach the server.
+pub(super) async fn peek(server: &Server, request: Builder) -> Result<Result<Response<Bytes>, Failure>, Failure> {
+    match server.call(request, "").await {
+        Err(failure) if failure.status().is_none() && !failure.is_transient() => Err(failure),
+        result => Ok(result),
+    }
+}
+
+/// Creates a stream or a bucket.
+pub(super) async fn create(
     server: &Server,
-    done: &str,
-    headers: &HeaderMap,
-    target: &str,
+    target: &Uri,
+    request: impl Fn() -> Builder,
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
-    if server.json {
-        return io.print(json_object([("ended", done), ("url", target)], headers));
-    }
-    let tail = header(headers, "stream-next-offset").map_or(String::new(), |offset| format!(", tail at {offset}"));
-    writeln!(io.stderr, "{done} {target}{tail}").map_err(Failure::local)
+    let response = retry::call(server, request, io).await?;
+    Done::of_put(response.status()).report(server, target, response.headers(), io)
+}
+
+pub(super) async fn close(server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
+    let before = peek(server, Request::head(target)).await?;
+    let was_closed = before.is_ok_and(|head| is_true(head.headers(), "stream-closed"));
+    let request = || {
+        Request::post(target)
+            .header("stream-closed", "true")
+            .header("content-length", 0)
+    };
+    let response = retry::call(server, request, io).await.map_err(Failure::of_existing)?;
+    let done = Done::new("closed").unchanged_if(was_closed, "already closed");
+    done.report(server, target, response.headers(), io)
+}
+
+/// Deletes a stream or a bucket.
+pub(super) async fn delete(server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
+    let response = retry::call(server, || Request::delete(target), io).await;
+    let response = response.map_err(Failure::of_existing)?;
+    Done::new("deleted").report(server, target, response.headers(), io)
 }
 
 /// `first`, then the properties in the headers.
@@ -110,80 +175,6 @@ pub(super) async fn info(server: &Server, target: &Uri, io: &mut IoStreams) -> R
     for (name, label, _) in PROPERTIES {
         if let Some(value) = header(response.headers(), name) {
             io.print(format_args!("{label:<15} {value}"))?;
-        }
-    }
-    Ok(())
-}
-
-/// Which names a list has.
-#[derive(Args, Debug)]
-pub(super) struct Listing {
-    /// List only names that begin with this prefix.
-    #[arg(long)]
-    prefix: Option<String>,
-    /// List at most this many names.
-    #[arg(long, value_name = "N")]
-    limit: Option<usize>,
-}
-
-/// Lists the streams of `BUCKET` or `BUCKET/PREFIX`, the form in which permissions name them.
-pub(super) async fn list_streams(
-    server: &Server,
-    path: &str,
-    mut listing: Listing,
-    io: &mut IoStreams,
-) -> Result<(), Failure> {
-    let path = path.trim_start_matches('/');
-    let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-    if !prefix.is_empty() {
-        listing.prefix = Some(format!("{prefix}{}", listing.prefix.unwrap_or_default()));
-    }
-    let target = target::bucket(&server.url, bucket, "/streams")?;
-    let listed = list(server, &target, "streams", &listing, io).await;
-    listed.map_err(|failure| match failure.status() {
-        Some(403) => failure.with_hint("a token that is limited to a prefix can list only with that --prefix"),
-        Some(404) if failure.has_code() => {
-            failure.with_message(format!("bucket {bucket} not found: see `holdfast bucket list`"))
-        }
-        _ => failure.of_buckets(),
-    })
-}
-
-/// Prints the array `key` of all pages at `target`: names, or with `--json` objects.
-pub(super) async fn list(
-    server: &Server,
-    target: &Uri,
-    key: &str,
-    listing: &Listing,
-    io: &mut IoStreams,
-) -> Result<(), Failure> {
-    let invalid = || Failure::invalid_response("the response is not a list: the server may not support buckets");
-    let mut left = listing.limit.unwrap_or(usize::MAX);
-    let mut after = None::<String>;
-    while left > 0 {
-        let page_len = left.min(PAGE_MAX).to_string();
-        let mut query = vec![("limit", page_len.as_str())];
-        query.extend(listing.prefix.as_deref().map(|prefix| ("prefix", prefix)));
-        query.extend(after.as_deref().map(|after| ("after", after)));
-        let target = target::with_query(target, &query)?;
-        let response = retry::call(server, || Request::get(&target), io).await?;
-        let page: Value = serde_json::from_slice(response.body()).map_err(|_| invalid())?;
-        let entries = page[key].as_array().ok_or_else(invalid)?;
-        for entry in entries.iter().take(left) {
-            let keys = ["stream_id", "name", "stream", "id", "bucket_id"];
-            let name = keys.iter().find_map(|key| entry[key].as_str());
-            match name.or(entry.as_str()) {
-                Some(name) if !server.json => io.print(name)?,
-                _ => io.print(entry)?,
-            }
-        }
-        left = left.saturating_sub(entries.len());
-        match page.get("next_cursor").and_then(Value::as_str) {
-            // A server that repeats its cursor would cause an endless loop.
-            Some(next) if page["has_more"] != false && after.as_deref() != Some(next) && !entries.is_empty() => {
-                after = Some(next.to_owned())
-            }
-            _ => break,
         }
     }
     Ok(())

@@ -3,10 +3,11 @@
 //! | file | holds |
 //! |---|---|
 //! | `append`, `input`, `producer` | appends of standard input; how it is split; how it is sent exactly once |
+//! | `encoding`, `progress`, `rejection` | UTF-16 in that input; what was stored and skipped; the input line of a failure |
 //! | `read`, `tail` | catch-up and live reads, resumed after a lost connection |
 //! | `follow` | live reads of several streams on one connection |
 //! | `source`, `printer` | the position of a read; its output |
-//! | `manage`, `bucket`, `retention` | create, update, close, delete, list and inspect streams and buckets |
+//! | `manage`, `bucket`, `retention`, `listing` | create, update, close, delete, inspect and list streams and buckets |
 //! | `compact` | folds State Protocol events into a snapshot |
 //! | `subscription` | manages subscriptions; runs a worker |
 //! | `cluster` | nodes of a cluster, and operations on it |
@@ -15,11 +16,13 @@
 //! | `token` | manages tokens; needs no server |
 //! | `client`, `nodes`, `retry`, `tls` | HTTP; failover; backoff; certificates |
 //! | `target`, `decode`, `units`, `table` | URLs; JSON arrays and server-sent events; durations and sizes; columns |
+//! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
 //! | `failure`, `hints` | errors and their exit codes; their messages |
 //!
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
 //! stream data, standard error everything else, unless `--json` is given.
 
+mod address;
 mod append;
 mod bench;
 mod bucket;
@@ -27,16 +30,20 @@ mod client;
 mod cluster;
 mod compact;
 mod decode;
+mod encoding;
 mod failure;
 mod follow;
 mod health;
 mod hints;
 mod input;
+mod listing;
 mod manage;
 mod nodes;
 mod printer;
 mod producer;
+mod progress;
 mod read;
+mod rejection;
 mod retention;
 mod retry;
 mod source;
@@ -49,10 +56,12 @@ mod tests;
 mod tls;
 mod token;
 mod units;
+mod wildcard;
 
 use std::{
     io::{Read, Write},
     path::PathBuf,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use clap::{Args, Subcommand, ValueEnum};
@@ -64,7 +73,7 @@ pub(crate) use cluster::ClusterArgs;
 use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
-use manage::Listing;
+use net::clock::{Clock, SystemClock};
 use printer::{Columns, Printer};
 use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
@@ -92,8 +101,8 @@ pub(crate) struct StreamArgs {
 /// Arguments of every command that sends requests.
 #[derive(Args, Debug, Default)]
 struct ServerArgs {
-    /// Server URL. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN. With several
-    /// nodes, repeated or separated by commas, the next is used when one fails.
+    /// Server URL, or HOST:PORT. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN. With
+    /// several nodes, repeated or separated by commas, the next is used when one fails.
     #[arg(long, global = true, value_name = "URL")]
     url: Vec<String>,
     /// PEM file of CA certificates to trust instead of the system's.
@@ -105,7 +114,7 @@ struct ServerArgs {
     /// PEM file with the private key of --cert.
     #[arg(long, global = true, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Print JSON.
+    /// Print results and errors as JSON.
     #[arg(long, global = true)]
     json: bool,
 }
@@ -136,9 +145,9 @@ const STREAM_HELP: &str = "Stream name below /v1/stream/ (such as chat/1), an ab
 enum StreamCommand {
     /// Create a stream. Succeeds if it already exists with the same properties.
     Create(CreateArgs),
-    /// Append standard input, exactly once.
+    /// Append standard input, exactly once. On a JSON stream, each element of a top-level array becomes a message, except with --lines.
     Append(AppendArgs),
-    /// Print a stream up to its current end. JSON messages are printed one per line.
+    /// Print a stream up to its current end. JSON messages are printed one per line, and other data unchanged, also with --json.
     Read {
         #[command(flatten)]
         source: SourceArgs,
@@ -183,15 +192,9 @@ enum StreamCommand {
         #[arg(help = STREAM_HELP)]
         stream: String,
     },
-    /// List the streams of a bucket.
+    /// List the streams of one bucket, or with --all of every bucket.
     #[command(visible_alias = "list")]
-    Ls {
-        /// Bucket name, optionally followed by a prefix, such as chat or chat/room-1/.
-        #[arg(default_value = "_default")]
-        bucket: String,
-        #[command(flatten)]
-        listing: Listing,
-    },
+    Ls(listing::ListArgs),
     /// Print the metadata of a stream.
     Info(SourceArgs),
 }
@@ -220,6 +223,24 @@ struct CreateArgs {
 }
 
 impl CreateArgs {
+    /// Why the stream may not be what was intended.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let deadline = self
+            .expires_at
+            .as_deref()
+            .and_then(|time| humantime::parse_rfc3339(time).ok());
+        let now = UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms());
+        let expiry = match deadline {
+            _ if self.ttl == Some(0) => Some("--ttl is 0, so the stream expires at once; omit it for no expiry"),
+            Some(deadline) if deadline <= now => Some("--expires-at is in the past, so the stream expires at once"),
+            _ => None,
+        };
+        expiry
+            .map(str::to_owned)
+            .into_iter()
+            .chain(wildcard::literal_name(&self.stream))
+    }
+
     fn request(&self, target: &Uri) -> Builder {
         let mut request = Request::put(target).header("content-type", media_type(&self.content_type));
         if let Some(mode) = &self.mode {
@@ -285,20 +306,24 @@ impl ViewArgs {
 struct AppendArgs {
     #[arg(help = STREAM_HELP)]
     stream: String,
-    /// Append each line as soon as it is read, without its line break (see --keep-newlines). On a JSON stream, each line is a JSON value.
+    /// Append each line as soon as it is read, without its line break (see --keep-newlines). On a JSON stream, each line is one message,
+    /// as read prints it.
     #[arg(long)]
     lines: bool,
-    /// With --lines: preserve line breaks and empty lines.
+    /// With --lines: preserve line breaks and empty lines. A JSON stream stores neither.
     #[arg(long, requires = "lines")]
     keep_newlines: bool,
+    /// With --lines on a JSON stream: store each element of a line that is an array as a message.
+    #[arg(long, requires = "lines")]
+    split_arrays: bool,
     /// Producer id. Set it to retry an interrupted run with the same input without creating duplicates. Default: random.
     #[arg(long, value_name = "ID")]
     producer: Option<String>,
-    /// Producer epoch. Increase it for each run with new input.
-    #[arg(long, value_name = "N", requires = "producer", default_value_t = 0)]
+    /// Producer epoch. Increase it for each run with new input; otherwise as many appends are skipped as the earlier runs stored.
+    #[arg(long, value_name = "N", requires = "producer", default_value_t = 0, value_parser = units::number::<u64>)]
     epoch: u64,
     /// Maximum number of concurrent appends. Default: 16 with --lines, otherwise 1.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
+    #[arg(long, value_name = "N", value_parser = units::between(1_u16, 256))]
     in_flight: Option<u16>,
     /// Content type: text, json, bytes, or a media type. Default: the stream's content type.
     #[arg(long, short = 't', value_name = "TYPE")]
@@ -326,6 +351,11 @@ impl IoStreams {
         writeln!(self.stdout, "{line}").map_err(Failure::local)
     }
 
+    /// Writes a warning to standard error. Errors are ignored: the command does not depend on it.
+    fn warn(&mut self, warning: impl std::fmt::Display) {
+        let _ = writeln!(self.stderr, "holdfast: warning: {warning}");
+    }
+
     /// Overwrites the progress line. Errors are ignored: the transfer doesn't depend on it.
     fn progress(&mut self, text: &str) {
         let _ = write!(self.stderr, "\r\x1b[K{text}");
@@ -348,19 +378,42 @@ fn finish(result: Result<(), Failure>, json: bool, io: &mut IoStreams) -> u8 {
 impl StreamArgs {
     /// Runs the command and returns the exit code.
     pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        let literal = self.command.stream().and_then(wildcard::literal_name);
+        let explain = |failure: Failure| match literal {
+            Some(literal) if failure.code() == "stream_not_found" => failure.with_message(format!(
+                "stream not found: {literal}; `holdfast stream ls` lists the streams with a prefix"
+            )),
+            _ => failure,
+        };
         self.server
-            .run(variables, io, async |server, io| self.command.execute(server, io).await)
+            .run(variables, io, async |server, io| {
+                self.command.execute(server, io).await.map_err(explain)
+            })
             .await
     }
 }
 
 impl StreamCommand {
+    /// The existing stream that the command names.
+    fn stream(&self) -> Option<&str> {
+        match self {
+            Self::Append(AppendArgs { stream, .. })
+            | Self::Update { stream, .. }
+            | Self::Close { stream }
+            | Self::Rm { stream } => Some(stream),
+            Self::Read { source, .. } | Self::Tail { source, .. } | Self::Info(source) => Some(&source.stream),
+            _ => None,
+        }
+    }
+
     async fn execute(self, server: Server, io: &mut IoStreams) -> Result<(), Failure> {
         let target = |stream: &str| target::stream(&server.url, stream);
         match self {
             Self::Create(args) => {
                 let target = target(&args.stream)?;
-                manage::change(&server, || args.request(&target), "created", io).await
+                manage::create(&server, &target, || args.request(&target), io).await?;
+                args.warnings().for_each(|warning| io.warn(warning));
+                Ok(())
             }
             Self::Append(args) => append::append(&server, args, io).await,
             Self::Read { source, offset, view } => {
@@ -379,20 +432,9 @@ impl StreamCommand {
             Self::Follow(args) => follow::follow(&server, args, io).await,
             Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
             Self::Compact(args) => compact::compact(&server, args, io).await,
-            Self::Close { stream } => {
-                let target = target(&stream)?;
-                let request = || {
-                    Request::post(&target)
-                        .header("stream-closed", "true")
-                        .header("content-length", 0)
-                };
-                manage::change(&server, request, "closed", io).await
-            }
-            Self::Rm { stream } => {
-                let target = target(&stream)?;
-                manage::change(&server, || Request::delete(&target), "deleted", io).await
-            }
-            Self::Ls { bucket, listing } => manage::list_streams(&server, &bucket, listing, io).await,
+            Self::Close { stream } => manage::close(&server, &target(&stream)?, io).await,
+            Self::Rm { stream } => manage::delete(&server, &target(&stream)?, io).await,
+            Self::Ls(args) => listing::streams(&server, args, io).await,
             Self::Info(source) => manage::info(&server, &source.url(&server)?, io).await,
         }
     }
@@ -400,10 +442,10 @@ impl StreamCommand {
 
 /// Expands the short names `text`, `json` and `bytes`.
 fn media_type(name: &str) -> &str {
-    match name {
+    match name.to_ascii_lowercase().as_str() {
         "text" => "text/plain",
         "json" => "application/json",
         "bytes" => "application/octet-stream",
-        whole => whole,
+        _ => name,
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use http::Uri;
 
-use super::{failure::Failure, target};
+use super::{address::ImpliedScheme, failure::Failure, target};
 
 /// At least one node. Commands build their URLs with the first.
 pub(super) struct Nodes {
@@ -14,12 +14,11 @@ pub(super) struct Nodes {
 
 impl Nodes {
     /// The nodes of a list that is separated by commas.
-    pub(super) fn parse(list: &str) -> Result<Self, Failure> {
-        let urls: Vec<String> = list.split(',').map(|url| url.trim().to_owned()).collect();
-        // A mistake in a later one must not wait for the first failure.
-        for url in urls.iter().filter(|_| urls.len() > 1) {
-            target::stream(url, "/")?;
-        }
+    pub(super) fn parse(list: &str, scheme: ImpliedScheme) -> Result<Self, Failure> {
+        let addresses = list.trim_end().trim_end_matches(',').split(',');
+        let urls = addresses
+            .map(|address| scheme.complete(address))
+            .collect::<Result<_, _>>()?;
         Ok(Self {
             urls,
             current: AtomicUsize::new(0),
@@ -60,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_url_moves_to_the_next_node_once_per_failure() {
-        let nodes = Nodes::parse("http://a:1/, https://b/base").unwrap();
+        let nodes = Nodes::parse("http://a:1/, https://b/base", ImpliedScheme::default()).unwrap();
         nodes.leave(0);
         nodes.leave(0);
         let at = |url: &str| {
@@ -70,6 +69,6 @@ mod tests {
         };
         assert_eq!(at("http://a:1/v1/x?y=1").as_deref(), Some("https://b/base/v1/x?y=1"));
         assert_eq!(at("http://a:12/v1/x"), None);
-        assert!(Nodes::parse("http://a:1,b:2").is_err());
+        assert!(Nodes::parse("http://a:1,b:x", ImpliedScheme::default()).is_err());
     }
 }

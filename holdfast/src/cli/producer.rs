@@ -8,20 +8,17 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream::FuturesOrdered};
-use http::{HeaderMap, Request, Response, StatusCode, Uri};
+use http::{Request, Response, StatusCode, Uri};
 use net::rt::{self, Either};
 
 use super::{
     IoStreams,
-    client::Server,
+    client::{Server, header},
     failure::Failure,
-    input::{Size, Split},
+    input::{Chunk, Size, Split},
+    progress::Progress,
     retry::Retry,
 };
-
-/// How many bytes, or appends, are stored between two progress reports.
-const PROGRESS_BYTES: u64 = 4 << 20;
-const PROGRESS_APPENDS: u64 = 100;
 
 /// Below this size, an append that is rejected without a stated limit is not halved again.
 const HALVED_BYTES_MIN: usize = 1 << 10;
@@ -30,48 +27,17 @@ pub(super) struct Producer<'a> {
     pub(super) server: &'a Server,
     pub(super) target: &'a Uri,
     pub(super) id: String,
+    /// Whether an earlier run may have used this id.
+    pub(super) is_named: bool,
     pub(super) epoch: u64,
     pub(super) content_type: &'a str,
     pub(super) split: Split,
     pub(super) in_flight_max: usize,
 }
 
-/// What has been appended so far.
-#[derive(Default)]
-pub(super) struct Progress {
-    /// Chunks or lines that were read.
-    pub(super) chunks: u64,
-    pub(super) appends: u64,
-    pub(super) bytes: u64,
-    /// The headers of the last response.
-    pub(super) last: HeaderMap,
-    reported_bytes: u64,
-}
-
-impl Progress {
-    fn add(&mut self, bytes: usize, headers: HeaderMap, io: &mut IoStreams) {
-        self.appends += 1;
-        self.bytes += bytes as u64;
-        self.last = headers;
-        let is_due =
-            self.appends.is_multiple_of(PROGRESS_APPENDS) || self.bytes - self.reported_bytes >= PROGRESS_BYTES;
-        if io.show_progress && is_due {
-            self.reported_bytes = self.bytes;
-            io.progress(&format!("{} appends, {} KiB", self.appends, self.bytes >> 10));
-        }
-    }
-
-    /// Erases the progress line.
-    pub(super) fn clear(&self, io: &mut IoStreams) {
-        if self.reported_bytes > 0 {
-            io.progress("");
-        }
-    }
-}
-
 struct Append {
     seq: u64,
-    body: Bytes,
+    chunk: Chunk,
     size: Size,
 }
 
@@ -81,11 +47,11 @@ impl Producer<'_> {
     /// Stores the input, in order and exactly once.
     pub(super) async fn append_all(
         &self,
-        mut input: impl Stream<Item = Result<Bytes, Failure>> + Unpin,
+        mut input: impl Stream<Item = Result<Chunk, Failure>> + Unpin,
         progress: &mut Progress,
         io: &mut IoStreams,
     ) -> Result<(), Failure> {
-        let mut queued = VecDeque::<Bytes>::new();
+        let mut queued = VecDeque::<Chunk>::new();
         let mut in_flight = FuturesOrdered::new();
         let mut window = self.in_flight_max;
         // A rate limit lowers it for good: the successors of a rejected append use up the limit in vain.
@@ -102,12 +68,12 @@ impl Producer<'_> {
         loop {
             is_draining &= !in_flight.is_empty();
             let has_room = !is_draining && in_flight.len() < window;
-            if has_room && let Some(body) = queued.pop_front() {
-                let size = self.split.size(&body);
+            if has_room && let Some(chunk) = queued.pop_front() {
+                let size = self.split.size(&chunk.body);
                 is_draining = !size.fits(accepted);
                 let append = Append {
                     seq: next_seq,
-                    body,
+                    chunk,
                     size,
                 };
                 next_seq += 1;
@@ -125,9 +91,8 @@ impl Producer<'_> {
             };
             match event {
                 Either::Right(Some(Ok(chunk))) => {
-                    progress.chunks += 1;
                     // What cannot be split is sent whole, for the server's error.
-                    queued.extend(self.split.cut(&chunk, limit).unwrap_or_else(|| vec![chunk]));
+                    queued.extend(chunk.cut(self.split, limit).unwrap_or_else(|| vec![chunk]));
                 }
                 Either::Right(Some(Err(failure))) => input_end = Some(Err(failure)),
                 Either::Right(None) => input_end = Some(Ok(())),
@@ -138,25 +103,33 @@ impl Producer<'_> {
                     }
                     is_draining |= attempt.is_err();
                     window = if attempt.is_ok() { window + 1 } else { window / 2 }.clamp(1, window_max);
-                    match self.complete(&append, attempt, io).await {
+                    let (attempt, may_be_stored) = self.complete(&append, attempt, io).await;
+                    match attempt {
                         Ok(response)
                             if doubtful_seq == Some(append.seq) && response.status() == StatusCode::NO_CONTENT =>
                         {
+                            progress.failed = Some(append.chunk);
                             return Err(Failure::unknown("an append may have been stored before it was split"));
                         }
                         Ok(response) => {
                             accepted = accepted.max(append.size);
-                            progress.add(append.body.len(), response.into_parts().0.headers, io);
+                            // A retry also finds a duplicate if this run's own attempt was stored.
+                            let is_skipped = self.is_named
+                                && duplicate_up_to(&response)
+                                    .is_some_and(|highest| !may_be_stored || highest >= next_seq);
+                            progress.add(&append.chunk, append.size.messages, is_skipped, io);
+                            progress.last = response.into_parts().0.headers;
                         }
                         Err(failure) => {
                             let lowered = lowered_limit(limit, append.size, &failure).filter(|_| in_flight.is_empty());
-                            let Some(lowered) = lowered else { return Err(failure) };
-                            let Some(parts) = self.split.cut(&append.body, lowered) else {
+                            let parts = lowered.and_then(|lowered| append.chunk.cut(self.split, lowered));
+                            let (Some(lowered), Some(parts)) = (lowered, parts) else {
+                                progress.failed = Some(append.chunk);
                                 return Err(failure);
                             };
-                            let rest = queued
-                                .iter()
-                                .flat_map(|body| self.split.cut(body, lowered).unwrap_or_else(|| vec![body.clone()]));
+                            let rest = queued.iter().flat_map(|chunk| {
+                                chunk.cut(self.split, lowered).unwrap_or_else(|| vec![chunk.clone()])
+                            });
                             queued = parts.into_iter().chain(rest).collect();
                             limit = lowered;
                             next_seq = append.seq;
@@ -174,11 +147,12 @@ impl Producer<'_> {
             .header("producer-id", &self.id)
             .header("producer-epoch", self.epoch)
             .header("producer-seq", append.seq);
-        self.server.call(request, append.body.clone()).await
+        self.server.call(request, append.chunk.body.clone()).await
     }
 
-    /// Retries the oldest unacknowledged append until it is stored or has failed for good.
-    async fn complete(&self, append: &Append, first: Attempt, io: &mut IoStreams) -> Attempt {
+    /// Retries the oldest unacknowledged append until it is stored or has failed for good. Also returns whether an attempt had an
+    /// unknown outcome.
+    async fn complete(&self, append: &Append, first: Attempt, io: &mut IoStreams) -> (Attempt, bool) {
         let mut attempt = match first {
             // It overtook its predecessor, which is stored by now.
             Err(failure) if failure.is_gap() => self.send(append).await,
@@ -187,15 +161,23 @@ impl Producer<'_> {
         let mut retry = Retry::new(self.server);
         let mut may_be_stored = false;
         loop {
-            let Err(failure) = attempt else { return attempt };
+            let Err(failure) = attempt else {
+                return (attempt, may_be_stored);
+            };
             may_be_stored |= failure.is_unknown();
             match retry.after(failure, io).await {
                 Ok(()) => attempt = self.send(append).await,
-                Err(failure) if may_be_stored => return Err(failure.after_unknown_attempt()),
-                Err(failure) => return Err(failure),
+                Err(failure) if may_be_stored => return (Err(failure.after_unknown_attempt()), true),
+                Err(failure) => return (Err(failure), false),
             }
         }
     }
+}
+
+/// If the append was a duplicate, the highest sequence number that the stream has of the producer.
+fn duplicate_up_to(response: &Response<Bytes>) -> Option<u64> {
+    let highest = header(response.headers(), "producer-seq")?.parse().ok();
+    highest.filter(|_| response.status() == StatusCode::NO_CONTENT)
 }
 
 /// The size limit that follows from the rejection of an append, if smaller appends may succeed.

@@ -3,7 +3,13 @@
 use clap::Args;
 use http::{Request, Uri, request::Builder};
 
-use super::{IoStreams, client::Server, failure::Failure, manage, units};
+use super::{
+    IoStreams,
+    client::Server,
+    failure::Failure,
+    manage::{self, Done},
+    retry, units,
+};
 
 /// The retention of a new stream, or the policy of a new bucket.
 #[derive(Args, Debug)]
@@ -44,11 +50,18 @@ impl RetentionChange {
     pub(super) async fn send(&self, server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
         let (age, bytes) = (self.retention_age.as_deref(), self.retention_bytes.as_deref());
         let request = || with_limits(Request::patch(target), age, bytes);
-        let changed = manage::change(server, request, "updated", io).await;
-        changed.map_err(|failure| match failure.status() {
+        let before = manage::peek(server, Request::head(target)).await?;
+        let after = retry::call(server, request, io).await;
+        let after = after.map_err(|failure| match failure.status() {
             Some(405) => Failure::unsupported("changes of retention"),
-            _ => failure,
-        })
+            _ => failure.of_existing(),
+        })?;
+        let is_unchanged = before.is_ok_and(|before| {
+            let is_same = |name: &&str| before.headers().get(*name) == after.headers().get(*name);
+            ["stream-retention-age", "stream-retention-bytes"].iter().all(is_same)
+        });
+        let done = Done::new("updated").unchanged_if(is_unchanged, "already up to date");
+        done.report(server, target, after.headers(), io)
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
 pub(super) struct WindowArgs {
     /// Start at the last N records: messages of a JSON stream, appends of any other.
     #[arg(long, short = 'n', value_name = "N", conflicts_with = "offset")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(value_parser = units::between(1_u32, 100_000))]
     last: Option<u32>,
     /// Start at a time: a duration before now, such as 15m or 1h, or an RFC 3339 timestamp.
     #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = units::past_time)]

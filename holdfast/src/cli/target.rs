@@ -43,8 +43,22 @@ pub(super) fn stream(server: &str, name: &str) -> Result<Uri, Failure> {
         "" => Err(Failure::misused("the stream name is empty")),
         _ if name.contains("://") => url(name.to_owned()),
         _ if name.starts_with('/') => url(format!("{server}{name}")),
+        _ if lacks_scheme(name) => Err(Failure::misused(format!(
+            "{name} looks like a URL without a scheme: write http://{name} or https://{name}"
+        ))),
         _ => named_stream(server, name),
     }
+}
+
+/// Whether a name begins with `HOST:PORT/v1/stream/`.
+fn lacks_scheme(name: &str) -> bool {
+    let Some((authority, path)) = name.split_once('/') else {
+        return false;
+    };
+    let has_port = authority
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    has_port && path.starts_with("v1/stream/")
 }
 
 /// The URL of a name below `/v1/stream/`. A name from a response must use this, so that it cannot select another server.
@@ -133,6 +147,8 @@ mod tests {
             ("http://other:2/x/y", Some("http://other:2/x/y")),
             ("https://other/x", Some("https://other/x")),
             ("ftp://other/x", None),
+            ("other:2/v1/stream/x", None),
+            ("user:2/x", Some("http://h:1/v1/stream/user:2/x")),
             ("", None),
         ];
         for (name, expected) in table {

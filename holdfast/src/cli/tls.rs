@@ -50,7 +50,7 @@ impl Certificates {
             None => Ok(config.with_no_client_auth()),
             Some((certificates, key)) => config
                 .with_client_auth_cert(certificates.clone(), key.clone_key())
-                .map_err(|error| Failure::misused(format!("--cert and --key do not match: {error}"))),
+                .map_err(|_| Failure::misused("--key is not the key of the certificate in --cert")),
         }
     }
 }

@@ -1,6 +1,9 @@
-//! Durations, times and sizes on the command line.
+//! Numbers, durations, times and sizes on the command line.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    str::FromStr,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use net::clock::{Clock, SystemClock};
 
@@ -10,6 +13,12 @@ const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// Why the value of a flag is rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum UnitError {
+    #[error("expected a whole number, such as 3")]
+    Number,
+    #[error("expected a whole number from {0} to {1}")]
+    Range(u64, u64),
+    #[error("must be from {0} to {1}")]
+    Bounds(&'static str, &'static str),
     #[error("expected whole seconds, or a duration such as 90s, 15m, 1h or 7d")]
     Duration,
     #[error("expected a whole number of bytes, or a size such as 64KiB, 100MiB or 10GB")]
@@ -22,18 +31,41 @@ pub(super) enum UnitError {
     Time,
 }
 
+/// Parses a count or an id.
+pub(super) fn number<T: FromStr>(text: &str) -> Result<T, UnitError> {
+    text.trim().parse().map_err(|_| UnitError::Number)
+}
+
+/// A parser of the numbers from `min` to `max`.
+pub(super) fn between<T>(min: T, max: T) -> impl Fn(&str) -> Result<T, UnitError> + Clone
+where
+    T: FromStr + PartialOrd + Copy + Into<u64>,
+{
+    move |text| {
+        let valid = number(text).ok().filter(|number| (min..=max).contains(number));
+        valid.ok_or(UnitError::Range(min.into(), max.into()))
+    }
+}
+
 /// Parses whole seconds: `90`, `90s`, `1h30m`, `7d`.
 pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
     let with_unit = || {
         let duration = humantime::parse_duration(text).ok()?;
         (duration.subsec_nanos() == 0).then_some(duration.as_secs())
     };
-    let seconds = text
-        .parse()
+    let seconds = number(text)
         .ok()
         .or_else(with_unit)
         .filter(|seconds| *seconds <= NUMBER_MAX);
     seconds.ok_or(UnitError::Duration)
+}
+
+/// Parses whole seconds, or any duration with units.
+pub(super) fn duration(text: &str) -> Result<Duration, UnitError> {
+    let plain = number(text).ok().map(Duration::from_secs);
+    plain
+        .or_else(|| humantime::parse_duration(text).ok())
+        .ok_or(UnitError::Duration)
 }
 
 /// Turns a duration before now into an RFC 3339 timestamp. A timestamp is passed on for the server to validate.
@@ -51,8 +83,8 @@ pub(super) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
     positive(seconds(text)?)
 }
 
-/// Parses a retention size: `4096`, `64KiB`, `10GB`.
-pub(super) fn positive_bytes(text: &str) -> Result<u64, UnitError> {
+/// Parses a size: `4096`, `64KiB`, `10GB`.
+pub(super) fn bytes(text: &str) -> Result<u64, UnitError> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let factor: Option<u64> = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => Some(1),
@@ -67,8 +99,12 @@ pub(super) fn positive_bytes(text: &str) -> Result<u64, UnitError> {
         _ => None,
     };
     let bytes = factor.and_then(|factor| factor.checked_mul(number.parse().ok()?));
-    let bytes = bytes.filter(|bytes| *bytes <= NUMBER_MAX);
-    positive(bytes.ok_or(UnitError::Size)?)
+    bytes.filter(|bytes| *bytes <= NUMBER_MAX).ok_or(UnitError::Size)
+}
+
+/// Parses a retention size.
+pub(super) fn positive_bytes(text: &str) -> Result<u64, UnitError> {
+    positive(bytes(text)?)
 }
 
 fn positive(number: u64) -> Result<u64, UnitError> {
@@ -101,6 +137,15 @@ mod tests {
     }
 
     #[test]
+    fn a_number_outside_its_range_names_the_range() {
+        let parse = between(1_u16, 256);
+        assert_eq!(parse(" 256"), Ok(256));
+        for text in ["0", "257", "1k", "99999"] {
+            assert_eq!(parse(text), Err(UnitError::Range(1, 256)), "{text}");
+        }
+    }
+
+    #[test]
     fn sizes_have_binary_or_decimal_units() {
         for (text, expected) in [
             ("1", 1),
@@ -110,7 +155,7 @@ mod tests {
         ] {
             assert_eq!(positive_bytes(text), Ok(expected), "{text}");
         }
-        for text in ["", "0", "1G", "1.5GiB", "MiB", "-1", "99999999999TiB"] {
+        for text in ["", "0", "1,5GiB", "MiB", "-1", "99999999999TiB"] {
             assert!(positive_bytes(text).is_err(), "{text}");
         }
     }

@@ -9,7 +9,13 @@ use std::{sync::Arc, time::Duration};
 use clap::{Args, Subcommand};
 use http::Request;
 
-use super::{IoStreams, ServerArgs, Variables, client::Server, failure::Failure, finish, target};
+use super::{
+    IoStreams, ServerArgs, Variables,
+    client::Server,
+    failure::Failure,
+    finish, target,
+    units::{self, UnitError},
+};
 use load::{append, read, tail};
 use report::Report;
 
@@ -29,7 +35,7 @@ enum BenchCommand {
         #[command(flatten)]
         options: Options,
         /// Concurrent clients.
-        #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+        #[arg(long, value_name = "N", default_value_t = 16, value_parser = units::between(1_u16, 10_000))]
         clients: u16,
     },
     /// Measure the latency from the start of an append to its delivery to live readers.
@@ -37,10 +43,10 @@ enum BenchCommand {
         #[command(flatten)]
         options: Options,
         /// Concurrent SSE readers of one stream.
-        #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+        #[arg(long, value_name = "N", default_value_t = 16, value_parser = units::between(1_u16, 10_000))]
         clients: u16,
         /// Appends per second.
-        #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = units::between(1_u16, 10_000))]
         rate: u16,
     },
     /// Measure repeated catch-up reads of a 16 MiB stream.
@@ -48,7 +54,7 @@ enum BenchCommand {
         #[command(flatten)]
         options: Options,
         /// Concurrent clients.
-        #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+        #[arg(long, value_name = "N", default_value_t = 4, value_parser = units::between(1_u16, 10_000))]
         clients: u16,
     },
 }
@@ -58,12 +64,25 @@ struct Options {
     /// The server, or the base URL of its streams. Default: --url.
     #[arg(value_name = "URL")]
     at: Option<String>,
-    /// Size of each append.
-    #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(32..=16 << 20))]
+    /// Size of each append of the append and tail benchmarks: bytes, or 4KiB, 1MB.
+    #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = append_size)]
     size: u32,
-    /// Duration of the measurement.
-    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3600))]
+    /// Duration of the measurement: seconds, or 30s, 5m.
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = measured_seconds)]
     seconds: u32,
+}
+
+fn append_size(text: &str) -> Result<u32, UnitError> {
+    let size = u32::try_from(units::bytes(text)?).ok();
+    size.filter(|size| (32..=16 << 20).contains(size))
+        .ok_or(UnitError::Bounds("32B", "16MiB"))
+}
+
+fn measured_seconds(text: &str) -> Result<u32, UnitError> {
+    let seconds = u32::try_from(units::seconds(text)?).ok();
+    seconds
+        .filter(|seconds| (1..=3600).contains(seconds))
+        .ok_or(UnitError::Bounds("1s", "1h"))
 }
 
 impl Options {
@@ -80,7 +99,7 @@ struct Streams {
 
 impl Streams {
     async fn create(server: Server, at: Option<String>, count: usize) -> Result<Arc<Self>, Failure> {
-        let at = at.unwrap_or_else(|| server.url.clone());
+        let at = server.scheme.complete(at.as_deref().unwrap_or(&server.url))?;
         let at = at.trim_end_matches('/');
         let has_path = at.split_once("://").is_some_and(|(_, rest)| rest.contains('/'));
         let folder = if has_path { "" } else { "/v1/stream" };

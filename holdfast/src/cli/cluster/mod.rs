@@ -5,10 +5,12 @@
 //! | `status` | nodes, groups and the verdict on their health |
 //! | `placement` | moves in progress, balance, and the settings that `set` changes |
 //! | `order` | warnings, confirmation and submission of operations |
+//! | `repeat` | requests for a state that the cluster already has |
 //! | `scrub` | verification of all journals |
 
 mod order;
 mod placement;
+mod repeat;
 mod scrub;
 mod status;
 
@@ -35,7 +37,7 @@ use super::{
     failure::Failure,
     finish, retry,
     table::{printable, table},
-    target,
+    target, units,
 };
 use order::Confirmation;
 use placement::Setting;
@@ -61,11 +63,13 @@ enum ClusterCommand {
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
         /// The node's `server.node_id`.
+        #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
     },
     /// Move leadership and votes away from a node, and its replicas if other nodes can take them. It keeps serving requests.
     Drain {
         /// The node's `server.node_id`.
+        #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
         #[command(flatten)]
         confirmation: Confirmation,
@@ -73,11 +77,13 @@ enum ClusterCommand {
     /// Make a drained node eligible as a voter and leader again.
     Activate {
         /// The node's `server.node_id`.
+        #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
     },
     /// Move a node's replicas away, and remove it from the cluster permanently. Its data directory cannot rejoin.
     Remove {
         /// The node's `server.node_id`.
+        #[arg(value_parser = units::number::<NodeId>)]
         node: NodeId,
         /// The node is permanently lost: do not wait for it.
         #[arg(long)]
@@ -88,29 +94,29 @@ enum ClusterCommand {
     /// Transfer a group's leadership to a node, and make that node its preferred leader.
     Transfer {
         /// The Raft group.
-        #[arg(long)]
+        #[arg(long, value_parser = units::number::<GroupId>)]
         group: GroupId,
         /// The new leader's `server.node_id`.
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "NODE", value_parser = units::number::<NodeId>)]
         to: NodeId,
     },
     /// Move one replica of a group to another node.
     Move {
         /// The Raft group.
-        #[arg(long)]
+        #[arg(long, value_parser = units::number::<GroupId>)]
         group: GroupId,
         /// The `server.node_id` of the node that gives up its replica.
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "NODE", value_parser = units::number::<NodeId>)]
         from: NodeId,
         /// The `server.node_id` of the node that receives it.
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "NODE", value_parser = units::number::<NodeId>)]
         to: NodeId,
         #[command(flatten)]
         confirmation: Confirmation,
     },
     /// Change the replication factor, and add or remove replicas to reach it.
     Set {
-        /// The number of voters of each group, such as `voters=5`.
+        /// The number of voters of each group: 3, 5, 7 or 9, as in voters=5.
         #[arg(value_name = "voters=N")]
         setting: Setting,
         #[command(flatten)]
@@ -119,6 +125,7 @@ enum ClusterCommand {
     /// Perform a rolling restart: each node restarts when the previous one has caught up.
     Restart {
         /// The nodes to restart. Default: all nodes.
+        #[arg(value_parser = units::number::<NodeId>, value_delimiter = ',')]
         nodes: Vec<NodeId>,
         /// The expected version after the restart. The operation pauses if a node reports a different version.
         #[arg(long, value_name = "VERSION")]
@@ -127,6 +134,7 @@ enum ClusterCommand {
         confirmation: Confirmation,
     },
     /// Publish a new key for webhook signatures. It signs after 10 minutes, and the old key is withdrawn 15 minutes later.
+    /// Until it signs, a repeated command changes nothing.
     RotateWebhookKey,
     /// List operations, or wait for, pause, resume or cancel one.
     Operations {
@@ -138,17 +146,17 @@ enum ClusterCommand {
 #[derive(Args, Debug)]
 #[group(multiple = false)]
 struct Control {
-    /// Wait for this operation to finish, and show its progress.
-    #[arg(long, value_name = "N")]
+    /// Wait for this operation to finish, and show its progress. Exits with 1 if it fails, or is paused or cancelled.
+    #[arg(long, value_name = "N", value_parser = units::number::<u64>)]
     wait: Option<u64>,
     /// Pause this operation after its current step.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::number::<u64>)]
     pause: Option<u64>,
     /// Resume this paused operation.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::number::<u64>)]
     resume: Option<u64>,
     /// Cancel this operation, and restore the previous membership.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::number::<u64>)]
     cancel: Option<u64>,
 }
 
@@ -234,14 +242,18 @@ fn size(bytes: u64) -> String {
 
 async fn rotate_webhook_key(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
     let target = url(server, "rotate-webhook-key")?;
+    let published = repeat::published_keys(server).await?;
     let response = retry::call(server, || Request::post(&target), io).await;
     let body = response
         .map_err(|failure| failure.of_new_route("webhooks"))?
         .into_body();
+    let rotation: Rotation = parse(&body)?;
+    if published.contains(&rotation.kid) {
+        io.warn("this rotation was already in progress; nothing changed");
+    }
     if server.json {
         return print_json(&body, io);
     }
-    let rotation: Rotation = parse(&body)?;
     let time = |ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms));
     io.print(format_args!(
         "key {} is published, and signs from {}\nkey {} is withdrawn at {}",
@@ -275,18 +287,27 @@ async fn control_operation(server: &Server, control: &Control, io: &mut IoStream
         Control { wait: Some(number), .. } => return wait(server, number, io).await,
         Control {
             pause: Some(number), ..
-        } => Some((number, "pause", "paused")),
+        } => Some((number, "pause", "paused", OperationState::Paused)),
         Control {
             resume: Some(number), ..
-        } => Some((number, "resume", "resumed")),
+        } => Some((number, "resume", "resumed", OperationState::Running)),
         Control {
             cancel: Some(number), ..
-        } => Some((number, "cancel", "cancelled")),
+        } => Some((number, "cancel", "cancelled", OperationState::Cancelled)),
         _ => None,
     };
-    if let Some((number, action, done)) = change {
+    if let Some((number, action, done, state)) = change {
+        let is_repeated = repeat::has_state(server, number, state).await?;
         let request = Request::post(url(server, &format!("operations/{number}/{action}"))?);
         let body = server.call(request, "").await?.into_body();
+        if is_repeated {
+            let state = if state == OperationState::Running {
+                "running"
+            } else {
+                done
+            };
+            io.warn(format_args!("operation {number} was already {state}; nothing changed"));
+        }
         if server.json {
             return print_json(&body, io);
         }

@@ -7,7 +7,7 @@ use clap::Args;
 use http::{Request, Response};
 use node::admin_api::{Accepted, AdminRequest, Checked};
 
-use super::{parse, print_json, url};
+use super::{parse, print_json, repeat, url};
 use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// Options of the orders that can reduce fault tolerance.
@@ -55,7 +55,11 @@ pub(super) async fn check_and_submit(
 }
 
 pub(super) async fn submit(server: &Server, order: &AdminRequest, io: &mut IoStreams) -> Result<(), Failure> {
+    let repeated = repeat::of_order(server, order).await?;
     let response = post(server, "operations", order).await?;
+    if let Some(repeated) = repeated {
+        io.warn(repeated);
+    }
     if server.json {
         return print_json(response.body(), io);
     }

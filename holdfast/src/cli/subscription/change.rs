@@ -10,7 +10,7 @@ use crate::cli::{
     IoStreams,
     client::{Server, parse},
     failure::Failure,
-    retry,
+    manage, retry,
     table::printable,
     target, units,
 };
@@ -18,11 +18,11 @@ use crate::cli::{
 /// The fields that can be given at creation, and changed later.
 #[derive(Args, Debug)]
 pub(super) struct SettingArgs {
-    /// How long a worker may be silent before its wake is issued again: 1s to 10m. Default: 30s.
+    /// How long a worker may be silent before its wake is issued again: 1s to 10m. Default at creation: 30s.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
     lease: Option<u64>,
-    /// The most wakes in flight, each with other streams: 1 to 1024. Default: 1.
-    #[arg(long, value_name = "N")]
+    /// The most wakes in flight, each with other streams: 1 to 1024. Default at creation: 1.
+    #[arg(long, value_name = "N", value_parser = units::number::<u32>)]
     concurrency: Option<u32>,
     /// The most streams in a wake: 1 to 1000, or "default", which is 1000 at a concurrency of 1, and otherwise 1.
     #[arg(long, value_name = "N", value_parser = limit)]
@@ -88,16 +88,39 @@ impl<'a> Change<'a> {
                 "nothing to change: give --webhook, --lease, --concurrency or another option",
             ));
         }
+        let before = self.peek(None).await?;
         self.send(Method::PATCH, "", body).await?;
+        // The server omits defaults, so its representations are compared, and not the request.
+        let after = self.peek(None).await.unwrap_or_default();
+        let mut fields = body.as_object().into_iter().flat_map(|body| body.keys());
+        if !before.is_null() && !after.is_null() && fields.all(|field| before[field] == after[field]) {
+            let summary = format!("{} already has these settings; nothing changed", self.id);
+            return self.report("updated", json!({ "changed": false }), &summary);
+        }
         self.report("updated", json!({}), &format!("updated {}", self.id))
     }
 
     pub(super) async fn seek(mut self, stream: &str, offset: &str) -> Result<(), Failure> {
-        let moved = self
+        // A page begins after a name, and this one sorts shortly before the stream's.
+        let shorter = stream
+            .char_indices()
+            .last()
+            .map(|(last, _)| stream[..last].trim_end_matches('/'));
+        let before = self.peek(shorter.filter(|name| !name.is_empty())).await?;
+        let mut moved = self
             .send(Method::POST, "/seek", &json!({ "stream": stream, "offset": offset }))
             .await?;
+        let mut links = before["streams"].as_array().into_iter().flatten();
+        let was_there =
+            links.any(|link| link["path"] == moved["path"] && link["acked_offset"] == moved["acked_offset"]);
         let [cursor, tail] = ["acked_offset", "tail_offset"].map(|name| moved[name].as_str().unwrap_or_default());
-        let summary = format!("moved the cursor of {stream} to {cursor}, tail at {tail}");
+        let summary = match was_there {
+            true => format!("the cursor of {stream} is unchanged: it was already at {cursor}, tail at {tail}"),
+            false => format!("moved the cursor of {stream} to {cursor}, tail at {tail}"),
+        };
+        if was_there {
+            moved["changed"] = false.into();
+        }
         self.report("moved", moved, &summary)
     }
 
@@ -125,6 +148,14 @@ impl<'a> Change<'a> {
         )
     }
 
+    /// The subscription with a page of its streams, or `null` if it cannot be read.
+    async fn peek(&self, after: Option<&str>) -> Result<Value, Failure> {
+        let query = after.map(|after| ("after", after));
+        let target = target::with_query(&target::subscription(&self.server.url, self.id, "")?, query.as_slice())?;
+        let response = manage::peek(self.server, Request::get(target)).await?;
+        Ok(response.and_then(|response| parse(response.body())).unwrap_or_default())
+    }
+
     /// Returns the body of the response, or `null` if it has none.
     async fn send(&mut self, method: Method, route: &str, body: &Value) -> Result<Value, Failure> {
         let target = target::subscription(&self.server.url, self.id, route)?;
@@ -134,7 +165,8 @@ impl<'a> Change<'a> {
                 .uri(&target)
                 .header(header::CONTENT_TYPE, "application/json")
         };
-        let response = retry::call_with_body(self.server, request, body.to_string().into(), self.io).await?;
+        let response = retry::call_with_body(self.server, request, body.to_string().into(), self.io).await;
+        let response = response.map_err(Failure::of_existing)?;
         if response.body().is_empty() {
             Ok(Value::Null)
         } else {

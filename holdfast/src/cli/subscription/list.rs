@@ -1,7 +1,5 @@
 //! `holdfast subscription list`: the state of all subscriptions of a cluster.
 
-use std::io::Write;
-
 use http::Request;
 use node::admin_api::{SubscriptionPage, SubscriptionReport};
 use serde_json::Value;
@@ -11,7 +9,7 @@ use crate::cli::{
     IoStreams,
     client::{Server, parse},
     failure::Failure,
-    manage::PAGE_MAX,
+    listing::PAGE_MAX,
     retry,
     table::{printable, table},
     target,
@@ -32,8 +30,11 @@ pub(super) async fn run(server: &Server, limit: Option<usize>, io: &mut IoStream
         let response = response.map_err(|failure| failure.of_new_route("subscriptions"))?;
         let page: SubscriptionPage = parse(response.body())?;
         if let groups @ [_, ..] = &page.unavailable_groups[..] {
-            let warning = "have no leader, so subscriptions may be missing or out of date";
-            writeln!(io.stderr, "holdfast: warning: the groups {groups:?} {warning}").map_err(Failure::local)?;
+            let groups: Vec<_> = groups.iter().map(ToString::to_string).collect();
+            io.warn(format_args!(
+                "subscriptions may be missing or out of date, because these groups have no leader: {}",
+                groups.join(", ")
+            ));
         }
         if server.json {
             // Including the fields that this version does not know.

@@ -20,19 +20,20 @@ mod wake;
 mod wake_stream;
 mod work;
 
-use std::io::{self, Write};
+use std::io;
 
 use clap::{ArgGroup, Args, Subcommand};
-use http::{HeaderMap, Request, StatusCode, header};
+use http::{HeaderMap, Request, header};
 use serde_json::{Value, json};
 
 use super::{
     IoStreams, ServerArgs, Variables,
     client::{Server, parse},
     failure::Failure,
-    manage, retry,
+    manage::{self, Done},
+    retry,
     table::printable,
-    target,
+    target, units, wildcard,
 };
 use change::{Change, SettingArgs};
 pub(super) use work::StopRequests;
@@ -54,7 +55,7 @@ enum SubscriptionCommand {
     #[command(visible_alias = "ls")]
     List {
         /// List at most this many subscriptions.
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "N", value_parser = units::number::<usize>)]
         limit: Option<usize>,
     },
     /// Print the configuration of a subscription, and the cursors of its streams.
@@ -73,7 +74,7 @@ enum SubscriptionCommand {
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
     },
-    /// Change the URL, lease or limits of a subscription. It keeps its cursors, and whatever is not given.
+    /// Change the URL, lease, limits or description of a subscription. It keeps its cursors, and whatever is not given.
     Update {
         /// Subscription id.
         id: String,
@@ -113,9 +114,10 @@ enum SubscriptionCommand {
         /// Subscription id.
         id: String,
         /// Generation of the wake, as status prints it.
+        #[arg(value_parser = units::number::<u64>)]
         generation: u64,
     },
-    /// Delete a subscription and its cursors. Its workers can no longer acknowledge.
+    /// Delete a subscription and its cursors. Its workers can no longer acknowledge. Succeeds if it does not exist.
     #[command(visible_alias = "rm")]
     Delete {
         /// Subscription id.
@@ -171,14 +173,21 @@ impl CreateArgs {
             .flatten()
             .filter_map(Value::as_str)
         {
-            writeln!(io.stderr, "holdfast: warning: {}", printable(warning)).map_err(Failure::local)?;
+            io.warn(printable(warning));
         }
-        let done = match response.status() {
-            StatusCode::CREATED => "created",
-            _ => "exists",
-        };
-        manage::report(server, done, &HeaderMap::new(), &target.to_string(), io)
+        for warning in self.streams.iter().filter_map(|name| wildcard::literal_name(name)) {
+            io.warn(format_args!("{warning}; for all streams that match, use --pattern"));
+        }
+        Done::of_put(response.status()).report(server, &target, &HeaderMap::new(), io)
     }
+}
+
+async fn delete(server: &Server, id: &str, io: &mut IoStreams) -> Result<(), Failure> {
+    let target = target::subscription(&server.url, id, "")?;
+    let before = manage::peek(server, Request::get(&target)).await?;
+    let response = retry::call(server, || Request::delete(&target), io).await?;
+    let done = Done::new("deleted").unchanged_if(before.is_err_and(|failure| failure.is_not_found()), "not found");
+    done.report(server, &target, response.headers(), io)
 }
 
 impl SubscriptionArgs {
@@ -210,10 +219,7 @@ impl SubscriptionArgs {
             SubscriptionCommand::Skip { id, stream } => Change::of(&server, &id, io).seek(&stream, "now").await,
             SubscriptionCommand::Retry { id, streams } => Change::of(&server, &id, io).retry(&streams).await,
             SubscriptionCommand::EndWake { id, generation } => Change::of(&server, &id, io).end_wake(generation).await,
-            SubscriptionCommand::Delete { id } => {
-                let target = target::subscription(&server.url, &id, "")?;
-                manage::change(&server, || Request::delete(&target), "deleted", io).await
-            }
+            SubscriptionCommand::Delete { id } => delete(&server, &id, io).await,
             SubscriptionCommand::Work(args) => {
                 work::work(&server, args, stop_requests().map_err(Failure::local)?, io).await
             }

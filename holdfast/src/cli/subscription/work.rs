@@ -53,12 +53,12 @@ pub(super) struct WorkArgs {
     worker: Option<String>,
     /// Run up to this many commands at once, each for another stream.
     #[arg(long, value_name = "N", default_value_t = 1)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(CONCURRENCY_MAX)))]
+    #[arg(value_parser = units::between(1, CONCURRENCY_MAX))]
     concurrency: u32,
     /// Exit when no work is pending, or with 1 after a wake that failed.
     #[arg(long)]
     pub(super) until_idle: bool,
-    /// Delay before a stream whose command failed is tried again: seconds, or 30s, 5m.
+    /// Delay before a stream whose command failed is tried again: seconds, or 30s, 5m. With --until-idle, the server decides.
     #[arg(long, value_name = "DURATION", value_parser = units::seconds, default_value = "5s")]
     pub(super) retry_delay: u64,
     /// Command and its arguments. It gets the data on standard input, and the stream's name in SUBSCRIPTION_STREAM.

@@ -147,6 +147,26 @@ fn a_drain_down_to_two_voters_warns_before_it_acts() {
     });
 }
 
+#[test]
+fn a_request_for_the_present_state_says_so() {
+    with_cluster(async |nodes| {
+        let set = run(&nodes[0], "set voters=3", None).await;
+        assert!(set.code == 0 && set.err.contains("voters is already 3"), "{}", set.err);
+        assert_eq!(run(&nodes[0], "operations --wait 1", None).await.code, 0);
+        for (line, message) in [
+            ("transfer --group 0 --to 2", None),
+            ("operations --wait 2", None),
+            ("transfer --group 0 --to 2", Some("node 2 already leads group 0")),
+            ("rotate-webhook-key", None),
+            ("rotate-webhook-key", Some("nothing changed")),
+        ] {
+            let finished = run(&nodes[1], line, None).await;
+            let is_said = message.is_none_or(|message| finished.err.contains(message));
+            assert!(finished.code == 0 && is_said, "{line}: {}", finished.err);
+        }
+    });
+}
+
 /// Polls `status` until the cluster is healthy and no replica is due to move.
 async fn until_settled(node: &Node) -> ClusterReport {
     loop {

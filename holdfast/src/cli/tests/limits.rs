@@ -64,12 +64,19 @@ fn each_command_needs_only_its_own_permission() {
                 run("delete", "rm STREAM").await;
             }
             server.succeed_as("create", "create logs/app/x", b"").await;
+            let partial = server.run_as("read", "ls --all", b"").await;
+            assert!(
+                partial.code == 0 && partial.err.contains("logs is not listed"),
+                "{}",
+                partial.err
+            );
             let rejections = [
                 ("", "info logs/app/x", "set HOLDFAST_TOKEN"),
                 ("read", "append logs/app/x", "append"),
                 ("append", "info logs/app/x", "read"),
                 ("append", "append logs/app/missing", "holdfast stream create"),
                 ("read", "ls logs", "--prefix"),
+                ("read", "ls", "only _default is listed"),
             ];
             for (token, line, hint) in rejections {
                 let finished = server.run_as(token, line, b"x").await;

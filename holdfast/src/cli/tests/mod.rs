@@ -2,10 +2,13 @@
 
 mod cluster;
 mod compact;
+mod input;
 mod limits;
 mod reads;
 mod reference;
+mod spellings;
 mod subscriptions;
+mod summaries;
 mod tls;
 mod transport;
 
@@ -114,6 +117,13 @@ impl TestServer {
         let finished = self.run(line, input).await;
         assert_eq!(finished.code, 0, "{line}: {}", finished.err);
         finished.out
+    }
+
+    /// Runs a command, checks its exit code and a part of its standard error, and returns all of that.
+    async fn expect(&self, line: &str, input: &[u8], code: u8, message: &str) -> String {
+        let Finished { code: found, err, .. } = self.run(line, input).await;
+        assert!(found == code && err.contains(message), "{line}: {found}: {err}");
+        err
     }
 }
 
@@ -379,12 +389,7 @@ fn json_messages_are_printed_one_per_line_as_they_were_appended() {
     with_server(async |server| {
         server.succeed("create m -t json", b"").await;
         let lines = "{\"b\":1.50,\"a\":[1,2]}\n\"x,]\"\n[3]\n";
-        server
-            .succeed(
-                "append m --lines --in-flight 1",
-                lines.replace("[3]", "[[3]]").as_bytes(),
-            )
-            .await;
+        server.succeed("append m --lines --in-flight 1", lines.as_bytes()).await;
         assert_eq!(String::from_utf8(server.succeed("read m", b"").await).unwrap(), lines);
         let refused = server.run("append m --lines", b"7\nnonsense\n8\n").await;
         assert_eq!(refused.code, 1);

@@ -94,7 +94,7 @@ async fn check_messages(server: &ReferenceServer) {
     let log = name("messages");
     server.succeed(&format!("create {log} -t json"), b"").await;
     server.succeed(&format!("append {log}"), b"[{\"a\": 1}, \"x,]\"]").await;
-    server.succeed(&format!("append {log} --lines"), b"[[3]]\n\n4\n").await;
+    server.succeed(&format!("append {log} --lines"), b"[3]\n\n4\n").await;
     let read = server.succeed(&format!("read {log}"), b"").await;
     assert_eq!(String::from_utf8(read).unwrap(), "{\"a\":1}\n\"x,]\"\n[3]\n4\n");
     let refused = server.run(&format!("append {log}"), b"nonsense").await;

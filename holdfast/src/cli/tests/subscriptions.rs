@@ -131,7 +131,13 @@ fn a_subscription_is_created_shown_listed_and_deleted() {
             ("work ü?#% -- true", 1, "subscription not found"),
             ("delete jobs/streams/other/a", 2, "one path segment"),
             ("create jobs --stream b --wake-stream w", 1, "different configuration"),
-            ("create b --stream b --wake-stream w --lease 1h", 1, "INVALID_REQUEST"),
+            (
+                "create b --stream b --wake-stream w --lease 1h",
+                1,
+                "--lease must be from 1s to 10m",
+            ),
+            ("delete ü?#%", 0, "nothing changed"),
+            ("create c --stream c/* --wake-stream w", 0, "use --pattern"),
             ("create b --stream b --webhook nonsense", 1, "WEBHOOK_URL_REJECTED"),
         ] {
             let finished = fixture.run(line).await;
@@ -352,6 +358,7 @@ fn an_operator_retries_skips_and_replays_a_parked_stream() {
             ("retry jobs", 0, "retrying 1 stream"),
             ("retry jobs jobs/a", 0, "no stream was parked"),
             ("skip jobs jobs/a", 0, "to 00000000000000000004"),
+            ("skip jobs jobs/a", 0, "already at 00000000000000000004"),
             (
                 "seek jobs jobs/a --offset 5",
                 1,
@@ -362,6 +369,7 @@ fn an_operator_retries_skips_and_replays_a_parked_stream() {
             ("update jobs", 2, "nothing to change"),
             ("update jobs --concurrency 0", 1, "concurrency must be"),
             ("update jobs --max-attempts default", 0, "updated jobs"),
+            ("update jobs --max-attempts default --lease 60", 0, "nothing changed"),
             (
                 "create other --pattern jobs/ --wake-stream w",
                 0,

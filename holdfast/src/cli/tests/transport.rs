@@ -135,6 +135,19 @@ fn the_responses_to_an_append_determine_its_retries_and_exit_code() {
 }
 
 #[test]
+fn a_duplicate_after_a_lost_response_counts_as_stored_unless_the_producer_is_ahead() {
+    let test = async {
+        for (highest, summary) in [(0, "appended 4 bytes"), (1, "appended nothing")] {
+            let duplicate = response(&format!("204 Duplicate\nProducer-Seq: {highest}"), "");
+            let server = MockServer::start(None, vec![metadata(), Vec::new(), duplicate]).await;
+            let finished = run(&server.address, "append a --producer p", b"data").await;
+            assert!(finished.code == 0 && finished.err.contains(summary), "{}", finished.err);
+        }
+    };
+    rt::block_on(test).unwrap();
+}
+
+#[test]
 fn the_hint_for_401_names_the_missing_credential() {
     let test = async {
         for (head, hint) in [

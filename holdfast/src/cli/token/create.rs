@@ -5,6 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use node::access::{Misspelling, Right, Scope, ScopeError};
 
+use crate::cli::units;
+
 #[derive(Args)]
 pub(crate) struct CreateArgs {
     /// Token name, unique in the rule file.
@@ -12,15 +14,15 @@ pub(crate) struct CreateArgs {
     /// Permissions to grant: read, append, create, delete, subscribe, operate, metrics.
     #[arg(long, value_name = "RIGHT,…", value_delimiter = ',', required = true)]
     pub(super) rights: Vec<Right>,
-    /// Restrict the token to a bucket ("chat") or a prefix ("chat/room-1/"), and subscribe to the ids with a prefix ("__ds/chat-").
+    /// Restrict the token to a bucket ("chat") or a prefix ("chat/room-1/" or "chat/*"), and subscribe to the ids with a prefix ("__ds/chat-").
     /// Can be repeated. Default: all streams and subscriptions.
     #[arg(long, value_name = "STREAMS")]
     on: Vec<String>,
     /// Restrict the token to exactly this stream ("inbox/ann"). Can be repeated, and combined with --on.
     #[arg(long, value_name = "STREAM")]
     stream: Vec<String>,
-    /// Validity period, such as 90days. Default: no expiry.
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    /// Validity period: seconds, or 12h, 90d. Default: no expiry.
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     pub(super) expires: Option<Duration>,
     /// Rule file (access.rules). It is created if it does not exist.
     #[arg(long, value_name = "FILE")]

@@ -6,6 +6,8 @@ use clap::{ArgGroup, Args};
 use node::access::{permission, scope_hint};
 use serde_json::{Map, Value};
 
+use crate::cli::units;
+
 #[derive(Args)]
 #[command(group(ArgGroup::new("signer").required(true).args(["secret_file", "key"])))]
 pub(crate) struct SignArgs {
@@ -30,8 +32,8 @@ pub(crate) struct SignArgs {
     /// Audience (the `aud` claim).
     #[arg(long)]
     audience: Option<String>,
-    /// Validity period.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+    /// Validity period: seconds, or 15m, 1h, 7d.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = units::duration)]
     expires: Duration,
     /// An additional claim with a string value. Can be repeated.
     #[arg(long, value_name = "NAME=TEXT", value_parser = string_claim)]
@@ -46,8 +48,8 @@ fn string_claim(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn json_claims(text: &str) -> serde_json::Result<Map<String, Value>> {
-    serde_json::from_str(text)
+fn json_claims(text: &str) -> Result<Map<String, Value>, &'static str> {
+    serde_json::from_str(text).map_err(|_| r#"expected a JSON object, such as '{"role":"admin"}'"#)
 }
 
 impl SignArgs {

@@ -1,0 +1,76 @@
+//! Addresses, wildcards and omitted buckets, as people type them.
+
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+
+use super::{Output, run_command, until, with_server};
+
+#[test]
+fn a_server_address_needs_no_scheme() {
+    with_server(async |server| {
+        let address = &server.config.server.listen;
+        let created = run_command(address, "create a -t JSON", b"", Output::default()).await;
+        assert_eq!(created.code, 0, "{}", created.err);
+        server
+            .succeed(&format!("append a --url {address},{address}"), b"1")
+            .await;
+        server
+            .expect(&format!("read {address}/v1/stream/a"), b"", 2, "write http://")
+            .await;
+    });
+}
+
+#[test]
+fn a_trailing_wildcard_is_a_prefix() {
+    with_server(async |server| {
+        for name in ["rooms/a1", "rooms/b", "other"] {
+            server.succeed(&format!("create {name} -t json"), b"").await;
+        }
+        for (line, expected) in [
+            ("ls rooms/*", "a1\nb\n"),
+            ("ls rooms/a*", "a1\n"),
+            ("ls rooms --prefix a*", "a1\n"),
+            ("ls *", "_default/other\nrooms/a1\nrooms/b\n"),
+            ("bucket list --prefix ro*", "rooms\n"),
+        ] {
+            assert_eq!(server.succeed(line, b"").await, expected.as_bytes(), "{line}");
+        }
+        for (line, code, message) in [
+            ("ls rooms/*/log", 0, "matched literally"),
+            ("ls rooms --prefix rooms/a", 0, "`holdfast stream ls rooms/a`"),
+            ("ls ro*", 1, "not a wildcard in a bucket name"),
+            ("rm rooms/*", 1, "not a wildcard"),
+            ("follow ro*", 2, "one bucket"),
+        ] {
+            server.expect(line, b"", code, message).await;
+        }
+        server.succeed("append rooms/b", b"1").await;
+        for line in ["follow rooms/* -n 1", "follow --prefix rooms/** -n 1"] {
+            let out = Output::default();
+            let printed = pin!(until("the message", async || out.text() == "rooms/b 1\n"));
+            if let Either::Left((finished, _)) = select(pin!(server.run_into(line, b"", out.clone())), printed).await {
+                panic!("{line} exited: {}", finished.err);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_list_without_a_bucket_says_that_there_are_others() {
+    with_server(async |server| {
+        let empty = server.run("ls", b"").await;
+        assert_eq!((empty.code, empty.err.as_str()), (0, ""));
+        for name in ["rooms/a", "rooms/b", "other"] {
+            server.succeed(&format!("create {name}"), b"").await;
+            server.expect("ls", b"", 0, "add --all").await;
+        }
+        assert_eq!(
+            server.succeed("ls --all --limit 2", b"").await,
+            b"_default/other\nrooms/a\n"
+        );
+        let entry = server.succeed("ls --all --prefix b --json", b"").await;
+        let entry: serde_json::Value = serde_json::from_slice(&entry).unwrap();
+        assert_eq!([&entry["bucket_id"], &entry["stream_id"]], ["rooms", "b"]);
+    });
+}
