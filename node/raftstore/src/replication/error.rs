@@ -62,6 +62,8 @@ pub(crate) enum RequestError {
     DiskFull,
     #[error("this node has just restarted, and does not vote until the lease of the previous leader has expired")]
     VoteWithheld,
+    #[error("this node is asking for votes itself, and takes precedence")]
+    PreVotesCrossed,
     #[error("this node has released its replica, and needs a Raft snapshot")]
     Released,
     #[error("this node is not the leader of the group, or the members are changing")]

@@ -110,6 +110,8 @@ pub(crate) struct Group {
     pub(crate) timeouts: Timeouts,
     /// When a leader, or a candidate that got this node's vote, was last heard.
     pub(crate) last_heard: LatestInstant,
+    /// Until when the pre-vote that this node has started last may be in flight.
+    pub(crate) pre_votes_until: LatestInstant,
     /// Whether this node leads without a quorum, and sends no heartbeats for now.
     pub(crate) pauses_heartbeats: AtomicBool,
     /// When this replica last had a live or a local reader.
@@ -202,6 +204,7 @@ impl Group {
             votes_from: rt::Instant::now() + silence,
             timeouts: Timeouts::new(raft_settings),
             last_heard: LatestInstant::new(),
+            pre_votes_until: LatestInstant::new(),
             pauses_heartbeats: AtomicBool::new(false),
             last_read: LatestInstant::new(),
             preferred_leader: AtomicU64::new(u64::MAX),

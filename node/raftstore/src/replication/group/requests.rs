@@ -50,6 +50,9 @@ impl Group {
                 if !request.leadership_transfer && rt::Instant::now() < self.votes_from {
                     return Err(RequestError::VoteWithheld);
                 }
+                if message == Message::PreVote && self.takes_precedence_over(&request) {
+                    return Err(RequestError::PreVotesCrossed);
+                }
                 let voted = match message {
                     Message::Vote => self.raft.vote(request).await,
                     _ => self.raft.pre_vote(request).await,
@@ -82,6 +85,15 @@ impl Group {
             }
             other => Err(RequestError::NotRaft(other)),
         }
+    }
+
+    /// Whether a pre-vote has crossed this node's own, and must yield to it. If both succeeded, they would split the vote.
+    fn takes_precedence_over(&self, request: &VoteRequest) -> bool {
+        self.pre_votes_until
+            .get()
+            .is_some_and(|until| rt::Instant::now() < until)
+            && self.member_id < request.vote.leader_id.voted_for
+            && self.machine.log.state().last() >= request.last_log_id
     }
 
     /// Whether this replica has recently had readers that do not ask the leader for a read index.

@@ -11,6 +11,9 @@
 //! | nothing | `raft.election_max`, and a random time between `raft.election_min` and `raft.election_max` |
 //! | the leader's address refuses connections: its process has ended | `raft.election_min`, one follower after the other |
 //!
+//! Followers may have last heard the leader at different times, so their turns can coincide. Of two pre-votes that cross, that of the
+//! lower member id then succeeds, unless its log is shorter.
+//!
 //! A connection that breaks says nothing about the process. A follower that is wrong about it does no harm: it first asks whether
 //! it would get the votes (pre-vote), and voters that hear the leader refuse.
 
@@ -108,6 +111,7 @@ impl ElectionTimer {
                 // It is checked again with the next heartbeat.
                 return;
             }
+            group.pre_votes_until.note(now + self.timeouts.stagger / 4);
             self.retries = if self.last_attempt.is_some_and(|at| at > last_heard) {
                 self.retries.saturating_add(1)
             } else {

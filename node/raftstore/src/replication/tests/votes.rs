@@ -44,6 +44,33 @@ fn a_voter_that_heard_a_leader_votes_for_no_other_until_its_lease_has_expired() 
     });
 }
 
+#[test]
+fn of_two_pre_votes_that_cross_only_one_is_granted() {
+    run(async {
+        let node = Node::new(5, &Arc::default());
+        let groups = node.start().await;
+        assert!(append(&groups, 1, vec![entry(1)]).await.is_ok());
+        while !would_vote(&groups).await {
+            rt::sleep(Duration::from_millis(50)).await;
+        }
+        let is_withheld = async |candidate, last_index| {
+            let (vote, last) = (types::Vote::new(2, MemberId(candidate)), types::log_id(1, last_index));
+            let payload = wire::encode(&Shaped(wire::VoteRequest::new(vote, Some(last))), Vec::new()).concat();
+            groups
+                .respond(Message::PreVote, GroupId(0), payload.into())
+                .await
+                .is_err()
+        };
+        assert!(!is_withheld(9, 0).await, "it has started no pre-vote");
+        let own = &groups.group(GroupId(0)).pre_votes_until;
+        own.note(rt::Instant::now() + Duration::from_secs(600));
+        assert!(is_withheld(9, 0).await);
+        assert!(!is_withheld(3, 0).await, "a lower id takes precedence");
+        assert!(!is_withheld(9, 1).await, "so does a longer log");
+        groups.shutdown().await;
+    });
+}
+
 /// Sends entries as the leader of a term.
 async fn append(groups: &Groups, term: u64, entries: Vec<types::Entry>) -> Result<Vec<Bytes>, NotExecuted> {
     let request = wire::AppendRequest {
