@@ -190,7 +190,7 @@ fn inherited_data_is_read_live_in_a_bootstrap_and_after_the_source_is_trimmed() 
         let answer = server.call("GET", path, &[], b"").await;
         let events = std::str::from_utf8(answer.body()).expect("text");
         let data: String = events
-            .split("\n\n")
+            .split("\nid: ")
             .filter_map(|event| Some(event.split_once("event: data\ndata:")?.1))
             .collect();
         assert_eq!(data, "12345d", "{events}");

@@ -201,8 +201,8 @@ fn an_event_source_detects_a_recreated_stream() {
         let headers = [("last-event-id", id.as_str())];
         let resumed = server.call("GET", "s?tail=9&live=sse", &headers, b"").await;
         let text = String::from_utf8_lossy(resumed.body());
-        assert!(text.contains("event: data\ndata:!\n\n"), "{text}");
-        assert!(text.ends_with(&format!("}}\n\nid: {}~{old}\n\n", offset(6))), "{text}");
+        assert!(text.contains("event: data\ndata:!\nid: "), "{text}");
+        assert!(text.ends_with(&format!("\n\nid: {}~{old}\n\n", offset(6))), "{text}");
         let new = recreate(server, "the new one").await;
         assert_mismatch(&server.call("GET", "s?offset=-1&live=sse", &headers, b"").await, &new);
     });

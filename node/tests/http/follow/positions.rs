@@ -86,11 +86,10 @@ fn closed_streams_do_not_limit_a_prefix_and_are_read_once() {
         }
         items.retain(|item| item["streamClosed"] == true && item["data"] == "done");
         assert_eq!(items.len(), 14);
+        let held = server.node.reservations();
         assert!(
-            server
-                .node
-                .reservations()
-                .contains(&("streams with waiting readers", 1))
+            held.contains(&("waiting readers", 2)),
+            "the prefix and the open stream: {held:?}"
         );
         for item in &items {
             body["closed"][item["stream"].as_str().expect("a name")] = item["incarnation"].clone();

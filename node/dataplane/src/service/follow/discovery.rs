@@ -1,19 +1,14 @@
-//! Discovery: which streams a prefix has, and whether they are within the limits.
+//! The state of following a prefix: its names, and the closed streams that were read to their end.
 //!
 //! An event id holds every stream, so all of them count towards `http.follow_streams`. For a client that tracks its positions, only open
 //! streams do. A closed stream that it has read is *finished*: only its name and token are kept, so that it is not read again.
 
 use std::{collections::BTreeMap, sync::Arc, task::Waker};
 
-use super::{FollowError, Follower, Key, Selection};
+use super::ready::Key;
 use crate::{
-    service::{
-        error::ReadError,
-        listing::{self, Listing},
-        mirror::PrefixMirror,
-        waiters::{Created, PrefixWaiter},
-    },
-    stream::{IncarnationToken, StreamName, StreamRow},
+    service::{mirror::PrefixMirror, waiters::PrefixWaiter},
+    stream::IncarnationToken,
 };
 
 /// The most bytes of the positions in one request. It also bounds the memory for closed streams.
@@ -28,30 +23,27 @@ pub fn position_bytes(path: &str) -> usize {
 
 /// The state of following a prefix.
 pub(super) struct Discovery {
-    waiter: PrefixWaiter,
+    pub(super) waiter: PrefixWaiter,
     /// Reports the creations in groups that have no replica here.
-    mirror: Option<Arc<PrefixMirror>>,
+    pub(super) mirror: Option<Arc<PrefixMirror>>,
     /// The names in [`Follower::streams`].
-    names: BTreeMap<String, Key>,
+    pub(super) names: BTreeMap<String, Key>,
     /// Some new streams had to wait until deleted ones are removed.
-    is_incomplete: bool,
+    pub(super) is_incomplete: bool,
     /// Set if the client tracks its positions.
-    closed: Option<Closed>,
+    pub(super) closed: Option<Closed>,
 }
 
 /// The closed streams of a client that tracks its positions.
 #[derive(Default)]
-struct Closed {
+pub(super) struct Closed {
     /// Streams whose end was reached, and that are still followed.
-    finishing: Vec<Key>,
+    pub(super) finishing: Vec<Key>,
     /// The incarnation of each finished stream, by name.
-    finished: BTreeMap<String, (u64, IncarnationToken)>,
+    pub(super) finished: BTreeMap<String, (u64, IncarnationToken)>,
     /// The bytes that the client needs to resume. Deleted streams count until the next listing.
-    request_bytes: usize,
+    pub(super) request_bytes: usize,
 }
-
-/// The streams of a prefix by name, each with its row if it is closed and the limit exempts it.
-type Found = BTreeMap<String, Option<Arc<StreamRow>>>;
 
 impl Discovery {
     pub(super) fn exempts_closed(&self) -> bool {
@@ -85,7 +77,7 @@ impl Discovery {
     }
 
     /// Accounts for created streams. Returns `false` if only a listing can show whether they are new and fit into a request.
-    fn admits<'a>(&mut self, bucket: &str, mut names: impl Iterator<Item = &'a String>) -> bool {
+    pub(super) fn admits<'a>(&mut self, bucket: &str, mut names: impl Iterator<Item = &'a String>) -> bool {
         let Some(closed) = &mut self.closed else {
             return true;
         };
@@ -96,147 +88,6 @@ impl Discovery {
     }
 }
 
-fn bytes_of(bucket: &str, name: &str) -> usize {
+pub(super) fn bytes_of(bucket: &str, name: &str) -> usize {
     position_bytes(&format!("{bucket}/{name}"))
-}
-
-impl Follower {
-    /// Starts to watch for new streams, if the selection is a prefix.
-    pub(super) fn watch_prefix(&mut self, exempts_closed: bool) -> Result<(), FollowError> {
-        if let Selection::Prefix { bucket, prefix } = &self.selection {
-            self.discovery = Some(Discovery {
-                waiter: self.mirrors.waiters.wait_for_prefix(bucket, prefix, self.limit())?,
-                mirror: self.mirrors.mirror_prefix(bucket, prefix),
-                names: BTreeMap::new(),
-                is_incomplete: false,
-                closed: exempts_closed.then(Closed::default),
-            });
-        }
-        Ok(())
-    }
-
-    /// Adds the streams that were created with the prefix.
-    ///
-    /// # Errors
-    /// If there are too many, or the index fails.
-    pub async fn discover(&mut self) -> Result<(), FollowError> {
-        let mut capacity = self.limit().saturating_sub(self.stream_count());
-        let (Some(discovery), Selection::Prefix { bucket, prefix }) = (&mut self.discovery, self.selection.clone())
-        else {
-            return Ok(());
-        };
-        let found = match discovery.waiter.take() {
-            Created::Names(names)
-                if !discovery.is_incomplete && names.len() <= capacity && discovery.admits(&bucket, names.iter()) =>
-            {
-                names.into_iter().map(|name| (name, None)).collect()
-            }
-            // Only a listing shows how many streams exist: some of the created and followed ones may be deleted.
-            _ => {
-                // A replica may have been released.
-                discovery.mirror = self.mirrors.mirror_prefix(&bucket, &prefix);
-                let mut found = self.list(&bucket, &prefix).await?;
-                self.omit_finished(&bucket, &mut found);
-                found
-            }
-        };
-        let mut is_incomplete = false;
-        for (name, closed_row) in found {
-            let key = self.discovery.as_ref().and_then(|discovery| discovery.names.get(&name));
-            if let Some(stream) = key.and_then(|key| self.streams.get_mut(key)) {
-                stream.discovered_at = self.mirrors.floor(stream.waiter.group());
-            } else if capacity > 0 || closed_row.is_some() {
-                capacity -= usize::from(closed_row.is_none());
-                self.add(&StreamName::from_parts(&bucket, &name), closed_row, None)?;
-            } else {
-                is_incomplete = true;
-            }
-        }
-        if is_incomplete {
-            for key in self.streams.keys() {
-                self.ready.push(*key);
-            }
-        }
-        if let Some(discovery) = &mut self.discovery {
-            discovery.is_incomplete = is_incomplete;
-        }
-        Ok(())
-    }
-
-    /// Stops following the closed streams whose last item is sent. Their keys become invalid.
-    pub fn retire_finished(&mut self) {
-        let Some(discovery) = &mut self.discovery else { return };
-        let finishing = discovery
-            .closed
-            .as_mut()
-            .map(|closed| std::mem::take(&mut closed.finishing));
-        for key in finishing.into_iter().flatten() {
-            // A stream that has changed since is still queued, or has been reported as deleted.
-            let Some(stream) = self.streams.get(&key) else { continue };
-            let Some(position) = stream.position.as_ref().filter(|position| position.is_at_end()) else {
-                continue;
-            };
-            let name = stream.waiter.stream().name();
-            discovery.remove(name);
-            discovery.insert_finished(name, position.incarnation, position.identity.token);
-            self.streams.remove(&key);
-        }
-    }
-
-    /// Removes the finished streams from a listing, and reports those that it lacks as deleted.
-    fn omit_finished(&mut self, bucket: &str, found: &mut Found) {
-        let Some(closed) = self.discovery.as_mut().and_then(|discovery| discovery.closed.as_mut()) else {
-            return;
-        };
-        closed.finished.retain(|name, (incarnation, token)| {
-            let row = found.get(name).and_then(Option::as_ref);
-            let exists = row.is_some_and(|row| row.incarnation == *incarnation);
-            if exists {
-                found.remove(name);
-            } else {
-                self.deleted.push((*token, Some(StreamName::from_parts(bucket, name))));
-            }
-            exists
-        });
-    }
-
-    /// The streams with a prefix, as of the read floors.
-    pub(super) async fn list(&mut self, bucket: &str, prefix: &str) -> Result<Found, FollowError> {
-        let groups = &self.reader.leaders.groups;
-        let views: Vec<_> = groups.ids().map(|group| (self.reader.views.of(group), 0)).collect();
-        let limit = self.limit();
-        let closed = self.discovery.as_mut().and_then(|discovery| discovery.closed.as_mut());
-        let mut listing = Listing {
-            prefix: prefix.to_owned(),
-            after: None,
-            limit: limit + 1,
-            local: true,
-            only: None,
-        };
-        let (mut found, mut counted, mut bytes) = (Found::new(), 0, 0);
-        loop {
-            let page = Box::pin(listing::gather(&views, bucket, &listing)).await;
-            let page = page.map_err(ReadError::from)?;
-            for (name, row) in page.streams {
-                let is_exempt = closed.is_some() && row.closed.is_some();
-                counted += usize::from(!is_exempt);
-                bytes += bytes_of(bucket, &name);
-                found.insert(name, is_exempt.then(|| Arc::new(row)));
-            }
-            if counted > limit {
-                return Err(FollowError::TooManyStreams);
-            }
-            if closed.is_some() && bytes > POSITIONS_BYTES_MAX {
-                return Err(FollowError::TooManyPositions);
-            }
-            if !page.has_more {
-                break;
-            }
-            listing.after = found.last_key_value().map(|(name, _)| name.clone());
-        }
-        if let Some(closed) = closed {
-            closed.request_bytes = bytes;
-        }
-        Ok(found)
-    }
 }

@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `start` | resolves start offsets, a checkpoint or positions |
-//! | `discovery` | the streams of a prefix, and its limits |
+//! | `prefix`, `discovery` | finds the streams of a prefix, within its limits; the state of that |
 //! | `checkpoint` | the positions in all streams, as an event id |
 //! | `ready` | the queue of streams that have changed |
 //!
@@ -12,6 +12,7 @@
 
 mod checkpoint;
 mod discovery;
+mod prefix;
 mod ready;
 mod start;
 
