@@ -28,7 +28,7 @@ const headings = (table) => table.locator("thead th:not(.group, .status)").filte
 export async function layout(node) {
   const { page, show } = await openLarge(node);
   const cluster = await show("Healthy");
-  await shows(page, ".overview", /64 of 64 groups writable\s+30 of 30 nodes[^]*1 node\s+Or the loss of 1 zone[^]*4.4 TiB free[^]*Up to date/);
+  await shows(page, ".overview", /64 of 64 groups writable\s+30 of 30 nodes[^]*1 node\s+Or the loss of 1 zone[^]*4.4 TiB free[^]*4 seconds old/);
   await shows(page, "#matrix .zone", "Zone eu-west-1a\nZone eu-west-1b\nZone eu-west-1c");
   assert.deepEqual([await marks(page, "leader"), await marks(page, "voter")], [64, 128]);
   assert.equal(await row(page, 101).getByRole("meter").getAttribute("aria-label"), "28% of the usable disk space");
@@ -41,8 +41,8 @@ export async function layout(node) {
   // What the user has opened stays open when the page is updated.
   await page.getByLabel("Show connections").check();
   await page.getByText("Group details").click();
-  cluster.storage.groups[0].sweep.recorded_entries -= 40;
-  await shows(page, ".overview", /40 entries behind\s+In the 3 groups that this node leads/);
+  cluster.report.groups[7].backup_age_ms = 900_000;
+  await shows(page, ".overview", /Backup\s+15 minutes old/);
   assert.deepEqual(await headings(matrix), ["Node", "Hot data", "Free", "Address", "Round-trip time"]);
   const groups = page.getByRole("table", { name: "Groups", exact: true });
   assert.deepEqual(await headings(groups), ["Group", "Leader", "Voters", "Hot data", "Local commit index"]);
@@ -51,9 +51,10 @@ export async function layout(node) {
     Object.assign(cluster.node(101), { kind: "edge", zone: "<img src=x onerror=alert(1)>" });
     for (const group of cluster.status.groups) group.is_local = false;
     cluster.storage.groups = [];
+    delete cluster.report.groups[0].backup_age_ms;
     cluster.report.placement.unsatisfied = ["too few zones"];
   });
-  await shows(page, ".verdict", /Too few zones[^]*Backup\s+Unknown/);
+  await shows(page, ".verdict", /Too few zones[^]*Backup\s+Not confirmed\s+In 1 group/);
   await shows(page, "#matrix", /Zone <img src=x onerror=alert\(1\)>\s+Node 101\s+this node, edge/);
   await page.getByText("Group details").click();
   assert.deepEqual(await headings(groups), ["Group", "Leader", "Voters", "Hot data"]);

@@ -24,7 +24,7 @@ export class LargeCluster {
     const groups = range(GROUPS).map((group) => {
       const voters = ZONES.map((_, zone) => 100 * (zone + 1) + 1 + ((group + zone * Math.floor(group / NODES_PER_ZONE)) % NODES_PER_ZONE));
       const members = voters.map((node) => ({ ...report.groups[0].members[0], node, member: node }));
-      return { ...report.groups[0], group, leader: voters[group % 3], voters, members, tolerated_failures: 1, hot_bytes: 8 * GIB };
+      return { ...report.groups[0], group, leader: voters[group % 3], voters, members, tolerated_failures: 1, hot_bytes: 8 * GIB, backup_age_ms: 4000 };
     });
     const nodes = ZONES.flatMap((zone, index) => range(NODES_PER_ZONE).map((at) => {
       const node = 100 * (index + 1) + 1 + at;
@@ -44,7 +44,7 @@ export class LargeCluster {
       ...storage,
       backend: "s3",
       total: { ...storage.total, hot_bytes: nodes[0].hot_bytes, cold_bytes: 900 * GIB, objects: 14_400 },
-      groups: local.map(({ group, leader }) => ({ ...storage.groups[0], group, leads: leader === 101, sweep: { recorded_entries: 1000 } })),
+      groups: local.map(({ group, leader }) => ({ ...storage.groups[0], group, leads: leader === 101 })),
     };
   }
 

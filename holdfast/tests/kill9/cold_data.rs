@@ -200,6 +200,14 @@ mod in_a_bucket {
             ensure(is_complete, format!("{recorded:?} of {applied:?}"))
         })
         .await;
+        eventually("every group reports the age of its backup", async || {
+            let report = get(&client(), &format!("{}/cluster/nodes", servers[0].url()))
+                .await
+                .unwrap();
+            let report = String::from_utf8_lossy(report.body()).into_owned();
+            ensure(report.matches("backup_age_ms").count() == applied.len(), report)
+        })
+        .await;
     }
 
     /// Removes an object for a moment: `backup verify` must name it.

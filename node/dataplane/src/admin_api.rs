@@ -246,6 +246,9 @@ pub struct GroupReport {
     pub as_wanted: bool,
     /// The stream bytes that one replica has in the journal.
     pub hot_bytes: Option<u64>,
+    /// The backup has all writes that are older than this. `None`: its leader has not completed a backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_age_ms: Option<u64>,
     /// What its membership change waits for, if the server is its leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,

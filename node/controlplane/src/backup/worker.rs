@@ -81,15 +81,19 @@ pub(crate) async fn back_up_groups(service: Arc<Service>, store: Arc<Store>, rng
         let Some(cluster) = worker.store.cluster().filter(|_| worker.store.is_verified()) else {
             continue;
         };
+        let (began, groups) = (Instant::now(), &worker.service.groups);
+        let applied: Vec<_> = groups.ids().map(|group| groups.applied(group)).collect();
         if let Err(because) = worker.round(cluster).await {
             tracing::warn!(because = because.to_string(), "backup failed; will retry");
         }
         // Also for groups that wrote nothing: garbage collection depends on it, and a new leader has no report yet.
         for (group, group_progress) in &worker.groups {
             let next = group_progress.next.unwrap_or(0);
-            worker
-                .store
-                .update_report(*group, |report| report.recorded_entries = next);
+            let is_complete = applied[group.index()].is_some_and(|applied| applied.index < next);
+            worker.store.update_report(*group, |report| {
+                report.recorded_entries = next;
+                report.backed_up_until = is_complete.then_some(began).or(report.backed_up_until);
+            });
         }
         for group in worker.service.groups.ids() {
             worker.retain_log(group);

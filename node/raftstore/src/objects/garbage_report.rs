@@ -11,6 +11,9 @@ const LISTED_MAX: usize = 100;
 pub struct GarbageReport {
     /// The first entry of the log that is not in the backup.
     pub recorded_entries: u64,
+    /// The backup has everything that was applied before this time.
+    #[serde(skip)]
+    pub backed_up_until: Option<Instant>,
     /// How many objects nothing refers to any more.
     pub dead_objects: u64,
     /// The next of them to be deleted.

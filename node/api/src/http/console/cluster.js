@@ -20,7 +20,7 @@ export async function showCluster(view, names, query, signal) {
       if (health.cluster) {
         const cluster = health.cluster.nodes ? health.cluster : localView(node);
         sections = [
-          overview(health, node, storage), matrix(cluster, node), moves(cluster), operations(cluster), stored(storage, cluster),
+          overview(health, storage), matrix(cluster, node), moves(cluster), operations(cluster), stored(storage, cluster),
           groups(cluster, node),
         ];
       }

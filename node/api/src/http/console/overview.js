@@ -1,15 +1,14 @@
 // The top of the cluster page: the state and its problems, availability, fault tolerance, capacity and the backup.
-import { capital, count, counted, element, size } from "./page.js";
+import { capital, counted, element, size } from "./page.js";
 
 const TONES = { healthy: "good", rebalancing: "planned", degraded: "warning", unavailable: "bad" };
 
 /**
  * @param {import("./health.js").Health} health
- * @param {object} node The body of `/cluster/status`.
  * @param {object} storage The body of `/cluster/hot-cold-stats`.
  */
-export function overview({ level, title, problems, activity, cluster }, node, storage) {
-  const figures = cluster.nodes && [availability(cluster), tolerance(cluster), capacity(cluster), backup(storage, node)];
+export function overview({ level, title, problems, activity, cluster }, storage) {
+  const figures = cluster.nodes && [availability(cluster), tolerance(cluster), capacity(cluster), backup(cluster, storage)];
   return element("section", { class: `card verdict ${TONES[level]}` },
     element("div", { role: "status" },
       element("h2", {}, title),
@@ -54,15 +53,14 @@ function capacity({ nodes }) {
     storing.some(({ disk }) => disk === "nearly_full" || disk === "full") && "alarm");
 }
 
-/** Only the leader of a group knows how far it is backed up. */
-function backup({ backend, groups = [] }, node) {
+/** The age at which the alert `HoldfastBackupBehind` fires. */
+const BACKUP_AGE_MAX_MS = 600_000;
+
+function backup({ groups }, { backend }) {
   if (backend !== "s3") return figure("Backup", "Not configured", "Continuous backup requires S3");
-  const led = groups.filter(({ leads }) => leads);
-  if (!led.length) return figure("Backup", "Unknown", "Only leaders know, and this node leads no group");
-  const scope = led.length === node.groups.length ? "In all groups" : `In the ${counted(led.length, "group")} that this node leads`;
-  // A new leader reports 0 until its first backup.
-  if (led.some(({ sweep }) => !sweep?.recorded_entries)) return figure("Backup", "Not confirmed", scope, "caution");
-  const applied = new Map(node.groups.map(({ group, applied }) => [group, applied ? applied.index + 1 : 0]));
-  const behind = led.reduce((sum, { group, sweep }) => sum + Math.max(0, applied.get(group) - sweep.recorded_entries), 0);
-  return figure("Backup", behind ? `${count(behind)} ${behind === 1 ? "entry" : "entries"} behind` : "Up to date", scope);
+  const unconfirmed = groups.filter((group) => group.backup_age_ms === undefined).length;
+  if (unconfirmed) return figure("Backup", "Not confirmed", `In ${counted(unconfirmed, "group")}`, "caution");
+  const ms = Math.max(...groups.map((group) => group.backup_age_ms));
+  const age = ms < 120_000 ? counted(Math.ceil(ms / 1000), "second") : counted(Math.round(ms / 60_000), "minute");
+  return figure("Backup", `${age} old`, "It has all earlier writes", ms > BACKUP_AGE_MAX_MS && "alarm");
 }

@@ -142,6 +142,9 @@ fn group_report(
         let members = members.iter().filter(|member| member.voter == voter);
         members.map(|member| member.node).collect()
     };
+    let of_leader = group
+        .leader
+        .and_then(|leader| survey.reports.get(&leader)?.replicas.get(index));
     GroupReport {
         group: number,
         leader: group.leader.map(MemberId::node),
@@ -151,6 +154,7 @@ fn group_report(
         tolerated_failures: group_tolerance(survey, index),
         as_wanted,
         hot_bytes: group.hot_bytes,
+        backup_age_ms: of_leader.and_then(|replica| replica.backup_age_ms),
         waits_for,
     }
 }

@@ -81,6 +81,9 @@ pub(super) struct ReplicaReport {
     pub(super) hot_bytes: Option<u64>,
     /// The stream bytes of the Raft snapshot that it is receiving.
     pub(super) incoming_bytes: u64,
+    /// The age of the group's backup, if it leads the group and has completed one since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) backup_age_ms: Option<u64>,
     /// How many entries are committed, if the request lacked that and a quorum confirms this member as the leader.
     pub(super) committed: Option<u64>,
     /// Another member that it has just confirmed as the leader, and how many entries are committed, if the request lacked that.
@@ -311,11 +314,16 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
     let view = groups.view(group);
     let applied = view.applied_next();
     let status = groups.status_of(group);
+    let backed_up_until = service
+        .cold
+        .as_ref()
+        .and_then(|store| store.report(group)?.backed_up_until);
     ReplicaReport {
         // A released replica has a position, but none of the data.
         applied: if status.is_released { 0 } else { applied },
         hot_bytes: Some(view.tier_sizes().hot_bytes),
         incoming_bytes: status.incoming_bytes,
+        backup_age_ms: backed_up_until.map(|until| until.elapsed().as_millis() as u64),
         committed: confirmed.filter(|_| leader == Leader::ThisNode).map(|index| index + 1),
         relayed: match leader {
             Leader::Other { node } => confirmed.map(|index| (node, index + 1)),
