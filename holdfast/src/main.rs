@@ -8,6 +8,7 @@ mod backup;
 mod check;
 mod cli;
 mod damage;
+mod demo;
 mod files;
 mod http_client;
 mod inspect;
@@ -62,19 +63,24 @@ struct Cli {
 enum Command {
     /// Run a node. By default, it runs standalone, listens on 127.0.0.1:4437 and stores data in ./data.
     Serve(ConfigArgs),
+    /// Run a temporary cluster with example streams on this machine. Kill and restart its nodes from the prompt.
+    Demo(demo::DemoArgs),
+    /// `serve` for a node of the demo: it exits with its parent.
+    #[command(hide = true)]
+    DemoNode(ConfigArgs),
     /// Create, append to, read and follow streams on any Durable Streams server.
     Stream(StreamArgs),
-    /// List, create and delete buckets.
+    /// List, create, update and delete buckets.
     Bucket(BucketArgs),
     /// Create, list, inspect and delete subscriptions, and run workers for them.
     Subscription(SubscriptionArgs),
-    /// Show the status of a cluster, and replace, drain, restart or remove nodes.
+    /// Set up a cluster, show its status, and replace, drain, restart or remove nodes.
     Cluster(ClusterArgs),
     /// Check whether a node is ready to serve clients. Exits with 0 if it is.
     Health(HealthArgs),
     /// Benchmark the throughput and latency of a server.
     Bench(BenchArgs),
-    /// Create, list and revoke access tokens.
+    /// Create, list and revoke access tokens, and sign JSON Web Tokens for testing.
     #[command(subcommand)]
     Token(TokenCommand),
     /// Validate a configuration.
@@ -190,7 +196,7 @@ fn main() -> ExitCode {
 fn run(command: Command) -> ExitCode {
     if matches!(
         command,
-        Command::Serve(_) | Command::Restore(_) | Command::Recover(_) | Command::Backup(_)
+        Command::Serve(_) | Command::Demo(_) | Command::Restore(_) | Command::Recover(_) | Command::Backup(_)
     ) {
         privacy::restrict_new_files();
     }
@@ -208,6 +214,8 @@ fn run(command: Command) -> ExitCode {
         }
         Command::Token(command) => command.run().and_then(print),
         Command::Serve(args) => serve::serve(args),
+        Command::Demo(args) => demo::run(&args),
+        Command::DemoNode(args) => demo::exit_with_parent().and_then(|()| serve::serve(args)),
         Command::Restore(args) => backup::restore(args),
         Command::Recover(args) => recover::recover(args),
         Command::Backup(BackupCommand::Verify(args)) => backup::verify(args),

@@ -5,11 +5,11 @@ use std::{
     ffi::{OsStr, OsString},
     fs,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::{Path, PathBuf},
+    path::{self, Path, PathBuf},
 };
 
 use clap::Args;
-use node::config::{Checked, Config, ConfigProblem, LogFormat, Overrides, URSULA_PREFIXES};
+use node::config::{Checked, Config, ConfigProblem, LogFormat, Overrides, SECRET_FILE_PREFIX, URSULA_PREFIXES};
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
 use crate::{Failure, cli::Variables, log};
@@ -32,7 +32,34 @@ pub(crate) struct ConfigArgs {
     /// Data directory (server.data_dir).
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
+    /// Nodes of the cluster, separated by commas or repeated; they may include this one (cluster.routes).
+    #[arg(long, value_name = "HOST:PORT,…")]
+    join: Vec<String>,
+    /// Name of the cluster (cluster.name). Default with --join and no file: holdfast.
+    #[arg(long, value_name = "NAME")]
+    cluster_name: Option<String>,
+    /// The node that creates the cluster (cluster.bootstrap_node_id). Default with --join and no file: 1.
+    #[arg(long, value_name = "N")]
+    bootstrap_node_id: Option<String>,
+    /// Number of Raft groups of a new cluster (cluster.groups).
+    #[arg(long, value_name = "N")]
+    groups: Option<String>,
+    /// Replication factor of a new cluster (cluster.voters).
+    #[arg(long, value_name = "N")]
+    voters: Option<String>,
+    /// Failure domain of this node, such as an availability zone (server.zone).
+    #[arg(long, value_name = "NAME")]
+    zone: Option<String>,
+    /// storage, edge or learner (server.role).
+    #[arg(long, value_name = "ROLE")]
+    role: Option<String>,
 }
+
+/// The flags that `--join` implies, unless there is a file or their variable is set.
+const JOIN_DEFAULTS: [(&str, &str); 2] = [("--cluster-name", "holdfast"), ("--bootstrap-node-id", "1")];
+
+/// A path that begins with this is relative to the directory of the configuration file.
+const CONFIG_DIR: &str = "{config_dir}";
 
 /// The log event of a warning about the configuration.
 pub(crate) const WARNING: &str = "config_warning";
@@ -60,9 +87,8 @@ impl ConfigArgs {
 
     /// The variables that have the same effect as the flags.
     pub(crate) fn flags_as_variables(&self) -> impl Iterator<Item = (String, String)> {
-        let variable = |flag: &str| format!("HOLDFAST_SERVER_{}", flag[2..].replace('-', "_").to_ascii_uppercase());
         let flags = self.overrides().0.into_iter();
-        flags.map(move |(flag, value)| (variable(flag), value))
+        flags.map(|(flag, value)| (variable_of(flag), value))
     }
 
     fn overrides(&self) -> Overrides {
@@ -71,12 +97,31 @@ impl ConfigArgs {
             ("--listen", &self.listen),
             ("--advertise", &self.advertise),
             ("--data-dir", &self.data_dir),
+            ("--join", &Some(self.join.join(",")).filter(|_| !self.join.is_empty())),
+            ("--cluster-name", &self.cluster_name),
+            ("--bootstrap-node-id", &self.bootstrap_node_id),
+            ("--groups", &self.groups),
+            ("--voters", &self.voters),
+            ("--zone", &self.zone),
+            ("--role", &self.role),
         ];
+        let default = |flag: &str| {
+            let (_, value) = JOIN_DEFAULTS.into_iter().find(|(implied, _)| *implied == flag)?;
+            let applies = !self.join.is_empty() && self.config.is_none() && variable(&variable_of(flag)).is_none();
+            applies.then(|| value.to_owned())
+        };
         let given = flags
             .into_iter()
-            .filter_map(|(flag, value)| Some((flag, value.clone()?)));
+            .filter_map(|(flag, value)| Some((flag, value.clone().or_else(|| default(flag))?)));
         Overrides(given.collect())
     }
+}
+
+fn variable_of(flag: &str) -> String {
+    format!(
+        "HOLDFAST_{}",
+        Overrides::key(flag).replace('.', "_").to_ascii_uppercase()
+    )
 }
 
 /// Starts the log, and logs the warnings about the configuration.
@@ -105,7 +150,7 @@ fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat
         }
         None => None,
     };
-    let checked = Config::read(text.as_deref(), variables()?, overrides).map_err(|refused| {
+    let mut checked = Config::read(text.as_deref(), variables()?, overrides).map_err(|refused| {
         set_log_format(refused.log_format);
         let problems = refused.problems.iter().map(ConfigProblem::to_string);
         let lines: Vec<String> = problems.map(|line| format!("  {line}")).collect();
@@ -113,7 +158,41 @@ fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat
         Failure::refused(format!("{name} is invalid:\n{}", lines.join("\n")))
     })?;
     set_log_format(checked.config.log.format);
+    expand_paths(&mut checked.config, file)?;
     Ok(checked)
+}
+
+/// Replaces [`CONFIG_DIR`] in the settings that name a file.
+fn expand_paths(config: &mut Config, file: Option<&Path>) -> Result<(), Failure> {
+    let Config {
+        server,
+        cluster,
+        tls,
+        access,
+        s3,
+        ..
+    } = config;
+    let of_tls = [&mut tls.certificate, &mut tls.key, &mut tls.client_ca];
+    let of_access = [&mut access.rules, &mut access.jwt_keys, &mut access.jwt_secret];
+    let of_s3 = [
+        &mut s3.ca_file,
+        &mut s3.access_key_id,
+        &mut s3.secret_access_key,
+        &mut s3.session_token,
+    ];
+    let of_cluster = cluster
+        .iter_mut()
+        .flat_map(|cluster| [&mut cluster.ca, &mut cluster.secret]);
+    let optional = of_tls.into_iter().chain(of_access).chain(of_s3).chain(of_cluster);
+    for text in optional.flatten().chain([&mut server.data_dir]) {
+        if !text.trim_start_matches(SECRET_FILE_PREFIX).starts_with(CONFIG_DIR) {
+            continue;
+        }
+        let directory = file.and_then(|file| Some(path::absolute(file).ok()?.parent()?.to_str()?.to_owned()));
+        let missing = || Failure::refused(format!("{text}: {CONFIG_DIR} requires --config with a path in UTF-8"));
+        *text = text.replacen(CONFIG_DIR, &directory.ok_or_else(missing)?, 1);
+    }
+    Ok(())
 }
 
 /// The variables that may be settings.
@@ -122,7 +201,7 @@ fn variables() -> Result<Vec<(String, String)>, Failure> {
     let own = env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HOLDFAST_"));
     let settings = own.filter_map(|(name, value)| match name.to_str() {
         // For commands that send requests.
-        Some(URL | TOKEN) => None,
+        Some(URL | TOKEN | CA) => None,
         // A short name, because it is set by hand so often.
         Some("HOLDFAST_LOG") => Some((FILTER.into(), value)),
         _ => Some((name, value)),
@@ -141,6 +220,13 @@ fn variables() -> Result<Vec<(String, String)>, Failure> {
     let foreign = foreign.filter(|name| URSULA_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
     settings.extend(foreign.map(|name| (name, String::new())));
     Ok(settings)
+}
+
+/// The names of the variables that are meant for Holdfast.
+#[expect(clippy::disallowed_methods, reason = "the only module that reads the environment")]
+pub(crate) fn own_variables() -> impl Iterator<Item = OsString> {
+    let names = env::vars_os().map(|(name, _)| name);
+    names.filter(|name| name.as_encoded_bytes().starts_with(b"HOLDFAST_"))
 }
 
 /// The variable of `log.filter`.
@@ -167,6 +253,7 @@ pub(crate) fn detect_log_format() {
 
 const URL: &str = "HOLDFAST_URL";
 const TOKEN: &str = "HOLDFAST_TOKEN";
+const CA: &str = "HOLDFAST_CA";
 
 /// The variables for commands that send requests.
 #[expect(clippy::disallowed_methods, reason = "the only module that reads the environment")]
@@ -178,6 +265,7 @@ pub(crate) fn client_variables() -> Result<Variables, Failure> {
     Ok(Variables {
         url: read(URL)?,
         token: read(TOKEN)?,
+        ca: read(CA)?.map(PathBuf::from),
     })
 }
 
@@ -187,7 +275,7 @@ pub(crate) fn local_url() -> Option<String> {
 }
 
 fn url_of_listener(listen: &str) -> Option<String> {
-    let mut address: SocketAddr = listen.parse().ok()?;
+    let mut address: SocketAddr = listen.replace("localhost", "127.0.0.1").parse().ok()?;
     match address {
         _ if !address.ip().is_unspecified() => {}
         SocketAddr::V4(_) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
@@ -206,13 +294,20 @@ fn utf8(variable: &OsStr, text: OsString) -> Result<String, Failure> {
     })
 }
 
-/// A text of the configuration; if it begins with `$`, the value of that variable. A trailing newline is removed.
+/// A text of the configuration; if it begins with `$`, the value of that variable; with `file:`, the content of that file. A trailing newline is removed.
 pub(crate) fn resolved(key: &str, text: &str) -> Result<String, Failure> {
     resolved_verbatim(key, text).map(without_newline)
 }
 
 /// As [`resolved`], but with any trailing newline.
+#[expect(clippy::disallowed_methods, reason = "a file that the configuration names")]
 pub(crate) fn resolved_verbatim(key: &str, text: &str) -> Result<String, Failure> {
+    if let Some(path) = text.strip_prefix(SECRET_FILE_PREFIX) {
+        let unreadable = |error| Failure::refused(format!("{key}: {path} cannot be read: {error}"));
+        let content = fs::read_to_string(path).map_err(unreadable)?;
+        // Not verbatim: no earlier version has used the bytes that an editor adds.
+        return Ok(without_newline(content.trim_start_matches('\u{feff}').to_owned()));
+    }
     let Some(name) = text.strip_prefix('$') else {
         return Ok(text.to_owned());
     };

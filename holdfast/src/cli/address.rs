@@ -11,7 +11,7 @@ const DEFAULT_PORT: u16 = 4437;
 /// What decides the scheme of an address without one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ImpliedScheme {
-    /// `--ca` or `--cert`, which only TLS uses.
+    /// `--ca`, `HOLDFAST_CA` or `--cert`, which only TLS uses.
     pub(super) has_certificates: bool,
     pub(super) has_token: bool,
 }

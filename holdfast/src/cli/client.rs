@@ -78,7 +78,7 @@ impl Server {
         });
         let urls = (!args.url.is_empty()).then(|| args.url.join(",")).or(variables.url);
         let scheme = ImpliedScheme {
-            has_certificates: args.ca.is_some() || args.cert.is_some(),
+            has_certificates: args.ca.is_some() || args.cert.is_some() || variables.ca.is_some(),
             has_token: authorization.is_some(),
         };
         let nodes = Nodes::parse(urls.as_deref().unwrap_or(DEFAULT_URL), scheme)?;
@@ -88,7 +88,7 @@ impl Server {
             scheme,
             json: args.json,
             authorization: authorization.transpose()?,
-            certificates: Certificates::read(args)?,
+            certificates: Certificates::read(args, variables.ca.as_deref())?,
             clients: Mutex::default(),
             was_reached: AtomicBool::new(false),
         })

@@ -87,6 +87,8 @@ pub(crate) struct Variables {
     pub(crate) url: Option<String>,
     /// `HOLDFAST_TOKEN`: the bearer token.
     pub(crate) token: Option<String>,
+    /// `HOLDFAST_CA`: the default of `--ca`.
+    pub(crate) ca: Option<PathBuf>,
 }
 
 /// Arguments of `holdfast stream`.
@@ -105,7 +107,7 @@ struct ServerArgs {
     /// several nodes, repeated or separated by commas, the next is used when one fails.
     #[arg(long, global = true, value_name = "URL")]
     url: Vec<String>,
-    /// PEM file of CA certificates to trust instead of the system's.
+    /// PEM file of CA certificates to trust instead of the system's. Default: HOLDFAST_CA.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// PEM file with a client certificate, for servers that require mutual TLS.

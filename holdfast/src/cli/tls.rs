@@ -1,5 +1,7 @@
 //! TLS of the client: certificates that it trusts, and its own for servers that ask for one.
 
+use std::path::Path;
+
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer},
@@ -18,15 +20,17 @@ pub(super) struct Certificates {
 }
 
 impl Certificates {
-    /// Reads the files that the command line names.
-    pub(super) fn read(args: &ServerArgs) -> Result<Self, Failure> {
+    /// Reads the files that the command line names. `default_ca` is that of `HOLDFAST_CA`.
+    pub(super) fn read(args: &ServerArgs, default_ca: Option<&Path>) -> Result<Self, Failure> {
         let own = args.cert.as_deref().zip(args.key.as_deref()).map(|(cert, key)| {
             pem::read_key_pair(cert, key).map_err(|error| Failure::misused(format!("--cert and --key: {error}")))
         });
-        let trusted = args
-            .ca
-            .as_deref()
-            .map(|file| pem::read_certificates(file).map_err(|error| Failure::misused(format!("--ca: {error}"))));
+        let ca = args.ca.as_deref().map(|file| ("--ca", file));
+        let trusted = ca
+            .or(default_ca.map(|file| ("HOLDFAST_CA", file)))
+            .map(|(source, file)| {
+                pem::read_certificates(file).map_err(|error| Failure::misused(format!("{source}: {error}")))
+            });
         Ok(Self {
             trusted: trusted.transpose()?,
             own: own.transpose()?,

@@ -6,6 +6,7 @@ use std::{
 };
 
 use net::clock::{Clock, SystemClock};
+use node::config::{parse_size, parse_time};
 
 /// The largest number that the protocol's headers carry.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -50,7 +51,7 @@ where
 /// Parses whole seconds: `90`, `90s`, `1h30m`, `7d`.
 pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
     let with_unit = || {
-        let duration = humantime::parse_duration(text).ok()?;
+        let duration = parse_time(text)?;
         (duration.subsec_nanos() == 0).then_some(duration.as_secs())
     };
     let seconds = number(text)
@@ -63,9 +64,7 @@ pub(super) fn seconds(text: &str) -> Result<u64, UnitError> {
 /// Parses whole seconds, or any duration with units.
 pub(super) fn duration(text: &str) -> Result<Duration, UnitError> {
     let plain = number(text).ok().map(Duration::from_secs);
-    plain
-        .or_else(|| humantime::parse_duration(text).ok())
-        .ok_or(UnitError::Duration)
+    plain.or_else(|| parse_time(text)).ok_or(UnitError::Duration)
 }
 
 /// Turns a duration before now into an RFC 3339 timestamp. A timestamp is passed on for the server to validate.
@@ -83,22 +82,9 @@ pub(super) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
     positive(seconds(text)?)
 }
 
-/// Parses a size: `4096`, `64KiB`, `10GB`.
+/// Parses a size: `4096`, `64KiB`, `1.5GB`.
 pub(super) fn bytes(text: &str) -> Result<u64, UnitError> {
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let factor: Option<u64> = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => Some(1),
-        "kib" => Some(1 << 10),
-        "mib" => Some(1 << 20),
-        "gib" => Some(1 << 30),
-        "tib" => Some(1 << 40),
-        "kb" => Some(1_000),
-        "mb" => Some(1_000_000),
-        "gb" => Some(1_000_000_000),
-        "tb" => Some(1_000_000_000_000),
-        _ => None,
-    };
-    let bytes = factor.and_then(|factor| factor.checked_mul(number.parse().ok()?));
+    let bytes = number(text).ok().or_else(|| parse_size(text));
     bytes.filter(|bytes| *bytes <= NUMBER_MAX).ok_or(UnitError::Size)
 }
 
@@ -152,6 +138,8 @@ mod tests {
             ("64KiB", 65_536),
             ("2 mib", 2 << 20),
             ("10GB", 10_000_000_000),
+            (" 8 mb", 8_000_000),
+            ("1.5GiB", 3 << 29),
         ] {
             assert_eq!(positive_bytes(text), Ok(expected), "{text}");
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rustls::CertificateError;
+
 use super::{BoxError, redirect::REDIRECTS_MAX, root_cause, tls_error, verifier::TrustError};
 
 /// Why a request has no complete response.
@@ -16,7 +18,7 @@ pub(crate) enum RequestError {
     #[error("cannot load the system's trust store: {0}")]
     TrustTask(BoxError),
     /// `server` and `proxy` are origins.
-    #[error("{server}{}: {}{}", via(.proxy.as_deref()), root_cause(.error.as_ref()), hint(.error))]
+    #[error("{server}{}: {}", via(.proxy.as_deref()), cause(.error))]
     Transport {
         server: String,
         proxy: Option<String>,
@@ -30,9 +32,12 @@ fn via(proxy: Option<&str>) -> String {
         .unwrap_or_default()
 }
 
-fn hint(error: &BoxError) -> &'static str {
+/// The innermost error. The TLS library would print the name of an enum variant for an untrusted certificate.
+fn cause(error: &BoxError) -> String {
     match tls_error(&**error) {
-        Some(rustls::Error::InvalidCertificate(_)) => "; to trust a private CA, set SSL_CERT_FILE",
-        _ => "",
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
+            "invalid peer certificate: not signed by a trusted CA; to trust a private CA, set SSL_CERT_FILE".to_owned()
+        }
+        _ => root_cause(error.as_ref()).to_string(),
     }
 }

@@ -5,7 +5,9 @@
 )]
 
 mod bursts;
+mod demo;
 mod golden;
+mod init;
 mod privacy;
 mod stderr;
 mod traces;

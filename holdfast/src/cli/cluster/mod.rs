@@ -2,12 +2,14 @@
 //!
 //! | file | holds |
 //! |---|---|
+//! | `init` | the files of a new secured cluster |
 //! | `status` | nodes, groups and the verdict on their health |
 //! | `placement` | moves in progress, balance, and the settings that `set` changes |
 //! | `order` | warnings, confirmation and submission of operations |
 //! | `repeat` | requests for a state that the cluster already has |
 //! | `scrub` | verification of all journals |
 
+mod init;
 mod order;
 mod placement;
 mod repeat;
@@ -49,9 +51,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Args, Debug)]
 pub(crate) struct ClusterArgs {
     #[command(subcommand)]
-    command: ClusterCommand,
+    command: Command,
     #[command(flatten)]
     server: ServerArgs,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Write the configuration, certificates and secrets of a secured cluster, and print how to start it. Sends no requests.
+    Init(init::InitArgs),
+    #[command(flatten)]
+    Request(ClusterCommand),
 }
 
 #[derive(Subcommand, Debug)]
@@ -170,9 +180,10 @@ impl ClusterArgs {
     /// The same, given whether a person can be asked for confirmation.
     pub(super) async fn run_with(self, is_interactive: bool, variables: Variables, mut io: IoStreams) -> u8 {
         let json = self.server.json;
-        let result = match self.server.server(variables) {
-            Ok(server) => execute(&server, self.command, is_interactive, &mut io).await,
-            Err(failure) => Err(failure),
+        let result = match (self.command, self.server.server(variables)) {
+            (Command::Init(args), _) => init::run(&args, json, &mut io.stdout).await,
+            (Command::Request(command), Ok(server)) => execute(&server, command, is_interactive, &mut io).await,
+            (Command::Request(_), Err(failure)) => Err(failure),
         };
         finish(result, json, &mut io)
     }

@@ -88,6 +88,7 @@ fn a_wait_fails_over_with_tls_and_skips_untrusted_nodes() {
         let variables = Variables {
             url: Some(format!("https://{}", first.address)),
             token: Some("secret".to_owned()),
+            ca: None,
         };
         let command = CommandLine::parse_from(line.split_whitespace()).cluster;
         assert_eq!(command.run_with(false, variables, io).await, 0, "{}", err.text());
@@ -203,6 +204,7 @@ fn an_unreachable_server_is_reported_before_any_input_arrives() {
     let variables = Variables {
         url: Some(format!("http://{address}")),
         token: None,
+        ca: None,
     };
     let command = super::CommandLine::parse_from(["stream", "append", "a", "-t", "text", "--lines"]).stream;
     let code = rt::block_on(async { rt::timeout(Duration::from_secs(60), command.run(variables, io)).await });

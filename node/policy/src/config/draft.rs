@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, ops::Range};
 use toml::de::{DeTable, DeValue};
 
 use super::{
-    Config, Overrides,
+    ColdBackend, Config, Overrides, addresses,
     format::Input,
     problem::{ConfigProblem, Location},
     setting::{Setting, VARIABLE_PREFIX},
@@ -134,7 +134,7 @@ impl Draft {
 
     pub(super) fn read_flags(&mut self, overrides: &Overrides) {
         for (flag, value) in &overrides.0 {
-            let key = format!("server.{}", flag.trim_start_matches('-').replace('-', "_"));
+            let key = Overrides::key(flag);
             self.set(Location::Flag(flag), &key, &key, Input::Text(value));
         }
     }
@@ -185,8 +185,7 @@ impl Draft {
         let mut violations = validate::violations(&self.config);
         for setting in SETTINGS {
             if setting.field.is_plain_secret(&self.config) {
-                let message =
-                    "the secret is in plain text: store it in an environment variable, and refer to it as \"$NAME\"";
+                let message = "the secret is in plain text: refer to an environment variable as \"$NAME\", or to a file as \"file:PATH\"";
                 match self.locations.get(setting.key).cloned() {
                     // The setting's own variable is as good as another.
                     Some(Location::Variable(_)) => {}
@@ -195,6 +194,15 @@ impl Draft {
                     _ => violations.push((setting.key, message.to_owned())),
                 }
             }
+        }
+        let mut warnings = addresses::warnings(&self.config);
+        if self.config.s3.bucket.is_some() && self.config.cold.backend != ColdBackend::S3 {
+            let message = "has no effect, so nothing is tiered to it or backed up: set cold.backend = \"s3\"";
+            warnings.push(("s3.bucket", message.to_owned()));
+        }
+        for (key, message) in warnings {
+            let location = self.locations.get(key).cloned().unwrap_or(Location::Nowhere);
+            self.warn(location, key, message);
         }
         let unread: Vec<String> = self.problems.iter().map(|problem| problem.key.clone()).collect();
         for (key, message) in violations {

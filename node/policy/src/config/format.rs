@@ -40,7 +40,7 @@ pub(super) enum ValueError {
     NotAnInteger,
     #[error("expected true or false")]
     NotABoolean,
-    #[error("expected a size with a unit, such as \"32MiB\"")]
+    #[error("expected a size with a unit, such as \"32MiB\" or \"8MB\"")]
     NotASize,
     #[error("expected a duration with a unit, such as \"20s\"")]
     NotADuration,

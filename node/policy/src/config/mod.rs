@@ -10,9 +10,11 @@
 //! | `class` | how far the nodes of a cluster must agree on a setting |
 //! | `draft`, `suggest` | reading the sources; the nearest name for a wrong one |
 //! | `validate` | rules between settings |
+//! | `addresses` | addresses as people write them, and those that cannot work together |
 //! | `roots` | the URL prefixes that `http.stream_roots` may list |
 //! | `ursula`, `translate` | settings of Ursula's configuration files |
 
+mod addresses;
 mod choices;
 mod class;
 mod draft;
@@ -39,10 +41,11 @@ pub use choices::{
 };
 pub use class::{is_conflict, shared_duration};
 pub use problem::{ConfigProblem, Location};
+pub use setting::SECRET_FILE_PREFIX;
 pub use settings::{
     Access, Cache, Cluster, Cold, Http, Index, Journal, Log, Raft, S3, Server, Subscriptions, Tls, Traces,
 };
-pub(crate) use unit::parse_size;
+pub use unit::{parse_size, parse_time};
 pub use ursula::VARIABLE_PREFIXES as URSULA_PREFIXES;
 
 use crate::{
@@ -122,9 +125,23 @@ impl Default for Config {
     }
 }
 
-/// Flags for settings in `[server]` with their values as typed, such as `--node-id` for `server.node_id`.
+/// Flags with their values as typed. A flag has the name of its setting in `[server]`, such as `--node-id`, or is one of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Overrides(pub Vec<(&'static str, String)>);
+
+impl Overrides {
+    /// The setting of a flag.
+    #[must_use]
+    pub fn key(flag: &str) -> String {
+        let name = flag.trim_start_matches('-').replace('-', "_");
+        match name.as_str() {
+            "join" => "cluster.routes".to_owned(),
+            "cluster_name" => "cluster.name".to_owned(),
+            "bootstrap_node_id" | "groups" | "voters" => format!("cluster.{name}"),
+            _ => format!("server.{name}"),
+        }
+    }
+}
 
 /// A valid configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -170,6 +187,7 @@ impl Config {
         if draft.config.cluster.is_none() && !draft.locations.contains_key("cold.backend") {
             draft.config.cold.backend = ColdBackend::Local;
         }
+        addresses::normalize(&mut draft.config);
         draft.validate();
         let Draft {
             config,

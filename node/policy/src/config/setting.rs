@@ -32,6 +32,9 @@ impl Setting {
     }
 }
 
+/// A secret that begins with this is the content of the file whose path follows.
+pub const SECRET_FILE_PREFIX: &str = "file:";
+
 /// A field of the configuration with its format.
 pub(super) struct Field<T: 'static, F> {
     /// `None` if the configuration lacks the section.
@@ -82,7 +85,11 @@ impl<T, F: Format<T>> AnyField for Field<T, F> {
 
     fn is_plain_secret(&self, config: &Config) -> bool {
         let value = self.to_toml(config).filter(|_| self.format.is_secret());
-        value.is_some_and(|value| value.as_str().is_some_and(|secret| !secret.starts_with('$')))
+        value.is_some_and(|value| {
+            value
+                .as_str()
+                .is_some_and(|secret| !secret.starts_with('$') && !secret.starts_with(SECRET_FILE_PREFIX))
+        })
     }
 
     #[cfg(test)]

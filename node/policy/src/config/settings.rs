@@ -84,7 +84,7 @@ settings! {
         node_id: NodeId = NodeId(1), Number(1..=NODE_ID_MAX), Local;
         /// Address and port for clients, peers and operators. The default accepts only local connections.
         listen: String = "127.0.0.1:4437".to_owned(), Text, Local;
-        /// Host and port advertised to peers. Required with `cluster.routes`.
+        /// Host and port advertised to peers. Required with `cluster.routes`, unless peers can connect to `server.listen` as it is.
         advertise: Option<String> = None, Optional(Text), Local;
         /// Additional address and port to listen on, for example on a private network for peers and operators. If it is set and
         /// there are no access rules, admin requests are accepted only on this address.
@@ -111,9 +111,9 @@ settings! {
         /// Number of the bootstrap node. It creates the cluster only if all nodes agree on this value, and none knows of an
         /// existing cluster. Required.
         bootstrap_node_id: NodeId = NodeId(0), Number(1..=NODE_ID_MAX), Rolling;
-        /// Seed addresses (host and port) of other nodes. The bootstrap node must list all other initial nodes, and waits for
-        /// each of them. Every other node must list at least one node. A single-node cluster without routes rejects join
-        /// requests.
+        /// Seed addresses (host and port). They may include the node itself, so one list serves all nodes. The bootstrap node must list
+        /// all other initial nodes, and waits for each of them. Every other node must list at least one other node. A single-node
+        /// cluster without other routes rejects join requests.
         routes: Vec<String> = Vec::new(), List, Local;
         /// Number of Raft groups over which streams are sharded, 4 by default. It cannot be changed after bootstrap. Groups
         /// spread data and load over nodes and cores: a cluster can use at most `cluster.voters` storage nodes per group, and

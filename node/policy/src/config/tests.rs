@@ -469,11 +469,11 @@ fn a_value_of_the_wrong_type_is_answered_with_the_right_format() {
         ),
         (
             "[http]\nmax_body = 33554432",
-            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\"",
+            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\" or \"8MB\"",
         ),
         (
-            "[http]\nmax_body = \"32MB\"",
-            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\"",
+            "[http]\nmax_body = \"32M\"",
+            "line 3: http.max_body: expected a size with a unit, such as \"32MiB\" or \"8MB\"",
         ),
         (
             "[raft]\nlease = 20",
@@ -570,7 +570,7 @@ fn routes_require_an_advertised_address() {
 }
 
 #[test]
-fn routes_list_each_other_node_once() {
+fn routes_list_each_node_once() {
     let with = |routes: &str| {
         errors(check(
             &CLUSTER.replace("[\"10.0.0.2:4437\", \"10.0.0.3:4437\"]", routes),
@@ -580,10 +580,7 @@ fn routes_list_each_other_node_once() {
         .collect::<Vec<_>>()
     };
     assert_eq!(with(r#"["a:1", "a:1"]"#), ["a:1 is listed twice: remove the duplicate"]);
-    assert_eq!(
-        with(r#"["10.0.0.1:4437"]"#),
-        ["10.0.0.1:4437 is this node's own address: list only other nodes"]
-    );
+    assert_eq!(with(r#"["10.0.0.1:4437", "a:1"]"#), [""; 0]);
     assert_eq!(
         with(r#"["a", "0.0.0.0:1", "b:0", ":1"]"#),
         [

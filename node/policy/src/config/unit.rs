@@ -34,14 +34,25 @@ pub(super) const fn days(number: u64) -> Duration {
 /// Largest first: a value is printed with the first unit that divides it.
 const SIZES: [(&str, u64); 5] = [("TiB", TIB), ("GiB", GIB), ("MiB", MIB), ("KiB", KIB), ("B", 1)];
 
-/// Parses a size with its unit.
-pub(crate) fn parse_size(text: &str) -> Option<u64> {
+/// Units that are parsed, but never printed.
+const DECIMAL_SIZES: [(&str, u64); 4] = [
+    ("TB", 1_000_000_000_000),
+    ("GB", 1_000_000_000),
+    ("MB", 1_000_000),
+    ("KB", 1_000),
+];
+
+/// Parses a size with a binary or decimal unit, such as "32MiB" or "1.5 GB". A fraction of a byte is dropped.
+#[must_use]
+pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit = unit.trim_start();
-    let (_, factor) = SIZES.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
-    number.parse::<u64>().ok()?.checked_mul(*factor)
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+    let mut units = SIZES.iter().chain(&DECIMAL_SIZES);
+    let (_, factor) = units.find(|(name, _)| name.eq_ignore_ascii_case(unit.trim_start()))?;
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    (digits.checked_mul((*factor).into())? / scale).try_into().ok()
 }
 
 /// Prints a size in one unit, for `parse_size`.
@@ -62,7 +73,8 @@ const TIMES: [(&str, u128); 6] = [
 ];
 
 /// Parses a time with its unit, or a sum such as "1m 30s".
-pub(super) fn parse_time(text: &str) -> Option<Duration> {
+#[must_use]
+pub fn parse_time(text: &str) -> Option<Duration> {
     humantime::parse_duration(text.trim()).ok()
 }
 
@@ -84,12 +96,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_a_binary_unit() {
+    fn sizes_have_a_binary_or_decimal_unit() {
         assert_eq!(parse_size("32MiB"), Some(32 * MIB));
         assert_eq!(parse_size(" 4 KiB "), Some(4096));
         assert_eq!(parse_size("32mib"), Some(32 * MIB));
         assert_eq!(parse_size("0B"), Some(0));
-        for text in ["32", "32MB", "MiB", "-1B", "1.5MiB", "1MiB 1KiB", "99999999999TiB", ""] {
+        assert_eq!(parse_size("8 mb"), Some(8_000_000));
+        assert_eq!(parse_size("1.5GiB"), Some(1536 * MIB));
+        for text in [
+            "32",
+            "32M",
+            "MiB",
+            "-1B",
+            "1.5.0MiB",
+            ".MiB",
+            "1MiB 1KiB",
+            "99999999999TiB",
+            "",
+        ] {
             assert_eq!(parse_size(text), None, "{text:?}");
         }
     }

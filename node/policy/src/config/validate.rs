@@ -121,10 +121,6 @@ fn members(config: &Config, cluster: &Cluster, found: &mut Violations) {
         found.add_if(routes[..at].contains(route), "cluster.routes", || {
             format!("{route} is listed twice: remove the duplicate")
         });
-        let is_own = config.server.advertise.as_ref() == Some(route);
-        found.add_if(is_own, "cluster.routes", || {
-            format!("{route} is this node's own address: list only other nodes")
-        });
     }
     if !routes.is_empty() && config.server.advertise.is_none() {
         let message = "required with cluster.routes: set the HOST:PORT at which peers reach this node";

@@ -1,0 +1,90 @@
+//! `holdfast cluster init`. `ci/guides/run` starts the cluster that it writes.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::TcpListener,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::Output,
+};
+
+use super::{run, stderr_of};
+
+fn init(directory: &Path, arguments: &[&str]) -> Output {
+    run(&[&["cluster", "init", "--dir", directory.to_str().unwrap()], arguments].concat())
+}
+
+/// The content of every file below a directory, all of which must be private.
+fn files(directory: &Path) -> BTreeMap<PathBuf, String> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        assert_eq!(
+            path.metadata().unwrap().permissions().mode() & 0o077,
+            0,
+            "{}",
+            path.display()
+        );
+        if path.is_dir() {
+            all.extend(files(&path));
+        } else {
+            all.insert(path.clone(), fs::read_to_string(path).unwrap());
+        }
+    }
+    all
+}
+
+#[test]
+fn a_node_is_added_with_the_settings_of_the_first_and_can_be_moved_anywhere() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("it's mine");
+    let output = init(
+        &directory,
+        &["a.example", "192.0.2.2:80", "[2001:db8::3]", "--name", "prod"],
+    );
+    assert!(output.status.success(), "{}", stderr_of(&output));
+    assert!(String::from_utf8_lossy(&output.stdout).contains(r"it'\''s mine/node3' [2001:db8::3]:holdfast-node"));
+    let first = directory.join("node1/holdfast.toml");
+    let edited = fs::read_to_string(&first).unwrap() + "[http]\nmax_body = '8MB'\n";
+    fs::write(&first, format!("\u{feff}{}", edited.replace('\n', "\r\n"))).unwrap();
+    let before = files(&directory);
+
+    assert!(stderr_of(&init(&directory, &["--add", "A.example:4437"])).contains("would be two nodes"));
+    assert!(stderr_of(&init(&directory, &["d.example"])).contains("exists already"));
+    assert_eq!(files(&directory), before);
+    assert!(init(&directory, &["--add", "d.example"]).status.success());
+    let after = files(&directory);
+    assert!(before.iter().all(|(path, content)| after[path] == *content));
+
+    let moved = root.path().join("etc");
+    fs::rename(directory.join("node4"), &moved).unwrap();
+    let checked = run(&["config", "check", moved.join("holdfast.toml").to_str().unwrap()]);
+    assert!(checked.status.success(), "{}", stderr_of(&checked));
+    let settings = String::from_utf8_lossy(&checked.stdout);
+    let routes = r#"routes = ["a.example:4437", "192.0.2.2:80", "[2001:db8::3]:4437"]"#;
+    for line in ["node_id = 4", r#"name = "prod""#, r#"max_body = "8000000B""#, routes] {
+        assert!(settings.lines().any(|printed| printed == line), "{line}: {settings}");
+    }
+    assert!(!settings.contains(before[&directory.join("node1/cluster.secret")].trim()));
+}
+
+#[test]
+fn invalid_arguments_are_rejected_before_anything_is_written() {
+    let root = tempfile::tempdir().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let used = listener.local_addr().unwrap().to_string();
+    let table: [(&[&str], &str); 6] = [
+        (&["a.example", "https://b.example"], "without a scheme"),
+        (&["localhost:1", "127.0.0.1:1"], "would be two nodes"),
+        (&["localhost:1", "a.example"], "cannot reach each other"),
+        (&[&used], "is in use"),
+        (&["a.example", "--name", "a\"b"], "cluster.name: invalid name"),
+        (&["a.example", "--add"], "has no nodes"),
+    ];
+    for (arguments, expected) in table {
+        let output = init(&root.path().join("cluster"), arguments);
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
+        assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+}
