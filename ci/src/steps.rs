@@ -49,8 +49,7 @@ pub const STEPS: &[Step] = &[
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
         .of(Clients, &["ci/picture/"]).installs(&["ci/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
-    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER)
-        .of(Deployment, &["ci/guides/", "docs/forks.md", "docs/reading.md", "docs/follow.md", "docs/snapshots.md", "docs/retention.md", "docs/subscriptions.md", "docs/backup.md", "docs/clusters.md", "docs/scaling.md"]),
+    Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER),
     Step::new("lint-scripts", "ESLint, ruff and mypy", lint_scripts).after(&["tools"])
         .installs(&["ci/lint/run install"]),
     Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/conformance/run")).needs(SERVER).in_background()

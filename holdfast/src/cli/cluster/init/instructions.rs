@@ -36,8 +36,7 @@ pub(super) fn start(directory: &Path, nodes: &[(u64, Host)]) -> String {
         };
     }
     if !is_local {
-        text += "\nOn each host, install the package, and run the following. If the package has started a standalone node,\n\
-                 stop it and empty /var/lib/holdfast first.\n\n  \
+        text += "\nOn each host, install the package. Before its first start, run:\n\n  \
                  sudo install -o holdfast -m 600 holdfast-node/* /etc/holdfast/ && rm -r holdfast-node\n  \
                  sudo systemctl enable --now holdfast\n";
     }
