@@ -38,7 +38,7 @@ async function events(base) {
       unread += decoder.decode(piece, { stream: true });
       const whole = unread.split("\n\n");
       unread = whole.pop();
-      const data = whole.filter((event) => event.includes("event: data")).map((event) => event.split("data:")[1]);
+      const data = whole.filter((event) => event.includes("event: data")).map((event) => event.match(/^data:(.*)$/m)[1]);
       for (const number of data.join("").split(",").filter(Boolean)) {
         assert(!seen.has(number), `${number} came twice`);
         seen.set(number, performance.now());

@@ -53,10 +53,10 @@ pub(super) async fn streams(server: &Server, args: ListArgs, io: &mut IoStreams)
     }
     let count = listed.map_err(|failure| match failure.status() {
         Some(403) => failure.with_hint("a token that is limited to a prefix can list only with that --prefix"),
-        Some(404) if failure.has_code() && bucket.contains('*') => failure.with_message(format!(
+        Some(404) if failure.code() == "bucket_not_found" && bucket.contains('*') => failure.with_message(format!(
             "bucket {bucket} not found: * is not a wildcard in a bucket name; for all buckets, use --all"
         )),
-        Some(404) if failure.has_code() => {
+        Some(404) if failure.code() == "bucket_not_found" => {
             failure.with_message(format!("bucket {bucket} not found: see `holdfast bucket list`"))
         }
         _ => failure,

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use crate::{Failure, settings};
 
 /// Ports are chosen below those that the kernel assigns to connections, so that the port of a killed node stays free.
-const PORTS: std::ops::Range<u16> = 24_000..32_000;
+const PORTS: std::ops::Range<u16> = 32_000..32_750;
 const PORT_ATTEMPTS: usize = 50;
 
 /// The nodes, numbered from 1. Dropping them kills their processes, and then removes their data.
