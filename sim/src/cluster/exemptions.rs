@@ -49,6 +49,8 @@ exemptions! {
         "Until a forced recovery is complete, its entries are invisible to clients, and may be written again in a higher term.",
     LeaseDuringMembershipChange "lease-during-membership-change"
         "While the voters change, an expired promise does not show that the leader lacks a quorum.",
+    ReplicaInAnotherTerm "replica-in-another-term"
+        "A leader's view of a replica is not compared with its log while their terms differ: another leader may have replaced entries.",
     VotersAfterProcedure "voters-after-procedure"
         "Once a procedure has run, not every node has to be a voter. The procedure checks the voters itself.",
     PlacementWithDeadMember "placement-with-dead-member"

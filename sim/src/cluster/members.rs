@@ -129,8 +129,8 @@ impl Cluster {
         let absent_at = self.last_absence(leader, seen, member);
         let log = other.groups().status_of(group);
         // A replica saves a new term before it changes its log, but may report it only afterwards.
-        if log.term != seen.term || log.saved_vote.is_some_and(|vote| vote.term > seen.term) {
-            // Another leader may have replaced entries since.
+        let terms_differ = log.term != seen.term || log.saved_vote.is_some_and(|vote| vote.term > seen.term);
+        if self.exempt_if(terms_differ, Exemption::ReplicaInAnotherTerm) {
             return Ok(());
         }
         if seen.voters.contains(&member) {
