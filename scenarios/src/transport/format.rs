@@ -40,6 +40,18 @@ fn has_null_field(body: &[u8]) -> bool {
         .any(|(name, value)| value.is_null() && name != "next_cursor")
 }
 
+/// Whether a request has an access token. Other schemes of `Authorization` are meant for a proxy, and leave the request anonymous.
+fn has_access_token(request: &Request<Bytes>) -> bool {
+    let text = |name: HeaderName| {
+        let value = request.headers().get(name);
+        value.and_then(|value| value.to_str().ok()).unwrap_or_default()
+    };
+    let query = request.uri().query().unwrap_or_default();
+    text(header::AUTHORIZATION).starts_with("Bearer ")
+        || text(header::COOKIE).contains("holdfast_token=")
+        || query.contains("access_token=")
+}
+
 /// The first rule that a response breaks. `has_rules`: whether the node has access rules.
 pub(super) fn broken_rule(
     request: &Request<Bytes>,
@@ -64,9 +76,8 @@ pub(super) fn broken_rule(
         .is_ok_and(|length: usize| length >= COMPRESSED_FROM);
     let is_compressible =
         request.method() == Method::GET && status == StatusCode::OK && is_json && sent(header::ACCEPT_ENCODING);
-    let has_token = has_rules
-        && sent(header::AUTHORIZATION)
-        && !PUBLIC_DOCUMENTS.iter().any(|name| request.uri().path().ends_with(name));
+    let is_public_document = PUBLIC_DOCUMENTS.iter().any(|name| request.uri().path().ends_with(name));
+    let has_token = has_rules && has_access_token(request) && !is_public_document;
     let query = request.uri().query().unwrap_or_default();
     let has = |name: &str| response.headers().contains_key(name);
     let asks = |parameter: &str| query.split('&').any(|pair| pair.starts_with(parameter));
@@ -145,4 +156,28 @@ pub(super) fn broken_rule(
         ),
     ];
     rules.into_iter().find(|(holds, _)| !holds).map(|(_, rule)| rule)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_response_to_an_access_token_must_be_private() {
+        let public = Response::builder()
+            .header(header::CACHE_CONTROL, "public, no-cache")
+            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .header(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*");
+        let public = public.body(Bytes::new()).unwrap();
+        let private = Some("the response to a token is private");
+        for (uri, name, value, expected) in [
+            ("/b/s", header::AUTHORIZATION, "Bearer t", private),
+            ("/b/s", header::COOKIE, "holdfast_token=t", private),
+            ("/b/s?access_token=t", header::AUTHORIZATION, "Basic Og==", private),
+            ("/b/s", header::AUTHORIZATION, "Basic Og==", None),
+        ] {
+            let request = Request::get(uri).header(name, value).body(Bytes::new()).unwrap();
+            assert_eq!(broken_rule(&request, &public, true), expected, "{uri} {value}");
+        }
+    }
 }
