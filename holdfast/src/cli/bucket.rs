@@ -24,7 +24,7 @@ pub(crate) struct BucketArgs {
 
 #[derive(Subcommand, Debug)]
 enum BucketCommand {
-    /// List the buckets that the token may read.
+    /// List the buckets that the access token may read.
     #[command(visible_alias = "ls")]
     List(Listing),
     /// Create a bucket. Its retention policy is the default for its streams. Fails if it already exists.

@@ -29,7 +29,7 @@ pub(super) struct ListArgs {
     /// Bucket name, optionally followed by a prefix, such as chat, chat/room-1/ or chat/room-*. Default: _default, which has the
     /// streams without a slash in their names.
     bucket: Option<String>,
-    /// List the streams of all buckets that the token may read, as BUCKET/NAME.
+    /// List the streams of all buckets that the access token may read, as BUCKET/NAME.
     #[arg(long, short = 'a', conflicts_with = "bucket")]
     all: bool,
     #[command(flatten)]

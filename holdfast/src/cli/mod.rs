@@ -103,8 +103,8 @@ pub(crate) struct StreamArgs {
 /// Arguments of every command that sends requests.
 #[derive(Args, Debug, Default)]
 struct ServerArgs {
-    /// Server URL, or HOST:PORT. Default: HOLDFAST_URL, or http://127.0.0.1:4437. A token is read from HOLDFAST_TOKEN. With
-    /// several nodes, repeated or separated by commas, the next is used when one fails.
+    /// Server URL, or HOST:PORT. Default: HOLDFAST_URL, or http://127.0.0.1:4437. An access token is read from HOLDFAST_TOKEN.
+    /// With several nodes, repeated or separated by commas, the next is used when one fails.
     #[arg(long, global = true, value_name = "URL")]
     url: Vec<String>,
     /// PEM file of CA certificates to trust instead of the system's. Default: HOLDFAST_CA.
