@@ -37,7 +37,13 @@ impl HistoryBuilder {
 
     /// Adds an event of the subscription.
     pub(super) fn call(&mut self, op: Op, outcome: Outcome) -> &mut Self {
-        self.add(if self.is_pool { PULL_POOL } else { ID }, op, outcome)
+        self.add(self.id(), op, outcome)
+    }
+
+    /// Adds a request for the subscription that never returns.
+    pub(super) fn begin(&mut self, op: Op) -> &mut Self {
+        self.history.invoke(self.id(), op, 0);
+        self
     }
 
     pub(super) fn subscribe(&mut self, outcome: Outcome) -> &mut Self {
@@ -119,6 +125,10 @@ impl HistoryBuilder {
     pub(super) fn with_stream(&mut self, stream: &str) -> &mut Self {
         self.last_wake().streams = [(stream.to_owned(), 0..RECORD_LEN)].into();
         self
+    }
+
+    fn id(&self) -> &'static str {
+        if self.is_pool { PULL_POOL } else { ID }
     }
 
     fn last_wake(&mut self) -> &mut Wake {

@@ -42,9 +42,17 @@ fn check_link(link: &Link<'_>) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history_builder::HistoryBuilder;
+    use super::super::history_builder::{HistoryBuilder, STREAM};
     use super::check;
-    use crate::subscriptions::history::Outcome;
+    use crate::subscriptions::history::{Op, Outcome};
+
+    #[test]
+    fn a_request_that_is_in_flight_at_a_rollback_may_have_started_the_link() {
+        let mut run = HistoryBuilder::default();
+        run.begin(Op::Link { stream: STREAM.into() }).append(1);
+        run.subscribe(Outcome::Accepted).inspect(0).roll_back();
+        assert_eq!(check(&run.history), Ok(()));
+    }
 
     #[test]
     fn a_link_starts_between_the_earlier_and_the_later_appends() {

@@ -125,12 +125,14 @@ pub(super) fn links(history: &History) -> Vec<Link<'_>> {
                 continue;
             }
             for (&subscription, events) in subjects.iter().filter(|(id, _)| !is_poison(id, stream)) {
-                let requests = || events.iter().filter(|event| requests_link(event, stream));
-                let successes = requests().filter(|event| event.is_done());
+                let successes = events
+                    .iter()
+                    .filter(|event| event.is_done() && requests_link(event, stream));
                 let Some(confirmed) = successes.map(|event| event.returned).min() else {
                     continue;
                 };
                 let ever = &all[subscription];
+                let first_request = ever.iter().find(|event| requests_link(event, stream));
                 let sent = ever
                     .iter()
                     .filter_map(|&event| Some((acked_offset(event, stream)?, event)));
@@ -138,7 +140,7 @@ pub(super) fn links(history: &History) -> Vec<Link<'_>> {
                     subscription,
                     stream,
                     era,
-                    requested: requests().next().map_or(0, |event| event.invoked.order),
+                    requested: first_request.map_or(0, |event| event.invoked.order),
                     confirmed,
                     appends: appends.clone(),
                     cursors: Vec::new(),

@@ -13,12 +13,14 @@ use crate::subscriptions::writers::RECREATED;
 const MARGIN_MS: u64 = 50;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
+    // A request that is still in flight when a rollback begins belongs to no era, but may be the reason for a rejection.
+    let all = by_subject(&history.events);
     // After a rollback, workers hold wakes and offsets that the cluster has lost.
     for (subject, events) in by_subject(history.eras().swap_remove(0)) {
-        for event in &events {
+        for event in events {
             let context = Context {
                 event,
-                events: &events,
+                events: &all[subject],
                 has_right_clocks: history.has_right_clocks,
             };
             match &event.outcome {
@@ -150,6 +152,18 @@ mod tests {
             run.call(Op::Claim { worker: "b".into() }, rejected("ALREADY_CLAIMED"));
             assert_eq!(check(&run.history).is_ok(), is_valid);
         }
+    }
+
+    #[test]
+    fn a_claim_that_is_in_flight_at_a_rollback_may_hold_the_wake() {
+        let claim = || Op::Claim { worker: "a".into() };
+        let mut run = HistoryBuilder::subscribed();
+        run.append(1).begin(claim()).call(claim(), rejected("ALREADY_CLAIMED"));
+        assert_eq!(check(&run.roll_back().history), Ok(()));
+
+        let mut run = HistoryBuilder::subscribed();
+        run.append(1).call(claim(), rejected("ALREADY_CLAIMED")).begin(claim());
+        assert!(check(&run.roll_back().history).is_err());
     }
 
     #[test]
