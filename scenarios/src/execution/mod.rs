@@ -19,7 +19,7 @@ use crate::ledger::{self, Ledger};
 use crate::nemesis::{Nemesis, rng_of};
 use crate::one_history::{self, OneHistory};
 use crate::scenario::Loss;
-use crate::tenants::Tenants;
+use crate::tenants::{self, Tenants};
 use crate::transport::SimTransport;
 use crate::{audit, costs, subscribers};
 
@@ -147,13 +147,14 @@ impl Execution {
         let mut clients = self.spawn_clients(&clients);
         clients.extend(ledger);
         clients.push(self.spawn_auditor());
-        clients.extend(self.has_tenants.then(|| self.spawn_tenants()));
+        let tenants = self.has_tenants.then(|| self.spawn_tenants());
         if self.has_extended_readers {
             clients.push(self.spawn_extended_readers(has_long_records));
         }
         let subscribers = self.has_subscribers.then(|| self.spawn_subscribers());
         if self.inject_faults(nemeses, fault_phase).await
             && self.recover(clients, recovery_phase).await
+            && self.finish(tenants, tenants::FINISHES_WITHIN).await
             && self.finish(subscribers, FINISHES_WITHIN + STOPS_WITHIN).await
             && self.check_the_end(&mut manager).await
         {

@@ -37,6 +37,10 @@ use crate::transport::SimTransport;
 
 const DEADLINE: Duration = Duration::from_secs(2);
 
+/// How long [`Tenants::run`] may continue after the stop signal. Its final checks are a few hundred sequential requests, and over
+/// slow links each takes up to half a second.
+pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(200);
+
 /// The pause between two checks.
 const PACE: Duration = Duration::from_millis(100);
 
