@@ -71,6 +71,8 @@ struct Failure {
     /// If not, the check was inconclusive.
     #[serde(rename = "broken")]
     is_violated: bool,
+    /// All properties that the run violates. Which of them comes first depends on the seed.
+    violations: Vec<String>,
 }
 
 /// `--check`.
@@ -201,6 +203,8 @@ fn find(shell: &Shell, simulator: &Path, engine: &str, bug: &Bug, arguments: &Ar
         };
         if failure.property.is_empty() || bug.may_violate(&failure.alias) {
             failure.property.clone_from(&failure.alias);
+        } else if let Some(listed) = failure.violations.iter().find(|property| bug.may_violate(property)) {
+            failure.property.clone_from(listed);
         }
         let Failure { seed, property, .. } = &failure;
         if failure.alias == "runs-to-the-end" && !bug.may_violate(property) && *seed < PANICS_SKIPPED_BELOW {

@@ -61,6 +61,7 @@ fn a_sweep_takes_its_scenario_and_faults_from_the_file() {
         [&first["law"], &first["property"]],
         ["committed-is-on-a-majority", "commit-durability"]
     );
+    assert_eq!(first["violations"][0], "commit-durability");
     assert_eq!(totals["scenarios"]["fair-weather"]["scenario_name"], "no-faults");
 }
 

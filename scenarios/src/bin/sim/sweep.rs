@@ -320,6 +320,8 @@ struct FirstFailure<'a> {
     law: &'a str,
     property: &'a str,
     broken: bool,
+    /// All properties that the run violates.
+    violations: &'a [String],
     name: &'a str,
     scenario_name: &'a str,
 }
@@ -331,6 +333,7 @@ fn print_json(summary: &Summary, first: Option<&SeedResult>) {
         law: &failed.original_name,
         property: &failed.property,
         broken: failed.violated,
+        violations: &result.violations,
         name: &result.name,
         scenario_name: &result.scenario_name,
     });

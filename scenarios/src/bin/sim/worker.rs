@@ -95,6 +95,9 @@ pub(crate) struct SeedResult {
     /// The properties that are inconclusive, by their current names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inconclusive: Vec<String>,
+    /// The properties that are violated, by their current names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) violations: Vec<String>,
     /// How long the cluster took to converge after the fault phase.
     #[serde(rename = "whole_s")]
     pub(crate) converged_s: f64,
@@ -228,13 +231,12 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             *faults.entry(fault.kind()).or_default() += 1;
         }
         let unsupported = run.unsupported.iter();
-        let inconclusive = run
-            .results
-            .iter()
-            .filter(|result| matches!(result.verdict, Verdict::Unknown { .. }));
-        let inconclusive = inconclusive
-            .map(|result| PROPERTY_NAMES.current(&result.law).into())
-            .collect();
+        let properties = |has: fn(&Verdict) -> bool| {
+            let results = run.results.iter().filter(|result| has(&result.verdict));
+            results
+                .map(|result| PROPERTY_NAMES.current(&result.law).into())
+                .collect()
+        };
         let result = SeedResult {
             name: name.into(),
             scenario_name: String::new(),
@@ -247,7 +249,8 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             faults,
             unsupported: unsupported.map(|(why, times)| ((*why).to_owned(), *times)).collect(),
             coverage: run.coverage,
-            inconclusive,
+            inconclusive: properties(|verdict| matches!(verdict, Verdict::Unknown { .. })),
+            violations: properties(|verdict| matches!(verdict, Verdict::Broken { .. })),
             converged_s: run.converged_after.unwrap_or_default().as_secs_f64(),
             lasted_s: run.lasted.as_secs_f64(),
             spent_s: started.elapsed().as_secs_f64(),
