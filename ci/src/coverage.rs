@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::budget::{Budget, in_parallel};
@@ -106,7 +106,12 @@ fn simulate(shell: &Shell, target: &Path, arguments: &Arguments) -> Result<Lines
             .read(&[word(&simulator)?, "run", scenario, "--seed", &seed])
             .map(drop)
     })?;
-    profile.lines(&simulator)
+    let lines = profile.lines(&simulator)?;
+    for layer in layers::LAYERS {
+        let is_instrumented = lines.files().any(|file| file.starts_with(layer));
+        ensure!(is_instrumented, "{layer} is not instrumented; see ci/coverage/rustc");
+    }
+    Ok(lines)
 }
 
 /// The lines that each module of a test target executes.
