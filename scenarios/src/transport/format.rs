@@ -1,7 +1,7 @@
 //! The property `response-format`: the rules of `docs/api.md` and `docs/errors.md` that apply to every response.
 
 use bytes::Bytes;
-use http::header::{self, HeaderName};
+use http::header::{self, HeaderMap, HeaderName};
 use http::{Method, Request, Response, StatusCode};
 use serde_json::Value;
 
@@ -42,14 +42,17 @@ fn has_null_field(body: &[u8]) -> bool {
 
 /// Whether a request has an access token. Other schemes of `Authorization` are meant for a proxy, and leave the request anonymous.
 fn has_access_token(request: &Request<Bytes>) -> bool {
-    let text = |name: HeaderName| {
-        let value = request.headers().get(name);
-        value.and_then(|value| value.to_str().ok()).unwrap_or_default()
-    };
+    let text = |name| header_text(request.headers(), &name);
     let query = request.uri().query().unwrap_or_default();
     text(header::AUTHORIZATION).starts_with("Bearer ")
         || text(header::COOKIE).contains("holdfast_token=")
         || query.contains("access_token=")
+}
+
+/// Empty if the header is absent.
+fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
+    let value = headers.get(name);
+    value.and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// The first rule that a response breaks. `has_rules`: whether the node has access rules.
@@ -58,13 +61,7 @@ pub(super) fn broken_rule(
     response: &Response<Bytes>,
     has_rules: bool,
 ) -> Option<&'static str> {
-    let text = |name: HeaderName| {
-        response
-            .headers()
-            .get(name)
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default()
-    };
+    let text = |name| header_text(response.headers(), &name);
     let sent = |name: HeaderName| request.headers().contains_key(name);
     let (status, caching) = (response.status(), text(header::CACHE_CONTROL));
     let is_error = status.as_u16() >= 400 && !is_readiness_probe(request);
