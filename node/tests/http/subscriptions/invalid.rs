@@ -181,6 +181,7 @@ fn reserved_streams_and_other_methods_are_rejected() {
         let table = [
             ("POST", "__ds/jwks.json", "GET, HEAD, OPTIONS"),
             ("POST", "__ds/subscriptions/s", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
+            ("POST", "__ds/subscriptions/s/status", "GET, HEAD, OPTIONS"),
             ("GET", "__ds/subscriptions/s/claim", "POST, OPTIONS"),
             ("PUT", "__ds/subscriptions/s/streams/a", "DELETE, OPTIONS"),
         ];

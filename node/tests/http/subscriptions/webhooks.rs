@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use net::clock::{Clock, SystemClock};
-use node::{server::Environment, webhook::Jwks};
+use node::{config::Config, server::Environment, webhook::Jwks};
 use node_testkit::time::ManualClock;
 use serde_json::{Value, json};
 
@@ -100,6 +100,27 @@ fn a_failed_delivery_is_reported_and_retried() {
         retry.respond(200, DONE).await;
         let recovered = until(server, &format!("{ROOT}/s"), |found| found["status"] == "active").await;
         assert_eq!(recovered["streams"], json!([link("chat/a", "glob", 5)]));
+    });
+}
+
+#[test]
+fn before_log_format_9_a_failed_stream_fails_the_whole_wake() {
+    let configure = |config: &mut Config| {
+        admit_loopback(config);
+        config.raft.log_format = 8;
+    };
+    with_config(configure, async |server: &Server| {
+        let receiver = pending(server).await;
+        let report = json!({ "done": true, "failed": [{ "stream": "chat/a" }] });
+        receiver.next().await.respond(200, &report.to_string()).await;
+        let _retry = receiver.next().await;
+        assert_eq!(
+            describe(server, "s").await["streams"],
+            json!([link("chat/a", "glob", 0)])
+        );
+        let page = send(server, "", "GET", "/cluster/subscriptions", b"").await.expect(200);
+        let error = &page["subscriptions"][0]["last_error"];
+        assert_eq!(error, "the receiver reported that a stream has failed");
     });
 }
 

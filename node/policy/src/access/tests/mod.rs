@@ -198,3 +198,12 @@ fn two_tokens_cannot_have_the_same_secret() {
     let error = error.expect("the second token is a duplicate").to_string();
     assert!(error.contains("the same sha256"), "{error}");
 }
+
+#[test]
+fn a_bucket_cannot_have_a_quota_on_subscriptions() {
+    for quota in ["subscriptions", "links"] {
+        let error = Rules::parse(&format!("[[bucket]]\nname = \"orders\"\n{quota} = 1\n")).err();
+        let error = error.expect(quota).to_string();
+        assert!(error.contains("subscriptions belong to no bucket"), "{error}");
+    }
+}

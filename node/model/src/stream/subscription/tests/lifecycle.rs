@@ -70,6 +70,13 @@ fn invalid_configurations_are_refused() {
         (with(|it| it.config.lease_ttl_ms = 600_001), BadRequest::LeaseTtl),
         (with(|it| it.base_url = "x".repeat(URL_BYTES_MAX + 1)), BadRequest::Url),
         (
+            with(|it| {
+                let url = "x".repeat(URL_BYTES_MAX + 1);
+                it.config.delivery = Delivery::Webhook { url };
+            }),
+            BadRequest::Url,
+        ),
+        (
             with(|it| it.config.description = Some("x".repeat(DESCRIPTION_BYTES_MAX + 1))),
             BadRequest::Description,
         ),

@@ -1,5 +1,6 @@
 //! Tests of the subscription state machine, on two groups in memory: one with the subscription, one with the streams.
 
+mod audit;
 mod format;
 mod lifecycle;
 mod link;

@@ -62,6 +62,22 @@ fn a_lease_has_one_holder() {
 }
 
 #[test]
+fn nothing_is_claimable_until_the_lease_expires() {
+    let mut cluster = pending(pull(Some("*"), &[]));
+    cluster.claim();
+    let claimable = |now_ms| {
+        let links = cluster
+            .home
+            .view()
+            .claimable(&cluster.home.catalog, &cluster.row(), now_ms);
+        links.expect("readable").map(|links| links.len())
+    };
+    let holder = "worker".to_owned();
+    let refusal = SubscriptionRefusal::AlreadyClaimed { holder, generation: 1 };
+    assert_eq!([claimable(LEASE_MS - 1), claimable(LEASE_MS)], [Err(refusal), Ok(1)]);
+}
+
+#[test]
 fn a_lease_is_extended_by_acks_and_fences_at_its_deadline() {
     let mut cluster = pending(pull(Some("*"), &[]));
     let wake = cluster.claim();
