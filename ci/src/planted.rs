@@ -201,13 +201,16 @@ fn find(shell: &Shell, simulator: &Path, engine: &str, bug: &Bug, arguments: &Ar
         let Some(mut failure) = summary.first_broken else {
             bail!("{} seeds pass", arguments.seeds);
         };
+        // A run that ends early also violates properties that have nothing to do with the bug, such as those of its recovery phase.
+        let has_ended_early = failure.alias == "runs-to-the-end";
+        let listed = failure.violations.iter().find(|property| bug.may_violate(property));
         if failure.property.is_empty() || bug.may_violate(&failure.alias) {
             failure.property.clone_from(&failure.alias);
-        } else if let Some(listed) = failure.violations.iter().find(|property| bug.may_violate(property)) {
+        } else if let Some(listed) = listed.filter(|_| !has_ended_early) {
             failure.property.clone_from(listed);
         }
         let Failure { seed, property, .. } = &failure;
-        if failure.alias == "runs-to-the-end" && !bug.may_violate(property) && *seed < PANICS_SKIPPED_BELOW {
+        if has_ended_early && !bug.may_violate(property) && *seed < PANICS_SKIPPED_BELOW {
             from = seed + 1;
             continue;
         }
