@@ -35,10 +35,11 @@ pub(crate) use rules::{are_configured, configure};
 use crate::ledger::Failure;
 use crate::transport::SimTransport;
 
+/// The timeout of a request. It is short, so that a fault does not hold up the checks for long.
 const DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long [`Tenants::run`] may continue after the stop signal. Its final checks are a few hundred sequential requests, and over
-/// slow links each takes up to half a second.
+/// slow links most take up to half a second.
 pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(200);
 
 /// The pause between two checks.
@@ -95,6 +96,8 @@ pub(crate) struct Tenants {
     cluster: Cluster,
     transport: Arc<SimTransport>,
     rng: RngStream,
+    /// The timeout of [`Tenants::call`].
+    deadline: Duration,
     /// How many buckets and tokens were named.
     names: usize,
     /// The node of the current check.
@@ -165,6 +168,7 @@ impl Tenants {
             cluster,
             transport,
             rng,
+            deadline: DEADLINE,
             names: 0,
             acknowledged: 0,
             subscriptions: Vec::new(),
@@ -184,6 +188,8 @@ impl Tenants {
                 self.cluster.sleep(PACE).await;
             }
         }
+        // A timeout now fails the run, and over slow links the creation of a subscription takes about two seconds.
+        self.deadline = DEADLINE * 2;
         for check in Check::ALL {
             self.check_conclusively(check).await?;
         }
@@ -273,7 +279,7 @@ impl Tenants {
     /// Sends a request to the current node. A timeout or a 5xx response is inconclusive.
     async fn call(&self, request: Request<Bytes>) -> CheckResult<Response<Bytes>> {
         let line = format!("{} {}", request.method(), request.uri());
-        conclusive(&line, self.transport.call(self.node, request, DEADLINE).await)
+        conclusive(&line, self.transport.call(self.node, request, self.deadline).await)
     }
 
     /// The same without the body of the response.
