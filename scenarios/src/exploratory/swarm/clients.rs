@@ -22,7 +22,7 @@ pub(super) fn clients(rng: &mut impl RngExt) -> Vec<Workload> {
         WorkloadKind::Sequenced,
         WorkloadKind::Recreators,
     ];
-    let think = think_time(rng.random_range(40..500), 40);
+    let think = think_time(rng.random_range(40..1000), 40);
     let mut clients: Vec<Workload> = Vec::new();
     let mut some = |rng: &mut dyn rand::Rng, kind, max| {
         let mut workload = Workload::new(kind, rng.random_range(1..=max)).thinking(think.clone());
@@ -110,9 +110,9 @@ pub(super) fn extended_readers(scenario: &mut Scenario, source: &RngSource) {
     }
 }
 
-/// In some runs the subscribers run. Call it when the limits are final.
+/// In some runs the subscribers run, which doubles their CPU time. Call it when the limits are final.
 pub(super) fn subscribers(scenario: &mut Scenario, source: &RngSource) {
-    if !source.stream("swarm: subscribers").random_bool(0.2) {
+    if !source.stream("swarm: subscribers").random_bool(0.1) {
         return;
     }
     scenario.has_subscribers = true;
