@@ -212,8 +212,8 @@ pub(crate) struct PausedScan {
     _resume: mpsc::Sender<()>,
 }
 
-/// The incarnation and the offset of the scan that is to wait.
-type Breakpoint = ((u64, u64, Moment), oneshot::Sender<PausedScan>);
+/// Selects the scan that is to wait by its first key.
+type Breakpoint = (Box<dyn Fn(Key) -> bool + Send>, Moment, oneshot::Sender<PausedScan>);
 
 #[derive(Default)]
 pub(crate) struct FaultyIndex {
@@ -231,18 +231,28 @@ impl FaultyIndex {
         offset: u64,
         moment: Moment,
     ) -> impl Future<Output = PausedScan> + use<> {
+        let wanted = (incarnation, offset + 1);
+        let selects =
+            move |key: Key| matches!(key, Key::Chunk { incarnation, end, .. } if (incarnation, end.0) == wanted);
+        self.pause_at(Box::new(selects), moment)
+    }
+
+    /// The same for the next scan whose first key is selected.
+    pub(crate) fn pause_at(
+        &self,
+        selects: Box<dyn Fn(Key) -> bool + Send>,
+        moment: Moment,
+    ) -> impl Future<Output = PausedScan> + use<> {
         let (reached, paused) = oneshot::channel();
-        *self.breakpoint.lock().unwrap() = Some(((incarnation, offset, moment), reached));
+        *self.breakpoint.lock().unwrap() = Some((selects, moment, reached));
         paused.map(Result::unwrap)
     }
 
-    fn pass(&self, from: &[u8], moment: Moment) {
-        let Ok(Key::Chunk { incarnation, end, .. }) = Key::decode(from) else {
-            return;
-        };
-        let here = (incarnation, end.0.wrapping_sub(1), moment);
-        let breakpoint = self.breakpoint.lock().unwrap().take_if(|(at, _)| *at == here);
-        if let Some((_, reached)) = breakpoint {
+    fn pass(&self, from: &[u8], now: Moment) {
+        let Ok(key) = Key::decode(from) else { return };
+        let is_reached = |(selects, moment, _): &mut Breakpoint| *moment == now && selects(key);
+        let breakpoint = self.breakpoint.lock().unwrap().take_if(is_reached);
+        if let Some((_, _, reached)) = breakpoint {
             let (_resume, resumed) = mpsc::channel();
             drop(reached.send(PausedScan {
                 from: from.to_vec(),

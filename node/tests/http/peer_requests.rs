@@ -1,16 +1,20 @@
-//! Requests of peers that a node cannot serve. Each is rejected with its cause.
+//! Requests of peers that a node cannot serve, or that exceed its limits. Each is rejected with its cause.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use net::rt::Instant;
 use node::{
     config::NodeRole,
     ids::{GroupId, MemberId},
     peer::Message,
     server::Environment,
+    service::leaders::LeaderError,
     stream::{Command, Op, StreamName, group_of},
 };
 use node_testkit::cluster::{EDGE, GROUPS, TestCluster, assign_role};
+use node_testkit::time::until;
 
 use crate::{
     doubles::FaultyIndex,
@@ -89,6 +93,32 @@ fn a_request_that_is_misdirected_oversized_or_ahead_of_the_replica_is_rejected()
             reason.contains("no healthy quorum without node 1") || reason.contains("has no leader"),
             "{reason}"
         );
+        cluster.end().await;
+    });
+}
+
+#[test]
+fn a_follower_limits_its_requests_for_a_read_index() {
+    within(async {
+        let (cluster, group) = (TestCluster::start(3, |_| {}).await, GroupId(0));
+        let servers = cluster.servers();
+        let ask = |node: usize| {
+            let leaders = &servers[node].node.service().leaders;
+            leaders.read_index(group, Instant::now() + Duration::from_millis(200))
+        };
+        // A request that is not polled again stays in flight. Every node gets them, because any may be the leader.
+        let (mut in_flight, mut node) = (Vec::new(), 0);
+        while ask(node).await != Err(LeaderError::Overloaded) {
+            let mut asking = Box::pin(ask(node));
+            if (&mut asking).now_or_never().is_none() {
+                in_flight.push((node, asking));
+            }
+            node = (node + 1) % servers.len();
+        }
+        let admitted = in_flight.iter().filter(|(asked, _)| *asked == node).count();
+        assert!(admitted >= 200, "only {admitted} are admitted");
+        drop(in_flight);
+        until("it asks again", async || ask(node).await.is_ok()).await;
         cluster.end().await;
     });
 }

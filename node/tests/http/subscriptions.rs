@@ -8,9 +8,11 @@
 //! | `invalid`, `limits` | invalid requests; limits |
 //! | `pools`, `operators` | concurrent wakes and failing streams; changes of subscriptions, cursors and wakes |
 //! | `permissions`, `quotas` | access rules and wake tokens; quotas |
+//! | `faults` | requests while the disk or the index fails, a group is overloaded, or another request undoes them |
 //! | `cluster` | three nodes, and the loss of one; nodes without the replicas |
 
 mod cluster;
+mod faults;
 mod invalid;
 mod lifecycle;
 mod limits;

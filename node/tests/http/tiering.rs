@@ -1,4 +1,4 @@
-//! Tests of tiering and garbage collection in group 0 of a single node. The node's own worker is idle; the tests run the rounds.
+//! Tests of tiering and garbage collection in group 0, mostly of a single node. The node's own worker is idle; the tests run the rounds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,9 @@ use node_controlplane::tiering::{GarbageCollector, GroupRound};
 use node_testkit::time::until;
 
 use crate::doubles::{DELETION, FaultyDisk, FaultyStore};
-use crate::server::{Server, TEXT, environment, with_environment};
+use crate::recovery::use_bucket;
+use crate::server::{Server, TEXT, environment, with_environment, within};
+use crate::three_nodes::{configs, end, until_status};
 
 const GROUP: GroupId = GroupId(0);
 
@@ -65,14 +67,18 @@ fn with_node(test: impl AsyncFnOnce(&Fixture)) {
     });
 }
 
+/// The name with a suffix that places it in group 0.
+fn stream_in_group(node: &Node, stream: &str) -> String {
+    (0..u32::MAX)
+        .map(|suffix| format!("{stream}-{suffix}"))
+        .find(|name| group_of(&StreamName::flat(name).unwrap(), node.groups().count()) == GROUP)
+        .unwrap()
+}
+
 impl Fixture<'_> {
-    /// Sends a request that must succeed, and returns the body of the response. The name gets a suffix that places it in group 0.
+    /// Sends a request that must succeed, and returns the body of the response.
     async fn call(&self, method: &str, stream: &str, body: &[u8]) -> Bytes {
-        let groups = self.node.groups().count();
-        let stream = (0..u32::MAX)
-            .map(|suffix| format!("{stream}-{suffix}"))
-            .find(|name| group_of(&StreamName::flat(name).unwrap(), groups) == GROUP)
-            .unwrap();
+        let stream = stream_in_group(self.node, stream);
         let response = self.server.call(method, &stream, &TEXT, body).await;
         assert!(response.status().is_success(), "{response:?}");
         response.into_body()
@@ -248,5 +254,73 @@ fn an_unreachable_object_is_compacted_in_a_later_round() {
         round.compact().await.unwrap();
         assert_eq!(lens(), [(live, live)]);
         assert_eq!(fixture.call("GET", "live", b"").await, content);
+    });
+}
+
+#[test]
+fn only_the_leader_of_the_term_finds_garbage() {
+    with_node(async |fixture| {
+        fixture.create("dead", 1, OBJECT_BYTES).await;
+        let round = fixture.round();
+        round.run().await.unwrap();
+        fixture.call("DELETE", "dead", b"").await;
+        let view = fixture.node.groups().view(GROUP);
+        until("no object is referenced", async || view.objects().is_empty()).await;
+
+        let (mut other, mut leader) = (GarbageCollector::default(), GarbageCollector::default());
+        let collect = async |collector: &mut GarbageCollector, term| {
+            collector
+                .collect(round.service, round.store, GROUP, term, DELETION)
+                .await;
+        };
+        let dead_objects = || round.store.report(GROUP).map_or(0, |report| report.dead_objects);
+        collect(&mut other, round.term + 1).await;
+        assert_eq!(dead_objects(), 0);
+        collect(&mut leader, round.term).await;
+        assert_eq!(dead_objects(), 1);
+    });
+}
+
+#[test]
+fn nothing_is_uploaded_while_a_member_has_no_bucket() {
+    within(async {
+        let mut nodes: Vec<_> = configs(|_| {})
+            .into_iter()
+            .map(|config| (config, environment()))
+            .collect();
+        let mut cluster = Vec::new();
+        for (config, environment) in nodes.clone() {
+            cluster.push(Server::start(config, environment).await);
+        }
+        for server in &cluster {
+            until_status(server, "/readyz/cluster", 200).await;
+        }
+        let stream = stream_in_group(&cluster[0].node, "log");
+        assert_eq!(cluster[0].call("PUT", &stream, &TEXT, b"data").await.status(), 201);
+
+        // The first step of a rolling restart that adds a bucket.
+        cluster.remove(0).node.shutdown(Duration::ZERO).await;
+        let (mut config, environment) = nodes.remove(0);
+        use_bucket(&mut config);
+        cluster.insert(0, Server::start(config, environment).await);
+        let service = cluster[0].node.service();
+        let view = service.groups.view(GROUP);
+        let streams = || view.streams_to_tier(u64::MAX, EVERYTHING, 1).unwrap();
+        until("it is applied", async || !streams().is_empty()).await;
+        until("it is connected", async || service.leaders.reachable().len() == 3).await;
+        let (incarnation, mut builder) = (streams()[0], ObjectBuilder::default());
+        let run = view.hot_chunks(incarnation, u64::MAX).unwrap();
+        builder.add(incarnation, &run, view.run_bytes(incarnation, &run).await.unwrap());
+
+        let round = GroupRound {
+            service,
+            store: service.cold.as_ref().unwrap(),
+            group: GROUP,
+            term: service.groups.leading_term(GROUP).unwrap_or_default(),
+        };
+        let error = round.upload(builder).await.unwrap_err().to_string();
+        assert!(error.contains("runs without an S3 bucket"), "{error}");
+        assert_eq!(round.store.objects_of(GROUP).await.unwrap().len(), 0);
+        end(cluster).await;
     });
 }

@@ -5,8 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::ready;
 use futures_util::stream::{self, StreamExt};
 use net::encryption::{Encryption, Remote, is_encrypted};
 use net::rng::RngSource;
@@ -16,8 +14,8 @@ use net::serve::{Sniffed, sniff};
 use super::error::RecoveryError;
 use crate::cluster::ClusterMembership;
 use crate::config::Config;
-use crate::ids::{GroupId, MemberId, NodeId};
-use crate::peer::{Handler, NotExecuted, PeerOptions, Peers, Reply};
+use crate::ids::NodeId;
+use crate::peer::{PeerOptions, Peers};
 
 /// Connections that are examined at once. Clients keep connecting, too.
 const CONNECTIONS_MAX: usize = 256;
@@ -95,22 +93,14 @@ async fn greet(io: TcpStream, peers: &Peers, encryption: Option<&dyn Encryption>
         (sniffed, _) => sniffed,
     };
     if is_trusted && let Sniffed::Peer(io) = sniffed {
-        peers.serve(io, Arc::new(NotStarted)).await;
+        peers.answer_hello(io).await;
     }
     Ok(())
 }
 
-struct NotStarted;
-
-impl Handler for NotStarted {
-    fn handle(&self, _: MemberId, _: u8, _: GroupId, _: Bytes) -> Reply {
-        Box::pin(ready(Err(NotExecuted("this node has not started".into()))))
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use futures_util::future::BoxFuture;
+    use futures_util::future::{BoxFuture, ready};
     use net::conn::Replayed;
     use storage::memory::MemoryDisk;
     use tokio::io::AsyncWriteExt;

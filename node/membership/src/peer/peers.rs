@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{
     ConnectError, Handler, HandshakePolicy, Lane, Message, PeerError, PeerErrorKind, PeerOptions, PeerStatus,
     connection::Channel,
-    handshake::{self, Purpose, Welcome},
+    handshake::{self, FrameReader, Purpose, Welcome},
     inbound::{InboundConnection, InboundHandle},
     link::Link,
 };
@@ -220,19 +220,23 @@ impl Peers {
         ]
     }
 
-    /// Serves a connection that began with [`super::MAGIC`], which has been read. Returns when the connection ends.
-    pub async fn serve<IO>(&self, io: IO, handler: Arc<dyn Handler>)
+    /// Answers the hello on a connection that began with [`super::MAGIC`], which has been read, and closes it.
+    pub async fn answer_hello(&self, io: impl AsyncRead + AsyncWrite + Send + Unpin) {
+        self.accept(&mut handshake::frames(io)).await;
+    }
+
+    /// The handshake of an inbound connection. `None` if no requests may follow.
+    async fn accept<IO>(&self, frames: &mut FrameReader<IO>) -> Option<(Purpose, Hello)>
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin,
     {
         let Inner { policy, options, .. } = &*self.0;
-        let mut frames = handshake::frames(io);
-        let hello = rt::timeout(options.handshake, handshake::read_hello(&mut frames)).await;
-        let (purpose, theirs, extension) = match hello {
-            Ok(Ok(hello)) => hello,
-            Ok(Err(reason)) => return tracing::debug!(%reason, "inbound peer handshake failed"),
-            Err(rt::Elapsed) => return tracing::debug!("inbound peer handshake timed out"),
-        };
+        let (purpose, theirs, extension) = rt::timeout(options.handshake, handshake::read_hello(frames))
+            .await
+            .inspect_err(|_| tracing::debug!("inbound peer handshake timed out"))
+            .ok()?
+            .inspect_err(|reason| tracing::debug!(%reason, "inbound peer handshake failed"))
+            .ok()?;
         policy.observe(&theirs, &extension);
         let refusal = match purpose {
             Purpose::Identify => None,
@@ -247,11 +251,20 @@ impl Peers {
             hello: policy.hello(),
             refusal: refusal.map(|refusal| refusal.reason),
         };
-        let sending = handshake::send_welcome(&mut frames, &welcome, &extension);
+        let sending = handshake::send_welcome(frames, &welcome, &extension);
         let sent = rt::timeout(options.handshake, sending).await;
-        if ends || !matches!(sent, Ok(Ok(()))) {
+        (!ends && matches!(sent, Ok(Ok(())))).then_some((purpose, theirs))
+    }
+
+    /// Serves a connection that began with [`super::MAGIC`], which has been read. Returns when the connection ends.
+    pub async fn serve<IO>(&self, io: IO, handler: Arc<dyn Handler>)
+    where
+        IO: AsyncRead + AsyncWrite + Send + Unpin,
+    {
+        let (mut frames, options) = (handshake::frames(io), &self.0.options);
+        let Some((purpose, theirs)) = self.accept(&mut frames).await else {
             return;
-        }
+        };
         handshake::allow_payloads(&mut frames, options.payload_bytes_max);
 
         let from = theirs.member_id;

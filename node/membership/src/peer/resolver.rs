@@ -3,7 +3,7 @@
 //! Every attempt to connect looks its name up, since a peer may have moved. While the lookup is slow, the result of the previous one is used,
 //! and the next attempt gets the new result.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use net::rt::{self, Mutex};
@@ -34,7 +34,9 @@ struct Name {
 impl Resolver {
     /// The addresses of `host:port`.
     pub(super) async fn resolve(&self, address: &str) -> Resolved {
-        self.resolve_by(address, lookup(address.to_owned())).await
+        let name = address.to_owned();
+        let resolving = async move { rt::resolve(&name).await };
+        self.resolve_by(address, lookup(resolving, LOOKUP_TIMEOUT)).await
     }
 
     /// `new_lookup` is dropped if one is in flight.
@@ -66,8 +68,8 @@ impl Resolver {
     }
 }
 
-async fn lookup(address: String) -> Resolved {
-    match rt::timeout(LOOKUP_TIMEOUT, rt::resolve(&address)).await {
+async fn lookup(resolving: impl Future<Output = io::Result<Vec<SocketAddr>>>, timeout: Duration) -> Resolved {
+    match rt::timeout(timeout, resolving).await {
         Ok(resolved) => resolved.map_err(|error| error.to_string()),
         Err(rt::Elapsed) => Err("name lookup timed out".into()),
     }
@@ -100,6 +102,18 @@ mod tests {
             let failed = resolver.resolve_by("b:1", ready(Err("no such name".into()))).await;
             assert_eq!(failed, Err("no such name".into()));
             assert_eq!(resolver.resolve_by("b:1", pending()).now_or_never(), None);
+        })
+        .unwrap();
+    }
+
+    #[test]
+    fn a_lookup_that_hangs_times_out_and_does_not_block_the_next() {
+        rt::block_on(async {
+            let resolver = Resolver::default();
+            let hanging = lookup(pending(), Duration::from_millis(1));
+            let timed_out = resolver.resolve_by("a:1", hanging).await;
+            assert_eq!(timed_out, Err("name lookup timed out".into()));
+            assert_eq!(resolver.resolve_by("a:1", ready(Ok(Vec::new()))).await, Ok(Vec::new()));
         })
         .unwrap();
     }

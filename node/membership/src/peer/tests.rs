@@ -28,6 +28,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use super::{
     BULK, ConnectError, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, Message, NotExecuted, PeerErrorKind,
     PeerOptions, PeerState, Peers, Reply,
+    frame::{FrameType, HEADER_BYTES},
     handshake::{self, Purpose, Welcome},
     link::Link,
 };
@@ -837,6 +838,30 @@ fn opening() -> BytesMut {
     bytes.put_slice(&[1, Purpose::Connect as u8]);
     bytes.put_slice(&hello);
     bytes
+}
+
+#[test]
+fn a_response_frame_ends_an_accepted_connection() {
+    for (frame_type, served) in [
+        (FrameType::Ping, 1),
+        (FrameType::Answer, 0),
+        (FrameType::Refusal, 0),
+        (FrameType::Pong, 0),
+    ] {
+        let mut bytes = opening();
+        for frame_type in [frame_type, FrameType::Request] {
+            bytes.put_u32(HEADER_BYTES as u32);
+            bytes.put_slice(&[frame_type as u8, NOTE]);
+            bytes.put_bytes(0, HEADER_BYTES - 2);
+        }
+        run(async {
+            let (one, (near, mut far)) = (node(1).await, duplex(1 << 16));
+            far.write_all(&bytes).await.unwrap();
+            far.shutdown().await.unwrap();
+            one.peers.serve(near, one.handler.clone()).await;
+            assert_eq!(one.handler.noted.lock().unwrap().len(), served, "after {frame_type:?}");
+        });
+    }
 }
 
 #[test]

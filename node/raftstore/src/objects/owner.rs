@@ -348,6 +348,23 @@ mod tests {
     }
 
     #[test]
+    fn a_corrupt_heartbeat_is_not_taken_for_silence() {
+        rt::block_on(async {
+            let store = store();
+            assert!(matches!(store.heartbeats(7).await, Ok(None)));
+            let key = format!("{}1", heartbeat_prefix(7));
+            let corrupt = vec![Bytes::from("corrupt")];
+            store.backend.put_if_absent(&key, corrupt).await.unwrap();
+            let error = store.heartbeats(7).await.err();
+            assert!(
+                matches!(error, Some(StoreError::Read(ColdReadError::Bad { .. }))),
+                "{error:?}"
+            );
+        })
+        .unwrap();
+    }
+
+    #[test]
     fn ownership_is_claimed_once_and_before_the_first_upload() {
         rt::block_on(async {
             let backend = Arc::new(MemoryColdStore::default());

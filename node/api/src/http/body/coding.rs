@@ -100,10 +100,7 @@ impl Decoder {
                 break;
             }
             let some = self.encoded.len().min(STEP_BYTES.get());
-            let now = self.inner.write(&self.encoded[..some]).map_err(damaged)?;
-            if now == 0 {
-                return Err(damaged("no progress"));
-            }
+            let now = write_some(&mut self.inner, &self.encoded[..some])?;
             self.encoded.advance(now);
             taken += now;
         }
@@ -122,6 +119,14 @@ impl Decoder {
             self.inner.try_finish().map_err(damaged)?;
         }
         Ok(std::mem::take(self.inner.get_mut()).into())
+    }
+}
+
+/// Returns how many bytes the decoder took: at least one, or the body would never end.
+fn write_some(decoder: &mut impl Write, encoded: &[u8]) -> Result<usize, ApiError> {
+    match decoder.write(encoded).map_err(damaged)? {
+        0 => Err(damaged("no progress")),
+        taken => Ok(taken),
     }
 }
 
@@ -221,6 +226,13 @@ pub(super) mod tests {
             damaged[at] ^= 0x55;
             assert!(decode(&damaged, 1000).is_err(), "byte {at}");
         }
+    }
+
+    #[test]
+    fn a_decoder_that_takes_nothing_ends_the_body() {
+        let mut room = &mut [0; 2][..];
+        assert_eq!(write_some(&mut room, b"abc").unwrap(), 2);
+        assert_eq!(write_some(&mut room, b"c").unwrap_err().code, "bad_encoding");
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(super) fn whole(
         return None;
     }
     begin_data(out);
-    rewrite::encode(reading, reading.at(), pieces, format.form, out).ok()?;
+    rewrite::encode(reading, reading.at(), pieces, format.form, out)?;
     end_event(out, format.offset(next));
     Some(())
 }

@@ -58,16 +58,9 @@ impl Form {
 
 /// Writes the array for whole messages that are in memory: the bytes of the stream of `reading` from `from` on.
 ///
-/// # Errors
-/// If their times or the ends of their appends are not at hand: they were trimmed or deleted, or only another node knows them.
+/// `None` if their times or the ends of their appends are not at hand: they were trimmed or deleted, or only another node knows them.
 /// `out` then has a part of the array.
-pub(super) fn encode(
-    reading: &Reading,
-    from: Offset,
-    pieces: &[Bytes],
-    form: Form,
-    out: &mut Vec<u8>,
-) -> Result<(), ReadFailure> {
+pub(super) fn encode(reading: &Reading, from: Offset, pieces: &[Bytes], form: Form, out: &mut Vec<u8>) -> Option<()> {
     let mut encoder = Encoder::new(form);
     let end = Offset(from.0 + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>());
     encoder.at = from;
@@ -75,11 +68,11 @@ pub(super) fn encode(
         encoder.piece = piece.clone();
         encoder.write_at_hand(reading, end, out, usize::MAX);
         if !encoder.piece.is_empty() {
-            return Err(ReadFailure::of("the index of these messages is not on this node"));
+            return None;
         }
     }
     encoder.finish(out);
-    Ok(())
+    Some(())
 }
 
 /// Encodes one array.

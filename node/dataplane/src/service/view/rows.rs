@@ -41,6 +41,17 @@ fn timed_row(replica: &GroupView, stream: &StreamName) -> io::Result<TimedRow> {
     Ok((replica.row(stream)?, now_ms))
 }
 
+/// The rows in a response about `count` streams. With a row more or less, they would be taken for those of other streams.
+fn rows_of_batch(
+    rows: Vec<Option<WireRow>>,
+    count: usize,
+) -> Result<impl Iterator<Item = Option<Arc<StreamRow>>>, ReadFailure> {
+    if rows.len() != count {
+        return Err(ReadFailure::of("a replica returned the wrong number of rows"));
+    }
+    Ok(rows.into_iter().map(|row| row.map(|row| row.0)))
+}
+
 impl View {
     /// The row of a stream if it exists, and the group's time in Unix milliseconds, which is not later than the row.
     pub(crate) async fn timed_row(&self, stream: &StreamName) -> Result<TimedRow, ReadFailure> {
@@ -65,11 +76,8 @@ impl View {
         let mut first_ms = None;
         for batch in streams.chunks(STREAMS_MAX.get()) {
             let (rows, now_ms) = self.query(Streams(batch.to_vec())).await?;
-            if rows.len() != batch.len() {
-                return Err(ReadFailure::of("a replica returned the wrong number of rows"));
-            }
+            all.extend(rows_of_batch(rows, batch.len())?);
             first_ms.get_or_insert(now_ms);
-            all.extend(rows.into_iter().map(|row| row.map(|row| row.0)));
         }
         Ok((all, first_ms.unwrap_or(0)))
     }
@@ -184,5 +192,16 @@ impl Query for GroupHistory {
 
     fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
         Ok(replica.history())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_must_have_a_row_for_each_stream() {
+        let rows = |count| rows_of_batch(vec![None, None], count).map(Iterator::count).ok();
+        assert_eq!([1, 2, 3].map(rows), [None, Some(2), None]);
     }
 }

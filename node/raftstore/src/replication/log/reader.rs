@@ -203,7 +203,30 @@ mod tests {
     use openraft::entry::RaftEntry;
 
     use super::*;
-    use crate::replication::{log::codec::encode_entry, tests::assert_fails};
+    use crate::replication::{
+        log::{
+            codec::encode_entry,
+            state::{CachedEntry, GroupLogState},
+        },
+        state_machine::apply::tests::with_log_async,
+        tests::{LossyIndex, assert_fails, create},
+    };
+
+    #[test]
+    fn an_entry_outside_the_journal_is_an_error() {
+        let commands = [create("a", b""), create("b", b"")];
+        with_log_async(LossyIndex::new(), &commands, async |machine, entries| {
+            let mut state = GroupLogState::default();
+            for entry in entries.iter().cloned() {
+                let mut slot = machine.log.state().slot(entry.log_id.index).unwrap();
+                slot.location.position.segment += 1;
+                state.push(slot, CachedEntry { entry, len: 1 }, 0);
+            }
+            let shared = &machine.log.shared;
+            let mut reader = LogReader::new(GroupLog::new(shared.group, shared.journal.clone(), 0, state));
+            assert_fails(reader.try_get_log_entries(0..1).await, "has no record");
+        });
+    }
 
     #[test]
     fn a_record_with_another_entry_is_rejected() {

@@ -1,7 +1,8 @@
 //! A journal or an index that is corrupt, or does not match the other. Nothing wrong is applied or served.
 
-use openraft::entry::RaftEntry;
-use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
+use futures_util::stream::{self, StreamExt};
+use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftStateMachine};
+use openraft::{RaftNetworkV2, entry::RaftEntry, network::RPCOption};
 
 use super::one_node::{maintain_until, single_node, single_node_with};
 use super::three_nodes::Three;
@@ -11,9 +12,11 @@ use crate::keys::{Chunk, Key, KeyRange, Location, ObjectLocation};
 use crate::objects::ReadAhead;
 use crate::replication::{
     applier::Applier,
+    log::reader::LogReader,
     read::chunks::{Division, OnCorruption},
     snapshot::incoming::IncomingSnapshot,
     state_machine::{apply::tests::with_log_async, position::meta_of},
+    transport::client::PeerClient,
 };
 use crate::stream::{ObjectId, Tiered, TieredRun};
 
@@ -36,6 +39,46 @@ fn a_node_does_not_start_with_corrupt_data_that_has_no_copy() {
         let started = node.try_start().await;
         assert!(started.as_ref().is_err_and(StartError::is_damage));
         assert_fails(started, "no other node can provide a copy");
+    });
+}
+
+#[test]
+fn an_entry_that_cannot_be_repaired_pauses_the_replication_to_a_follower() {
+    run(async {
+        let (node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        // After a restart, the entry is not in memory.
+        node.stop(groups, false).await;
+        let groups = node.start().await;
+        // Otherwise the repair would purge it.
+        groups.shutdown().await;
+        let group = groups.group(GROUP);
+        let log = &group.machine.log;
+        let index = groups.view(GROUP).row(&name("a")).unwrap().unwrap().incarnation;
+        let mut reader = LogReader::new(log.clone());
+        let previous = reader.read(index - 1, index, 1).await.unwrap()[0].log_id;
+        let position = log.state().slot(index).unwrap().location.position;
+        let segment = format!("journal/{:016x}.seg", position.segment);
+        let file = node.disk.open(&segment).await.unwrap();
+        file.write_at(position.offset, vec!["garbage".into()]).await.unwrap();
+
+        // An error would stop openraft.
+        let entries = reader.limited_get_log_entries(index, index + 1).await.unwrap();
+        assert!(entries.is_empty());
+        let request = wire::AppendRequest {
+            vote: types::Vote::new_committed(1, node.id),
+            prev_log_id: Some(previous),
+            entries,
+            leader_commit: None,
+        };
+        let mut client = PeerClient {
+            network: group.network.clone(),
+            target: MemberId(2),
+            is_urgent: false,
+        };
+        let sending = client.stream_append(stream::iter([request]), RPCOption::new(Duration::ZERO));
+        let response = sending.await.unwrap().next().await.unwrap();
+        assert_fails(response, "cannot read the follower's next entries");
     });
 }
 
@@ -65,6 +108,11 @@ fn a_scan_that_fails_or_returns_a_foreign_row_is_an_error() {
             replace(page);
             assert_fails(view.append_end(0, Offset(0)), expected);
         }
+        let KeyRange { from, to } = KeyRange::all_chunks(GROUP, 0);
+        let (_, chunk) = index.scan(&from, &to, 1).unwrap().remove(0);
+        replace(Ok(vec![(Key::Version.encode(), chunk)]));
+        // Of a stream that is not in the tail cache.
+        assert_fails(view.read(1, Offset(0), Offset(4)).await, "in the chunk range");
         replace(foreign());
         assert_fails(machine.due_streams(None, 1 << 40, 1), "in the deadline range");
 

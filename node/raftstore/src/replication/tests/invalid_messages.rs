@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use openraft::{RaftNetworkV2, entry::RaftEntry, network::RPCOption, storage::Snapshot};
+use openraft::{RaftNetworkV2, entry::RaftEntry, errors::ReplicationClosed, network::RPCOption, storage::Snapshot};
 
 use super::one_node::single_node;
 use super::*;
@@ -161,6 +161,30 @@ fn a_raft_snapshot_is_not_sent_twice_at_once_passed_on_or_continued_after_a_rest
             send(GroupSnapshot::Here(group.machine.clone())).await,
             "is being sent already",
         );
+        groups.shutdown().await;
+    });
+}
+
+#[test]
+fn a_raft_snapshot_is_not_sent_by_the_leader_of_an_earlier_term_or_after_its_cancellation() {
+    run(async {
+        let (node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        node.network
+            .respond_with(Message::SnapshotOffer, &wire::OfferReply::Nothing);
+        let group = groups.group(GROUP);
+        let client = PeerClient {
+            network: group.network.clone(),
+            target: MemberId(2),
+            is_urgent: false,
+        };
+        let earlier = types::Vote::new_committed(0, node.id);
+        let sending = client.send_snapshot(earlier, group.machine.clone(), pending());
+        assert_fails(sending.await, "no longer leads");
+        let cancelled = ready(ReplicationClosed::new("cancelled"));
+        let sending = client.send_snapshot(vote(), group.machine.clone(), cancelled);
+        assert_fails(sending.await, "cancelled");
+        assert_eq!(node.network.widest_window(), 0, "no piece was sent");
         groups.shutdown().await;
     });
 }

@@ -1,8 +1,11 @@
 //! Replicas that are released and refilled.
 
+use futures_util::FutureExt;
+
+use super::one_node::single_node;
 use super::three_nodes::Three;
 use super::*;
-use crate::replication::{MembersStatus, WantedMembers};
+use crate::replication::{MembersStatus, WantedMembers, error::RequestError};
 use crate::stream::LOG_FORMAT_PLACEMENT;
 
 const GROUP: GroupId = GroupId(0);
@@ -115,5 +118,48 @@ fn a_former_member_reads_remotely_but_keeps_its_data_until_the_roster_drops_it()
         assert_eq!(groups.applied_members(GROUP).1.len(), 2);
         assert!(content(groups, GROUP, "a").await.unwrap().starts_with(b"one"));
         three.shutdown().await;
+    });
+}
+
+fn release_request(member: MemberId) -> Bytes {
+    wire::encode(&(member, 0_u64), Vec::new()).concat().into()
+}
+
+#[test]
+fn a_leader_without_a_quorum_confirms_no_release() {
+    run(async {
+        let (three, follower) = cluster().await;
+        set_members(&three, Some(follower)).await;
+        let leader = three.leader(GROUP).await;
+        three.network.cut.lock().unwrap().push(three.nodes[leader].id);
+        let request = release_request(three.nodes[follower].id);
+        let group = three.groups[leader].group(GROUP);
+        assert_fails(group.confirm_release(&request).await, "not the leader");
+        three.shutdown().await;
+    });
+}
+
+#[test]
+fn a_node_that_is_added_during_the_confirmation_keeps_its_replica() {
+    run(async {
+        let (_node, groups) = single_node().await;
+        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        let (group, member) = (groups.group(GROUP), MemberId(2));
+        let membership = || *group.machine.state().position.membership.log_id();
+        let request = release_request(member);
+        // It must still wait for its entry after the first poll. On a busy machine, it may have finished.
+        let (confirming, before) = loop {
+            let (before, mut confirming) = (membership(), Box::pin(group.confirm_release(&request)));
+            if (&mut confirming).now_or_never().is_none() {
+                break (confirming, before);
+            }
+        };
+        until("its entry is applied", || membership() != before).await;
+        let learner = types::Member {
+            addr: "node-2:1".into(),
+        };
+        group.raft.add_learner(member, learner, false).await.unwrap();
+        assert_fails(confirming.await, &RequestError::StillMember(member.node()).to_string());
+        groups.shutdown().await;
     });
 }

@@ -66,6 +66,7 @@ fn a_proposal_to_a_group_whose_log_has_failed_has_an_unknown_outcome() {
             group.raft.metrics().borrow_watched().running_state.is_err()
         })
         .await;
+        assert_fails(group.machine.log.wait_synced(0).await, "the journal failed");
         // openraft reports its failure before it closes its queue.
         while group.submit(&create("a", b""), 0).await.is_ok() {
             rt::yield_now().await;
