@@ -234,28 +234,33 @@ impl ClusterMembership {
         Ok(())
     }
 
-    /// Finds members that have moved, through routes that lead to none of the known addresses.
+    /// Looks for members that have moved, until every route has responded.
     async fn follow_routes(self, peers: Peers) {
         // Without a deadline: times saturate.
         let mut backoff = Backoff::new(ROUND, ROUTE_PAUSE_MAX, Instant::now() + Duration::MAX);
-        let mut routes = Vec::from_iter(self.0.settings.other_routes());
+        let mut routes = self.0.settings.other_routes();
         while !routes.is_empty() && !peers.is_closed() {
-            let mut unanswered = Vec::new();
-            for route in routes {
-                if peers.known().values().any(|address| *address == route) {
-                    continue;
-                }
-                match peers.fetch_hello(&route).await {
-                    Ok(them) if matches!(evaluate(&self.hello(), &them), HandshakeResult::Accepted) => {
-                        peers.set_address(them.member_id, &them.advertise);
-                    }
-                    Ok(_) => {} // another cluster's node, or this one: connections to it log why they are refused
-                    Err(_) => unanswered.push(route),
-                }
-            }
-            routes = unanswered;
+            routes = self.find_moved(&peers, routes).await;
             backoff.wait().await;
         }
+    }
+
+    /// Finds members that have moved, through routes that lead to none of the known addresses. Returns those that do not respond.
+    pub(super) async fn find_moved(&self, peers: &Peers, routes: BTreeSet<String>) -> BTreeSet<String> {
+        let mut unanswered = BTreeSet::new();
+        for route in routes {
+            if peers.known().values().any(|address| *address == route) {
+                continue;
+            }
+            match peers.fetch_hello(&route).await {
+                Ok(them) if matches!(evaluate(&self.hello(), &them), HandshakeResult::Accepted) => {
+                    peers.set_address(them.member_id, &them.advertise);
+                }
+                Ok(_) => {} // another cluster's node, or this one: connections to it log why they are refused
+                Err(_) => unanswered.extend([route]),
+            }
+        }
+        unanswered
     }
 }
 

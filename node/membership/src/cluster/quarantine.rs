@@ -81,7 +81,12 @@ impl ClusterMembership {
                 response.map_err(|error| format!("node {}: {error}", member.node()))
             })
         };
-        Ok(select_ok(peers.known().into_keys().map(ask)).await.map(drop))
+        let confirmed = select_ok(peers.known().into_keys().map(ask)).await.map(drop);
+        if confirmed.is_err() {
+            // This node does not listen, so members that have moved cannot tell it.
+            self.find_moved(peers, self.0.settings.other_routes()).await;
+        }
+        Ok(confirmed)
     }
 }
 

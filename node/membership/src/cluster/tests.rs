@@ -506,24 +506,44 @@ fn a_member_that_lost_its_disk_waits_and_is_refused() {
     }
 }
 
+/// The hosts of a stopped cluster, whose settings have other addresses than its record.
+async fn moved_hosts() -> [Host; 3] {
+    let mut hosts = hosts().await;
+    drop(bootstrapped(&hosts).await);
+    for (host, moved) in hosts.iter_mut().zip(self::hosts().await) {
+        host.settings.routes = moved.settings.routes;
+        host.settings.advertise = moved.settings.advertise;
+    }
+    hosts
+}
+
 #[test]
 fn nodes_that_have_all_moved_find_each_other_through_their_routes() {
     run(async {
-        let mut hosts = hosts().await;
         let mut nodes = Vec::new();
-        for host in &hosts {
-            nodes.push(host.start().await);
-        }
-        assert_bootstrapped(&hosts, &mut nodes).await;
-        drop(nodes);
-        let moved = self::hosts().await;
-        let mut nodes = Vec::new();
-        for (host, moved) in hosts.iter_mut().zip(moved) {
-            host.settings.routes = moved.settings.routes;
-            host.settings.advertise = moved.settings.advertise;
+        for host in &moved_hosts().await {
             nodes.push(host.start().await);
         }
         until("all are connected", || nodes.iter().all(|node| node.connected() == 2)).await;
+    });
+}
+
+#[test]
+fn a_node_with_corrupt_data_finds_members_that_have_moved() {
+    run(async {
+        let [first, second, corrupt] = moved_hosts().await;
+        let _members = [first.start().await, second.start().await];
+        let opening = ClusterMembership::open(Arc::new(corrupt.disk), corrupt.settings);
+        let membership = opening.await.unwrap();
+        let peers = membership.start_peers(PeerOptions::default(), &RngSource::from_seed(3));
+        let found = until("both are connected", || {
+            let status = peers.status();
+            status.iter().filter(|peer| peer.state == PeerState::Connected).count() == 2
+        });
+        // The members of this test confirm nothing.
+        if let rt::Either::Left(ended) = rt::race(membership.order_quarantine(&peers), found).await {
+            panic!("{ended:?}");
+        }
     });
 }
 
