@@ -26,7 +26,7 @@ use crate::replication::{
 };
 
 /// The pause before a flush is repeated that found no space.
-const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Applies what openraft has committed.
 #[derive(Clone)]

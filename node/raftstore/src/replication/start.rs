@@ -1,11 +1,12 @@
 //! Start of all groups of a node: opens journal and index, recovers the logs, repairs them, and starts openraft and the tasks.
 
+use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::{self, BoxFuture, FutureExt};
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use storage::disk::Disk;
@@ -18,6 +19,7 @@ use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{
+    applier::FULL_DISK_PAUSE,
     cluster_info::ClusterInfo,
     divergence::comparison::{self, Comparisons},
     error::StartError,
@@ -170,7 +172,11 @@ impl OpenedGroups {
             let _ended = self.commit_loop.await;
             return Err(error.into());
         }
-        let starting = rt::race(self.start_groups(), replay::report_applied(&self.repairer.machines));
+        let meanwhile = future::join(
+            replay::report_applied(&self.repairer.machines),
+            retry_full_disk(&journal),
+        );
+        let starting = rt::race(self.start_groups(), meanwhile.map(|(never, _)| never));
         let groups = self.repairer.repair_during(starting, connect).await?.into_inner()?;
         tracing::info!(groups = groups.len(), entries = self.entries, took = ?self.began.elapsed(), "groups recovered");
 
@@ -222,6 +228,17 @@ impl OpenedGroups {
             }
             Ok(groups)
         })
+    }
+}
+
+/// Retries the journal's writes while the disk is full. Nothing else measures the free space until the node has started.
+async fn retry_full_disk(journal: &Journal) -> Infallible {
+    loop {
+        journal.wait_until_full().await;
+        rt::sleep(FULL_DISK_PAUSE).await;
+        let journal = journal.clone();
+        // The writes are retried even if it fails.
+        let _measured = rt::offload(async move { journal.refresh_space().await }).await;
     }
 }
 
