@@ -147,9 +147,12 @@ impl Model<'_> {
                 .group(*group)
                 .is_some_and(|group| group.voters.len() < VOTER_COUNTS[0]),
             (AdminRequestError::SameZone { .. }, &AdminRequest::Move { group, from, to }) => {
-                roster.group(group).is_some_and(|group| {
+                // Without a placement, the move creates one from the present voters.
+                let present = || self.1.voters.get(group.index())?.clone();
+                let placed = roster.group(group).map(|group| Vec::from_iter(group.voters.clone()));
+                placed.or_else(present).is_some_and(|voters| {
                     let neighbours = |node| {
-                        let staying = group.voters.iter().filter(|other| **other != from);
+                        let staying = voters.iter().filter(|other| **other != from);
                         staying
                             .filter(|other| zone_of(node).is_some() && zone_of(**other) == zone_of(node))
                             .count()
