@@ -1,14 +1,14 @@
 //! `/metrics`: what a node measures besides its HTTP, as one table. `docs/metrics.md` lists the same names and labels, which keep
 //! their meaning.
 
-use std::{fmt::Display, sync::Arc};
+use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
 use storage::journal::{Journal, SYNC_BOUNDS_US};
 
 use super::exposition::{self, Metric, Samples, metric_table};
 use crate::{
     cluster::roster::quorum::tolerated_failures,
-    ids::GroupId,
+    ids::{GroupId, NodeId},
     objects::TrafficNow,
     peer::{PeerState, PeerStatus},
     replication::{EntryId, GroupStatus, IntegrityStatus, Leader, TierSizes},
@@ -163,7 +163,8 @@ struct Node {
     groups: Vec<GroupStatus>,
     /// Of the groups that have a replica here.
     tiers: Vec<(GroupId, TierSizes)>,
-    peers: Vec<PeerStatus>,
+    /// The latest member of each node. While a node is replaced, there are links to two, whose samples would have the same label.
+    peers: BTreeMap<NodeId, PeerStatus>,
     integrity: IntegrityStatus,
     subscriptions: Figures,
     /// Absent without a cold store.
@@ -174,10 +175,11 @@ struct Node {
 pub fn write(service: &Arc<Service>, page: &mut String) {
     let local = service.groups.ids().filter(|group| service.groups.is_local(*group));
     let tier = |group| (group, service.groups.view(group).tier_sizes());
+    let peers = service.peers.status().into_iter();
     let node = Node {
         groups: service.groups.status(),
         tiers: local.map(tier).collect(),
-        peers: service.peers.status(),
+        peers: peers.map(|peer| (peer.member_id.node(), peer)).collect(),
         integrity: service.groups.integrity(),
         subscriptions: service.subscriptions.figures(),
         traffic: service.cold.as_ref().map(|store| store.traffic().now()),
@@ -220,9 +222,7 @@ impl Node {
     /// One value for each peer that has one.
     fn each_peer<V: Display>(&self, value: fn(&PeerStatus) -> Option<V>) -> Samples {
         let peers = self.peers.iter();
-        Samples::labelled(
-            peers.filter_map(|peer| Some((vec![("peer", peer.member_id.node().to_string())], value(peer)?))),
-        )
+        Samples::labelled(peers.filter_map(|(node, peer)| Some((vec![("peer", node.to_string())], value(peer)?))))
     }
 
     fn traffic(&self, value: fn(&TrafficNow) -> u64) -> Samples {
