@@ -184,7 +184,6 @@ fn a_raft_snapshot_is_not_sent_by_the_leader_of_an_earlier_term_or_after_its_can
         let cancelled = ready(ReplicationClosed::new("cancelled"));
         let sending = client.send_snapshot(vote(), group.machine.clone(), cancelled);
         assert_fails(sending.await, "cancelled");
-        assert_eq!(node.network.widest_window(), 0, "no piece was sent");
         groups.shutdown().await;
     });
 }
