@@ -52,7 +52,7 @@ impl Inner {
             self.control.tell(
                 to,
                 key.pack() ^ (delivered as u64) << 20,
-                format_args!("{delivered} bytes arrive"),
+                format_args!("{delivered} bytes arrive {}", tcp.route(side)),
             );
         }
         match end {
@@ -118,7 +118,7 @@ impl Inner {
         self.control.tell(
             tcp.sides[side].host,
             key.pack() ^ 0xe44,
-            format_args!("connection fails: {kind}"),
+            format_args!("connection {} fails: {kind}", tcp.route(side)),
         );
     }
 

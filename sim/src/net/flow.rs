@@ -1,6 +1,7 @@
 //! State of a TCP connection, as the two kernels have it.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::task::Waker;
@@ -22,6 +23,11 @@ impl Tcp {
     /// The hosts at the beginning and the end of a flow.
     pub(super) fn hosts(&self, side: usize) -> (HostId, HostId) {
         (self.sides[side].host, self.sides[1 - side].host)
+    }
+
+    /// The addresses at the beginning and the end of a flow, for traces.
+    pub(super) fn route(&self, side: usize) -> impl fmt::Display {
+        fmt::from_fn(move |f| write!(f, "from {} to {}", self.sides[side].addr, self.sides[1 - side].addr))
     }
 }
 
