@@ -126,9 +126,9 @@ impl Network for Net {
 }
 
 impl State {
-    /// A connection waits at a listener. `false`: the listener is closed.
-    fn enqueue(&mut self, place: (HostId, u16), key: Key, wakes: &mut WakeList) -> bool {
-        let listening = self.listeners.get_mut(&place);
+    /// A connection waits at the listener with this number. `false`: that one is closed, even if another has its port.
+    fn enqueue(&mut self, place: (HostId, u16), number: u64, key: Key, wakes: &mut WakeList) -> bool {
+        let listening = self.listeners.get_mut(&place).filter(|it| it.number == number);
         let Some(listening) = listening else {
             if let Some(tcp) = self.connections.get_mut(key) {
                 tcp.sides[1].crashed = true;
@@ -166,9 +166,9 @@ impl Inner {
             if !state.links.can_deliver(from, to) || !state.links.can_deliver(to, from) {
                 return ConnectAttempt::Unanswered;
             }
-            let waiting = match state.listeners.get(&(to, addr.port())) {
+            let (number, waiting) = match state.listeners.get(&(to, addr.port())) {
                 None => return ConnectAttempt::Refused,
-                Some(listening) => listening.backlog.len(),
+                Some(listening) => (listening.number, listening.backlog.len()),
             };
             if waiting >= self.options.backlog_max {
                 return ConnectAttempt::Unanswered;
@@ -189,13 +189,13 @@ impl Inner {
                 let net = Arc::clone(self);
                 let arrives = async move {
                     net.control.sleep(accept_delays).await;
-                    if !net.update(|state, wakes| state.enqueue((to, addr.port()), key, wakes)) {
+                    if !net.update(|state, wakes| state.enqueue((to, addr.port()), number, key, wakes)) {
                         net.close(key, 1);
                     }
                 };
                 drop(self.control.spawn_on(HostId::WORLD, "late connection", arrives));
             } else {
-                state.enqueue((to, addr.port()), key, wakes);
+                state.enqueue((to, addr.port()), number, key, wakes);
             }
             self.control.tell(
                 to,

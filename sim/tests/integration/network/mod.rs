@@ -261,6 +261,27 @@ fn a_delayed_accept_leaves_the_connection_open_until_then_or_the_heal() {
 }
 
 #[test]
+fn a_delayed_connection_is_not_accepted_after_a_restart() {
+    for how in [Down::Crash, Down::PowerLoss] {
+        let mut two_hosts = two_hosts(5);
+        echo(&two_hosts.engine, two_hosts.b);
+        let (control, net, _, b) = two_hosts.handles();
+        let to = address(b);
+        two_hosts.on_a(async move {
+            net.accept_late(b, millis(300));
+            let _stream = TcpStream::connect(&to).await.expect("a connection");
+            control.kill(b, how);
+            control.boot(b);
+            let accepts = control.spawn_on(b, "server", async {
+                let listener = TcpListener::bind("0.0.0.0:4437").await.expect("a free port");
+                rt::timeout(secs(5), listener.accept()).await.is_ok()
+            });
+            assert!(!accepts.await.expect("no panic"), "{how:?}");
+        });
+    }
+}
+
+#[test]
 fn a_lossy_link_is_slow_and_sometimes_fatal() {
     let mut died = 0;
     let mut stalled = 0;
