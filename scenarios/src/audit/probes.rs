@@ -36,7 +36,12 @@ impl Auditor {
 
     pub(super) async fn check_status(&self, id: u32) -> Option<()> {
         let cluster = &self.cluster;
-        let (down, was_changing) = (cluster.down(), cluster.unfinished_operation().is_some());
+        let was_changing = cluster.unfinished_operation().is_some();
+        let down: Vec<_> = cluster
+            .down()
+            .iter()
+            .map(|(id, _)| (*id, cluster.incarnation(*id)))
+            .collect();
         let reply = self.get(id, "/cluster/nodes").await.filter(|reply| reply.is_ok)?;
         let status: Value = serde_json::from_str(&reply.text).unwrap_or_default();
         let problems = &status["problems"];
@@ -52,6 +57,9 @@ impl Auditor {
         if was_changing || cluster.unfinished_operation().is_some() {
             return None;
         }
+        let has_stayed_down = |(id, before): &&(u32, u64)| {
+            cluster.node(*id as usize - 1).is_none() && cluster.incarnation(*id) == *before
+        };
         if status["healthy"] != true {
             let because = format!("n{id} reports problems without a fault: {problems}");
             self.report(
@@ -60,7 +68,7 @@ impl Auditor {
                 lasted(&reply) + REPORTS_FOR,
                 Excuse::AnyFault,
             );
-        } else if let Some((down, _)) = down.iter().find(|(down, _)| cluster.node(*down as usize - 1).is_none()) {
+        } else if let Some((down, _)) = down.iter().find(has_stayed_down) {
             let because = format!("n{id} reports a healthy cluster while n{down} is down");
             self.report(HEALTH_STATUS_ACCURACY, because, lasted(&reply), Excuse::Never);
         }
