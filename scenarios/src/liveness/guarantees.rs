@@ -246,7 +246,8 @@ impl Liveness {
         } else {
             self.timing.response()
         };
-        let by_ns = from_ns.saturating_add(limit);
+        let records = event.seen().map_or(0, |(_, seen)| seen.tags.len() as u64);
+        let by_ns = from_ns.saturating_add(limit + records * self.timing.per_record);
         let is_small = match &event.op {
             Op::Read(read) => {
                 let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);

@@ -51,6 +51,8 @@ pub(crate) struct Timing {
     pub(super) refuses_connections: bool,
     /// What the network, the disks and the scheduler may add to an election or a request without any fault.
     pub(super) slack: u64,
+    /// What each record may add to a read: it may need a disk read of its own, which ends at a timer tick.
+    pub(super) per_record: u64,
     /// Whether a read may need many round trips for little data.
     pub(super) has_small_pages: bool,
     /// Whether the followers of a crashed leader hear of each other's candidacy before their own turn.
@@ -73,6 +75,7 @@ impl Timing {
             raft: scenario.shape.config.raft.clone(),
             nodes: scenario.shape.nodes,
             refuses_connections: is_default,
+            per_record: nanos(options.tick),
             has_small_pages: options.small_quanta > 0.0 && scenario.shape.is_spread(),
             has_fast_links: (message + options.defer_max + options.hold_max) * 8
                 < scenario.shape.config.raft.heartbeat / 5,
