@@ -59,6 +59,12 @@ impl Group {
                 is_urgent: false,
             };
             let result = client.send_snapshot(vote, group.machine.clone(), cancelled).await;
+            // The replica has rejected entries so far, so openraft backs off. Its reads would wait for the end of that pause.
+            if result.is_ok()
+                && let Err(error) = group.raft.trigger().reset_backoff([target]).await
+            {
+                group.failed(error);
+            }
             // The request may have ended.
             drop(done.send(result.map(drop).map_err(|error| error.to_string())));
         }));
