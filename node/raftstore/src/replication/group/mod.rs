@@ -112,6 +112,8 @@ pub(crate) struct Group {
     pub(crate) last_heard: LatestInstant,
     /// Until when the pre-vote that this node has started last may be in flight.
     pub(crate) pre_votes_until: LatestInstant,
+    /// Until when this node starts no pre-vote, because that of another may be about to succeed.
+    pub(crate) yields_until: LatestInstant,
     /// Whether this node leads without a quorum, and sends no heartbeats for now.
     pub(crate) pauses_heartbeats: AtomicBool,
     /// When this replica last had a live or a local reader.
@@ -206,6 +208,7 @@ impl Group {
             last_heard: LatestInstant::new(),
             pre_votes_until: LatestInstant::new(),
             pauses_heartbeats: AtomicBool::new(false),
+            yields_until: LatestInstant::new(),
             last_read: LatestInstant::new(),
             preferred_leader: AtomicU64::new(u64::MAX),
             log_end_before: AtomicU64::new(u64::MAX),

@@ -50,8 +50,8 @@ impl Group {
                 if !request.leadership_transfer && rt::Instant::now() < self.votes_from {
                     return Err(RequestError::VoteWithheld);
                 }
-                if message == Message::PreVote && self.takes_precedence_over(&request) {
-                    return Err(RequestError::PreVotesCrossed);
+                if message == Message::PreVote {
+                    self.order_pre_votes(&request)?;
                 }
                 let voted = match message {
                     Message::Vote => self.raft.vote(request).await,
@@ -87,7 +87,19 @@ impl Group {
         }
     }
 
-    /// Whether a pre-vote has crossed this node's own, and must yield to it. If both succeeded, they would split the vote.
+    /// Lets either a pre-vote or this node's own succeed. If both did, they would split the vote.
+    fn order_pre_votes(&self, request: &VoteRequest) -> Result<(), RequestError> {
+        if self.takes_precedence_over(request) {
+            return Err(RequestError::PreVotesCrossed);
+        }
+        // This precedes openraft's decision, during which this node's turn may come.
+        if request.last_log_id >= self.machine.log.state().last() {
+            self.yields_until.note(rt::Instant::now() + self.timeouts.stagger / 2);
+        }
+        Ok(())
+    }
+
+    /// Whether a pre-vote has crossed this node's own, and must yield to it.
     fn takes_precedence_over(&self, request: &VoteRequest) -> bool {
         self.pre_votes_until
             .get()

@@ -12,7 +12,7 @@
 //! | the leader's address refuses connections: its process has ended | `raft.election_min`, one follower after the other |
 //!
 //! Followers may have last heard the leader at different times, so their turns can coincide. Of two pre-votes that cross, that of the
-//! lower member id then succeeds, unless its log is shorter.
+//! lower member id then succeeds, unless its log is shorter. A follower that receives one just before its own turn postpones that.
 //!
 //! A connection that breaks says nothing about the process. A follower that is wrong about it does no harm: it first asks whether
 //! it would get the votes (pre-vote), and voters that hear the leader refuse.
@@ -105,7 +105,8 @@ impl ElectionTimer {
         let Some((leader, last_heard)) = group.leader_knowledge(last_heard) else {
             return;
         };
-        let mut next_attempt = self.next_attempt(leader, last_heard);
+        let turn = self.next_attempt(leader, last_heard);
+        let mut next_attempt = group.yields_until.get().map_or(turn, |until| until.max(turn));
         if next_attempt <= now {
             if !group.ask_for_votes() {
                 // It is checked again with the next heartbeat.

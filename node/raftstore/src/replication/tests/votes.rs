@@ -71,6 +71,25 @@ fn of_two_pre_votes_that_cross_only_one_is_granted() {
     });
 }
 
+#[test]
+fn a_follower_postpones_its_turn_for_a_pre_vote_that_may_succeed() {
+    run(async {
+        let node = Node::new(5, &Arc::default());
+        let groups = node.start().await;
+        assert!(append(&groups, 1, vec![entry(1)]).await.is_ok());
+        let yields_until = &groups.group(GroupId(0)).yields_until;
+        let without_log = wire::VoteRequest::new(types::Vote::new(2, MemberId(9)), None);
+        let payload = wire::encode(&Shaped(without_log), Vec::new()).concat();
+        let response = groups.respond(Message::PreVote, GroupId(0), payload.into()).await;
+        assert!(response.is_ok());
+        assert_eq!(yields_until.get(), None, "a shorter log cannot win");
+        let before = rt::Instant::now();
+        would_vote(&groups).await;
+        assert!(yields_until.get() > Some(before));
+        groups.shutdown().await;
+    });
+}
+
 /// Sends entries as the leader of a term.
 async fn append(groups: &Groups, term: u64, entries: Vec<types::Entry>) -> Result<Vec<Bytes>, NotExecuted> {
     let request = wire::AppendRequest {
