@@ -1,7 +1,8 @@
 //! `/metrics`: what a node measures besides its HTTP, as one table. `docs/metrics.md` lists the same names and labels, which keep
 //! their meaning.
 
-use std::{collections::BTreeMap, fmt::Display, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{fmt::Display, sync::Arc};
 
 use storage::journal::{Journal, SYNC_BOUNDS_US};
 
@@ -91,8 +92,9 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| node.each_group(|group| group.snapshot_bytes);
     Gauge "holdfast_raft_digest_differs" "1 if the peer has applied the same entries but has a different state." |node| {
         let differences = node.service.groups.diverged_replicas().into_iter();
-        Samples::labelled(differences.map(|found| {
-            (vec![("group", found.group.to_string()), ("peer", found.node.node().to_string())], 1)
+        let replicas: BTreeSet<_> = differences.map(|found| (found.group, found.node.node())).collect();
+        Samples::labelled(replicas.into_iter().map(|(group, peer)| {
+            (vec![("group", group.to_string()), ("peer", peer.to_string())], 1)
         }))
     };
 
