@@ -18,7 +18,8 @@ const TIMEOUT_S = 40;
 
 export const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,
-  args: ["--disable-background-networking", "--disable-component-update", "--disable-gpu"],
+  // On a loaded machine, Chromium may end the scroll animation of a key press without any movement.
+  args: ["--disable-background-networking", "--disable-component-update", "--disable-gpu", "--disable-smooth-scrolling"],
 });
 
 /** A node, and the address of its console. */
