@@ -216,7 +216,7 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
                 cluster.exempt_if(has_failed, Exemption::FailureDuringFaults);
             }
         }
-        if let Some(exemption) = liveness.placement_exemption(event) {
+        if let Some(exemption) = liveness.latency_exemption(event) {
             cluster.exempt(exemption);
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use sim::cluster::Exemption;
 
 use super::{Auditor, Reply};
 use crate::finding::Excuse;
@@ -71,6 +72,8 @@ impl Auditor {
         } else if let Some((down, _)) = down.iter().find(has_stayed_down) {
             let because = format!("n{id} reports a healthy cluster while n{down} is down");
             self.report(HEALTH_STATUS_ACCURACY, because, lasted(&reply), Excuse::Never);
+        } else {
+            cluster.exempt_if(!down.is_empty(), Exemption::NodeRanDuringStatus);
         }
         Some(())
     }

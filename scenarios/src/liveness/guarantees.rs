@@ -102,14 +102,21 @@ impl Liveness {
         is_elsewhere || self.is_tiered() || self.check_repairs(period).is_err()
     }
 
-    /// The exemption that is specific to spread clusters, if a request has needed one.
-    pub(crate) fn placement_exemption(&self, event: &Event) -> Option<Exemption> {
+    /// The exemption from the limit on its latency, if a request has needed one.
+    pub(crate) fn latency_exemption(&self, event: &Event) -> Option<Exemption> {
         let period = event.invoked.ns..event.returned?.ns;
         let is_late = period.end > period.start + self.timing.response();
         if is_late && self.may_wait_for_count(event, &period) {
             return Some(Exemption::QuotaCount);
         }
-        (is_late && self.may_ask_impaired_replica(event, &period)).then_some(Exemption::ReadDetour)
+        if is_late && self.may_ask_impaired_replica(event, &period) {
+            return Some(Exemption::ReadDetour);
+        }
+        let has_needed_ticks = self.ticks_for_records(event) > 0
+            && self.is_small(event, &period)
+            && period.end > period.start + self.latency_limit(&period)
+            && self.guarantee(event).is_ok();
+        has_needed_ticks.then_some(Exemption::ReadWithCoarseTimers)
     }
 
     /// Checks that no fault can affect any request to a node.
@@ -241,21 +248,8 @@ impl Liveness {
             unless(!waits || is_early, Exemption::RequestDuringFailover)?;
             from_ns = from_ns.max(failover.period.end);
         }
-        let limit = if self.is_steady(period) {
-            self.timing.slack
-        } else {
-            self.timing.response()
-        };
-        let records = event.seen().map_or(0, |(_, seen)| seen.tags.len() as u64);
-        let by_ns = from_ns.saturating_add(limit + records * self.timing.per_record);
-        let is_small = match &event.op {
-            Op::Read(read) => {
-                let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
-                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG) && !self.timing.has_small_pages
-            }
-            Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
-            _ => true,
-        };
+        let by_ns = from_ns.saturating_add(self.latency_limit(period) + self.ticks_for_records(event));
+        let is_small = self.is_small(event, period);
         match (
             by_ns < period.start + nanos(DEADLINE).min(self.request_deadline()),
             from_ns > period.start,
@@ -264,6 +258,31 @@ impl Liveness {
             // The request may time out during the election.
             (false, true) => Err(Exemption::RequestDuringFailover),
             _ => Ok(Guarantee::Response),
+        }
+    }
+
+    fn latency_limit(&self, period: &Range<u64>) -> u64 {
+        if self.is_steady(period) {
+            self.timing.slack
+        } else {
+            self.timing.response()
+        }
+    }
+
+    /// What coarse timers may add to a read, in nanoseconds.
+    fn ticks_for_records(&self, event: &Event) -> u64 {
+        event.seen().map_or(0, |(_, seen)| seen.tags.len() as u64) * self.timing.per_record
+    }
+
+    /// Whether a request in one group needs so little work that its latency is limited.
+    fn is_small(&self, event: &Event, period: &Range<u64>) -> bool {
+        match &event.op {
+            Op::Read(read) => {
+                let bytes = event.seen().map_or(0, |(_, seen)| seen.bytes);
+                read.live.is_none() && !self.is_tiered() && bytes <= u64::from(LONG) && !self.timing.has_small_pages
+            }
+            Op::Append(append) => !self.may_be_uploaded(append) && !self.may_wait_for_count(event, period),
+            _ => true,
         }
     }
 

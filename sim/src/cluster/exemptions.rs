@@ -107,6 +107,10 @@ exemptions! {
         "In a spread cluster, an append under a quota may wait for a count on an impaired node, even if its own group is healthy.",
     ReadDetour "read-detour"
         "A node without a replica reads from its own zone first. A slow or silent node there may delay the read, which must still succeed.",
+    ReadWithCoarseTimers "read-with-coarse-timers"
+        "Each disk read ends at a timer tick, so a read may exceed its time limit by a tick for each record.",
+    NodeRanDuringStatus "node-ran-during-status"
+        "A node that was down may be reported as healthy if it was started during the request.",
     MirrorDelay "mirror-delay"
         "A node without a replica waits for each stream separately. During faults, one stream of a group may fall behind the others.",
     LagUnderLoad "lag-under-load"
