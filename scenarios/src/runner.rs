@@ -202,7 +202,8 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
     };
     let overlaps =
         |event: &&Event| event.invoked.ns < faults_ns.end && event.returned.is_some_and(|at| at.ns >= faults_ns.start);
-    for event in history.events.iter().chain(&history.forks).filter(overlaps) {
+    let requests = history.events.iter().chain(&history.forks);
+    for event in requests.clone().filter(overlaps) {
         let has_failed = matches!(
             event.ending,
             Ending::Unknown(_) | Ending::Refused(Refusal::Unavailable { .. } | Refusal::NotSent)
@@ -216,9 +217,10 @@ fn count_guarantees(cluster: &Cluster, history: &History, liveness: &Liveness, f
                 cluster.exempt_if(has_failed, Exemption::FailureDuringFaults);
             }
         }
-        if let Some(exemption) = liveness.latency_exemption(event) {
-            cluster.exempt(exemption);
-        }
+    }
+    // Latency is limited throughout the run.
+    for exemption in requests.filter_map(|event| liveness.latency_exemption(event)) {
+        cluster.exempt(exemption);
     }
     coverage
 }

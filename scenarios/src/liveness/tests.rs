@@ -1,7 +1,8 @@
 //! Three nodes and one group, in which n1 leads until a fault at 10 s.
 
-use jepsen::history::{Ending, Op, Refusal, Timestamp};
-use sim::cluster::{Downtime, NodeState, Term};
+use jepsen::history::{Answer, Ending, Op, Read, Refusal, Seen, Timestamp};
+use jepsen::record::Tag;
+use sim::cluster::{Downtime, Exemption, NodeState, Term};
 
 use super::timing::OBSERVATION;
 use super::*;
@@ -51,20 +52,48 @@ fn with_health(faults: &[(u64, &str)], replaced_ms: Option<u64>, change: impl Fn
     Liveness::new(&scenario.shape, timing, &faults, health, 80_000 * MS)
 }
 
-/// Whether a `HEAD` to the node with this id must succeed.
-fn must_succeed(liveness: &Liveness, node: usize, at_ms: u64) -> bool {
+/// A `HEAD` to the node with this id.
+fn head(node: usize, at_ms: u64, took_ms: u64) -> Event {
     let at = |ms: u64| Timestamp { ns: ms * MS, order: ms };
-    let head = Event {
+    Event {
         id: 0,
         client: 1,
         node: node - 1,
         stream: "log-0".into(),
         invoked: at(at_ms),
-        returned: Some(at(at_ms + 10)),
+        returned: Some(at(at_ms + took_ms)),
         op: Op::Head,
         ending: Ending::Refused(Refusal::NotSent),
+    }
+}
+
+/// Whether a `HEAD` to the node with this id must succeed.
+fn must_succeed(liveness: &Liveness, node: usize, at_ms: u64) -> bool {
+    liveness.guarantee(&head(node, at_ms, 10)).is_ok()
+}
+
+#[test]
+fn a_read_is_exempt_only_if_it_has_needed_the_ticks_of_coarse_timers() {
+    let mut run = liveness(&[], None);
+    let limit_ms = run.timing.slack / MS;
+    let read = |took_ms| Event {
+        op: Op::Read(Read::default()),
+        ending: Ending::Done(Answer::Read(Seen {
+            tags: (0..5).map(|number| Tag { client: 1, number }).collect(),
+            ..Seen::default()
+        })),
+        ..head(1, 5000, took_ms)
     };
-    liveness.guarantee(&head).is_ok()
+    run.timing.per_record = 0;
+    assert_eq!(run.latency_exemption(&read(limit_ms + 1)), None);
+    run.timing.per_record = 10 * MS;
+    assert_eq!(run.latency_exemption(&read(limit_ms)), None);
+    let late = read(limit_ms + 1);
+    assert_eq!(run.latency_exemption(&late), Some(Exemption::ReadWithCoarseTimers));
+    assert_eq!(
+        run.guarantee(&late),
+        Ok(Guarantee::ResponseBy(5050 * MS + run.timing.slack))
+    );
 }
 
 #[test]
