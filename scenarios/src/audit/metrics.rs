@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use node::Node;
-use node::replication::EntryId;
+use node::replication::{EntryId, LocalEpoch};
+use sim::cluster::Exemption;
 
 use super::Auditor;
 use crate::finding::Excuse;
@@ -35,8 +36,8 @@ fn parse(page: &str) -> Result<Samples, &str> {
     Ok(samples)
 }
 
-/// What a node must report of its replicas. None of these values decreases while it runs.
-fn positions(node: &Node) -> Samples {
+/// What a node must report of its replicas, by series. None of these values decreases within a local epoch of its group.
+fn positions(node: &Node) -> BTreeMap<String, (Option<LocalEpoch>, f64)> {
     let count = |entry: Option<EntryId>| entry.map_or(0, |entry| entry.index + 1);
     let replicas = node.groups().status().into_iter().filter(|status| status.is_local);
     let samples = replicas.flat_map(|status| {
@@ -49,7 +50,7 @@ fn positions(node: &Node) -> Samples {
         .map(|(name, value)| {
             (
                 format!("holdfast_raft_{name}{{group=\"{}\"}}", status.group),
-                value as f64,
+                (node.groups().local_epoch(status.group), value as f64),
             )
         })
     });
@@ -68,10 +69,11 @@ impl Scrapes {
             .map_err(|line| report(METRICS_ACCURACY, format!("invalid line `{line}`")))
             .ok()?;
 
-        for (series, (least, most)) in before
-            .iter()
-            .filter_map(|(series, least)| Some((series, (least, after.get(series)?))))
-        {
+        for (series, (epoch, least)) in &before {
+            let Some((_, most)) = after.get(series).filter(|(now, _)| now == epoch) else {
+                cluster.exempt(Exemption::ReplicaRemoteDuringScrape);
+                continue;
+            };
             let value = samples.get(series);
             if value.is_none_or(|value| !(least..=most).contains(&value)) {
                 report(

@@ -111,6 +111,8 @@ exemptions! {
         "Each disk read ends at a timer tick, so a read may exceed its time limit by a tick for each record.",
     NodeRanDuringStatus "node-ran-during-status"
         "A node that was down may be reported as healthy if it was started during the request.",
+    ReplicaRemoteDuringScrape "replica-remote-during-scrape"
+        "A node reports the positions of local replicas only. A series may be missing if its group stopped being local during the scrape.",
     MirrorDelay "mirror-delay"
         "A node without a replica waits for each stream separately. During faults, one stream of a group may fall behind the others.",
     LagUnderLoad "lag-under-load"
