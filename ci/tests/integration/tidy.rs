@@ -22,8 +22,9 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("storage", &[]),
     ("storage/rocks", &["storage", "ci/compilers"]),
     ("storage/s3", &["storage"]),
-    ("net", &[]),
-    ("node/testkit", &["ci/harness", "net", "node", "storage"]),
+    ("net", &["net/testkit"]),
+    ("net/testkit", &["net"]),
+    ("node/testkit", &["ci/harness", "net", "net/testkit", "node", "storage"]),
     (
         "holdfast",
         &[
@@ -57,8 +58,8 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
     for (height, layer) in node_crates().into_iter().enumerate() {
         let outside: &[&str] = match layer {
             "node/model" => &[],
-            "node" => &["net", "storage", "node/testkit"],
-            _ => &["net", "storage"],
+            "node" => &["net", "net/testkit", "storage", "node/testkit"],
+            _ => &["net", "net/testkit", "storage"],
         };
         rules.insert(layer, [outside, &LAYERS[..height]].concat());
     }

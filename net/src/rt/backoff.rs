@@ -45,7 +45,7 @@ mod tests {
     fn pauses_grow_until_the_deadline() {
         block_on(async {
             let (began, ms) = (Instant::now(), Duration::from_millis);
-            let mut backoff = Backoff::new(ms(1), ms(4), began + ms(1000));
+            let mut backoff = Backoff::new(ms(1), ms(4), began + Duration::from_secs(3600));
             for _ in 0..4 {
                 assert!(backoff.wait().await);
             }

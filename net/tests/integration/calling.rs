@@ -9,11 +9,8 @@ use http::{Request, StatusCode};
 use http_body_util::Full;
 use net::rt::{self, Instant, TcpListener};
 use net::serve::{CallError, CallErrorKind, Client, ClientOptions};
+use net_testkit::run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-fn run<T>(future: impl Future<Output = T>) -> T {
-    rt::block_on(future).expect("a runtime")
-}
 
 fn secs(s: u64) -> Duration {
     Duration::from_secs(s)
@@ -122,12 +119,8 @@ fn the_outcome_is_unknown_when_the_connection_breaks_after_the_request() {
 #[test]
 fn errors_before_the_request_report_that_nothing_was_sent() {
     run(async {
-        // Bound, so that no other program gets the port, and not listening, so that connections are refused.
-        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-        socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a port");
-        let addr = socket.local_addr().expect("an address").to_string();
         let error = Client::default()
-            .call(get(&addr), secs(5))
+            .call(get("127.0.0.1:1"), secs(5))
             .await
             .expect_err("no listener");
         assert!(

@@ -3,6 +3,7 @@
 mod calling;
 mod compat;
 mod contract;
+mod rt_in_virtual_time;
 mod rt_on_tokio;
 mod serving;
 mod stalling;

@@ -13,13 +13,10 @@ use hyper::service::service_fn;
 use net::conn::{HyperExec, HyperIo};
 use net::rt::{self, Instant, TcpListener, TcpStream};
 use net::serve::{InputEnd, Limits, PEER_MAGIC, Protocol, Shutdown, Sniffed, serve_connection, sniff};
+use net_testkit::run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::waiting_bodies;
-
-pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
-    rt::block_on(future).expect("a runtime")
-}
 
 fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -203,7 +200,6 @@ fn a_client_that_is_still_sending_receives_the_refusal() {
             writes
                 .write_all(b"POST /refused HTTP/1.1\r\nhost: x\r\ncontent-length: 3000000\r\n\r\n")
                 .await?;
-            // Few pauses: the server discards input for one second, and on a busy machine each pause overruns.
             for _ in 0..5 {
                 rt::sleep(millis(20)).await;
                 writes.write_all(&vec![7; 600_000]).await?;

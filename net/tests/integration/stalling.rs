@@ -14,12 +14,9 @@ use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use net::rt::{self, Instant, TcpListener, TcpStream};
 use net::serve::{Limits, Protocol, Shutdown, serve_connection};
+use net_testkit::run;
 
 const TIMEOUT: Duration = Duration::from_millis(400);
-
-fn run<T>(future: impl Future<Output = T>) -> T {
-    rt::block_on(future).expect("a runtime")
-}
 
 /// Bytes that are counted until they are dropped.
 struct Counted(Vec<u8>, Arc<AtomicUsize>);

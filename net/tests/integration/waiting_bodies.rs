@@ -11,9 +11,10 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use net::rt;
 use net::serve::{Client, InputEnd, Limits, Shutdown};
+use net_testkit::run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::serving::{connect, limits, rest, run, server};
+use crate::serving::{connect, limits, rest, server};
 
 /// A response whose body takes steps, which are separated by commas: `wait`, `input-end`, `fail`, a number for so many bytes of
 /// [`counting`], or a text.

@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn panics_of_tasks_are_recorded_and_those_of_tests_are_not() {
-        crate::server::within(async {
+        crate::server::in_real_time(async {
             let panicking = net::rt::spawn("panics", async { panic!("{ON_PURPOSE}, in a task") });
             let _: Result<(), _> = panicking.await;
         });

@@ -3,14 +3,15 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use http::{HeaderMap, Request, Response};
 use http_body_util::Full;
 use net::{
-    clock::SystemClock,
     rng::RngSource,
     rt::{self, TcpStream},
     serve::{Client, Pieces},
 };
+use net_testkit::TestClock;
 use node::{Node, config::Config, server::Environment};
 use storage::memory::{MemoryColdStore, MemoryDisk, MemoryIndex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -41,22 +42,39 @@ pub fn with_environment<T>(
     change: impl FnOnce(&mut Config),
     test: impl AsyncFnOnce(&Server) -> T,
 ) -> T {
-    let mut config = single_node();
-    change(&mut config);
-    within(async {
-        let server = Server::start(config, environment).await;
-        let result = test(&server).await;
-        server.node.shutdown(Duration::ZERO).await;
-        result
-    })
+    within(serve(environment, change, test))
 }
 
-/// Runs a future with a timeout, and fails if a task panics: hyper and tokio catch panics, and the client only sees a closed
-/// connection.
-pub fn within<T>(future: impl Future<Output = T>) -> T {
+/// Starts a node, runs a test against it, and stops it.
+pub async fn serve<T>(
+    environment: Environment,
+    change: impl FnOnce(&mut Config),
+    test: impl AsyncFnOnce(&Server) -> T,
+) -> T {
+    let mut config = single_node();
+    change(&mut config);
+    let server = Server::start(config, environment).await;
+    let result = test(&server).await;
+    server.node.shutdown(Duration::ZERO).await;
+    result
+}
+
+/// Runs a test in virtual time, of which it may take a minute.
+pub fn within<T>(test: impl Future<Output = T>) -> T {
+    net_testkit::run(limited(Duration::from_secs(60), Box::pin(test)))
+}
+
+/// Boxed, so that this and the runtime are not compiled again for each test.
+async fn limited<T>(limit: Duration, test: LocalBoxFuture<'_, T>) -> T {
+    rt::timeout(limit, test).await.expect("the test finishes")
+}
+
+/// Runs a test that needs threads or the kernel's sockets on tokio. It must not depend on how long anything takes.
+///
+/// Fails if a task panics: tokio catches panics, and the client only sees a closed connection.
+pub fn in_real_time<T>(test: impl Future<Output = T>) -> T {
     panics::watch();
-    let finished = rt::block_on(async { rt::timeout(Duration::from_secs(60), future).await });
-    let result = finished.expect("a runtime").expect("no test takes a minute");
+    let result = rt::block_on(limited(Duration::from_secs(600), Box::pin(test))).expect("a runtime");
     if let Some(panic) = panics::find(|message| !message.contains(panics::ON_PURPOSE)) {
         panic!("a task of this test or a concurrent one panicked: {panic}");
     }
@@ -75,7 +93,7 @@ pub fn environment() -> Environment {
         disk: Arc::new(MemoryDisk::default()),
         index: Arc::new(MemoryIndex::default()),
         cold: Some(Arc::new(MemoryColdStore::new())),
-        clock: Arc::new(SystemClock),
+        clock: Arc::new(TestClock),
         rng: RngSource::from_seed(1),
         entropy: Arc::new(net::entropy::SystemEntropy),
         webhooks: Arc::new(node::webhook::LoopbackWebhooks),

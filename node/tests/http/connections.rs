@@ -6,9 +6,9 @@ use net::rt::{self, Instant, TcpStream};
 use node::config::Config;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::server::{Server, read_until_silence, with_config, with_server};
+use crate::server::{Server, environment, in_real_time, read_until_silence, serve, with_config, with_server};
 
-/// Longer than an answer takes on a busy machine.
+/// Longer than a response takes, in virtual time.
 const SOON: Duration = Duration::from_secs(5);
 
 const POST: &str = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n";
@@ -23,7 +23,12 @@ async fn send_and_close(server: &Server, request: &str) -> String {
     let mut stream = server.connect().await;
     stream.write_all(request.as_bytes()).await.expect("an open connection");
     stream.shutdown().await.expect("an open connection");
-    read_until_silence(&mut stream, SOON).await
+    read_until_silence(&mut stream, Duration::MAX).await
+}
+
+/// Runs a test with the kernel's sockets.
+fn with_sockets(test: impl AsyncFnOnce(&Server)) {
+    in_real_time(serve(environment(), |_| {}, test));
 }
 
 /// Reads until this text arrives.
@@ -67,7 +72,7 @@ fn a_slow_body_may_take_longer_than_the_stall_timeout() {
 
 #[test]
 fn a_half_closed_connection_gets_all_answers() {
-    with_server(async |server: &Server| {
+    with_sockets(async |server: &Server| {
         server.create("s").await;
         let append = format!("{POST}Content-Length: 5\r\n\r\nhello");
         assert_eq!(statuses(&send_and_close(server, &append).await), ["204"]);
@@ -85,7 +90,7 @@ fn a_half_closed_connection_gets_all_answers() {
 
 #[test]
 fn a_body_truncated_by_a_half_close_stores_nothing() {
-    with_server(async |server: &Server| {
+    with_sockets(async |server: &Server| {
         server.create("s").await;
         for cut in [
             "Content-Length: 6\r\n\r\nhello",

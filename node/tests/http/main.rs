@@ -1,4 +1,4 @@
-//! Tests of a node's HTTP interface, over loopback connections to a node in this process with storage in memory.
+//! Tests of a node's HTTP interface, with nodes in this process. Most run in virtual time, with sockets and storage in memory.
 //!
 //! | file | tests |
 //! |---|---|

@@ -16,12 +16,12 @@ use node_testkit::time::until;
 use crate::{
     doubles::{FaultyIndex, Moment},
     expiry::with_clock,
-    server::{Server, TEXT, code, environment, with_environment},
+    server::{Server, TEXT, code, environment, in_real_time, serve},
 };
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 
-/// Without a tail cache, so that every read scans the index.
+/// Without a tail cache, so that every read scans the index. In real time, because a paused scan blocks its thread.
 fn with_index(test: impl AsyncFnOnce(&Server, &FaultyIndex)) {
     let index = Arc::new(FaultyIndex::default());
     let environment = Environment {
@@ -29,7 +29,7 @@ fn with_index(test: impl AsyncFnOnce(&Server, &FaultyIndex)) {
         ..environment()
     };
     let change = |config: &mut Config| config.cache.tail = 0;
-    with_environment(environment, change, async |server| test(server, &index).await);
+    in_real_time(serve(environment, change, async |server| test(server, &index).await));
 }
 
 fn name(path: &str) -> StreamName {

@@ -8,7 +8,8 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use net::{clock::SystemClock, rng::RngSource, rt::TcpListener};
+use net::{rng::RngSource, rt::TcpListener};
+use net_testkit::TestClock;
 use node::{
     backup::{
         BackupFiles, file_prefix,
@@ -56,7 +57,7 @@ async fn recover(
         cold: own.cold.clone().filter(|_| config.cold.backend == ColdBackend::S3),
         encryption: None,
         rng: RngSource::from_seed(1),
-        clock: Arc::new(SystemClock),
+        clock: Arc::new(TestClock),
     };
     let directory = |other: &&Environment| Directory {
         name: "other".into(),

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use http::{Method, Request, Response, header};
 use http_body::Body;
 use http_body_util::{BodyExt as _, Full};
-use net::{clock::SystemClock, rng::RngSource, rt};
+use net::rng::RngSource;
+use net_testkit::TestClock;
 use node::{Node, operations::Operations};
 use node_api::http::{Http, ResponseBody};
 use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts};
@@ -29,7 +30,7 @@ impl Server {
         let config = single_node();
         let connections = Arc::new(ConnectionCounts::new(&config.http));
         let node = Node::start(config, environment()).await.expect("it starts");
-        let (service, clock) = (node.service().clone(), Arc::new(SystemClock));
+        let (service, clock) = (node.service().clone(), Arc::new(TestClock));
         let operations = Arc::new(Operations::new(service.clone(), clock.clone()));
         let process = Arc::new(ProcessSource::new(connections));
         let http = Http::new(service, operations, clock, &RngSource::from_seed(2), process, None);
@@ -81,7 +82,7 @@ fn is_waiting(reader: &mut ResponseBody) -> bool {
 
 #[test]
 fn an_event_at_the_tail_is_encoded_once_for_all_readers() {
-    let finished = rt::block_on(async {
+    net_testkit::run(async {
         let server = Server::start().await;
         let kinds = [
             ("text/plain", "/v1/stream/text", "some text\n"),
@@ -115,5 +116,4 @@ fn an_event_at_the_tail_is_encoded_once_for_all_readers() {
         }
         server.node.shutdown(Duration::ZERO).await;
     });
-    finished.expect("a runtime");
 }

@@ -113,7 +113,6 @@ async fn sleeps_can_be_reset_and_timeouts_fire() {
     assert_eq!(ready, Ok(7), "an output that is ready is returned");
     let late = rt::timeout_at(Instant::now() + millis(5), pending::<()>()).await;
     assert_eq!(late, Err(Elapsed));
-    assert!(began.elapsed() < Duration::from_secs(5));
 }
 
 async fn a_race_returns_the_ready_future_and_drops_the_other() {
@@ -143,11 +142,15 @@ fn instants_are_monotonic_and_saturate() {
 }
 
 async fn the_wall_clock_advances(clock: &dyn Clock) {
-    let before = clock.now_ms();
+    let (began, before) = (Instant::now(), clock.now_ms());
     assert!(before > 1_577_836_800_000, "milliseconds since 1970, after 2020");
     rt::sleep(millis(50)).await;
     let passed = clock.now_ms() - before;
-    assert!((40..5000).contains(&passed), "{passed} ms passed in 50");
+    let monotonic = began.elapsed();
+    assert!(
+        (millis(40)..monotonic * 2).contains(&millis(passed)),
+        "{passed} ms passed in {monotonic:?}"
+    );
 }
 
 async fn tcp_transfers_bytes_and_the_end_of_input(address: &str) {

@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn the_copy_counts_on_the_budget() {
         let budget = super::super::body::Budget::new(100);
-        let read = |body: Bytes, held: &mut Reservation| rt::block_on(read(body, WIDE, held)).expect("a runtime");
+        let read = |body: Bytes, held: &mut Reservation| net_testkit::run(read(body, WIDE, held));
         let mut first = budget.reserve();
         first.grow(40).unwrap();
         let stored = read(Bytes::from(format!("[{:>38}]", 7)), &mut first).unwrap();

@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn each_heartbeat_follows_the_last_one_and_replaces_it() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let options = Options {
                 block_bytes: 1024,
                 cache_bytes: 1024,
@@ -111,7 +111,6 @@ mod tests {
                 store.names(&heartbeat_prefix(7), None).await.map(|names| names.len()),
                 Ok(1)
             );
-        })
-        .unwrap();
+        });
     }
 }

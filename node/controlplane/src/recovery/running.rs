@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn only_an_encrypted_connection_gets_a_tls_handshake() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();
             let settings = MembershipSettings::alone(NodeId(1), address.clone());
@@ -156,7 +156,6 @@ mod tests {
                 let greeted = greet(io, &peers, Some(&Failing), Duration::from_secs(20)).await;
                 assert_eq!(greeted.err().map(|error| error.to_string()).as_deref(), expected);
             }
-        })
-        .unwrap();
+        });
     }
 }

@@ -111,18 +111,17 @@ mod tests {
 
     #[test]
     fn callers_share_the_next_call_and_never_the_one_in_flight() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let (coalescer, calls) = (Coalescer::default(), AtomicU64::new(0));
             let callers = ["a", "a", "b", "a", "a"].map(|key| coalescer.share(key, numbered(&calls)));
             assert_eq!(join_all(callers).await, [1, 3, 2, 3, 3]);
             assert_eq!(coalescer.in_flight(), 0);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_dropped_caller_leaves_the_call_to_the_next() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let coalescer = Coalescer::default();
             let mut first = Box::pin(coalescer.share((), std::future::pending()));
             let mut second = Box::pin(coalescer.share((), async { 2 }));
@@ -131,7 +130,6 @@ mod tests {
             drop(first);
             assert_eq!(second.await, 2);
             assert_eq!(coalescer.in_flight(), 0);
-        })
-        .unwrap();
+        });
     }
 }

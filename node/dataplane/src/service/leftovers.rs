@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn an_item_ages_as_long_as_every_round_sees_it() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let mut leftovers = Leftovers::new();
             for item in [1, 2] {
                 assert!(leftovers.age(item) < Duration::from_millis(5), "it is new");
@@ -51,7 +51,6 @@ mod tests {
             leftovers.next_round();
             assert!(leftovers.age(1) >= Duration::from_millis(20));
             assert!(leftovers.age(2) < Duration::from_millis(5), "it was gone for a round");
-        })
-        .unwrap();
+        });
     }
 }

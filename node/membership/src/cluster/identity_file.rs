@@ -480,7 +480,7 @@ crc32c 628e713b
 
     #[test]
     fn a_stopped_directory_is_refused_with_its_reason_until_its_identity_is_renamed() {
-        net::rt::block_on(async {
+        net_testkit::run(async {
             let disk: Arc<dyn Disk> = Arc::new(storage::memory::MemoryDisk::new());
             golden().write(disk.clone()).await.unwrap();
             ClusterMembership::stop_for_good(disk.clone(), "two histories".into())
@@ -490,8 +490,7 @@ crc32c 628e713b
             assert!(refused.contains("must not be started: two histories."), "{refused}");
             disk.rename(STOPPED, NAME).await.unwrap();
             assert_eq!(Identity::read(&*disk).await.unwrap(), Some(golden()));
-        })
-        .unwrap();
+        });
     }
 
     proptest! {

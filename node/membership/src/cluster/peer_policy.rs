@@ -269,7 +269,7 @@ mod tests {
     fn a_warning_is_logged_unless_it_repeats_the_latest_one_about_its_node() {
         let settings = MembershipSettings::alone(NodeId(1), "127.0.0.1:0");
         let opening = ClusterMembership::open(Arc::new(MemoryDisk::new()), settings);
-        let membership = net::rt::block_on(opening).unwrap().unwrap();
+        let membership = net_testkit::run(opening).unwrap();
         for (node, warning, is_new) in [
             (2, "a", true),
             (2, "a", false),

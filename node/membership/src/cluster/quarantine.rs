@@ -140,7 +140,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
-    use net::rt;
     use storage::memory::MemoryDisk;
 
     use super::*;
@@ -190,7 +189,7 @@ mod tests {
 
     #[test]
     fn damaged_data_is_set_aside_once_and_the_new_directory_names_the_old_one() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
             member(3).write(disk.clone()).await.unwrap();
             let segment = disk.create("journal/1.seg").await.unwrap();
@@ -209,25 +208,23 @@ mod tests {
             // It joins, and is damaged again.
             member(3).write(disk.clone()).await.unwrap();
             assert_eq!(denial(&disk).await, Denied::Occupied);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_node_that_others_cannot_fill_again_keeps_its_data_in_place() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
             member(1).write(disk.clone()).await.unwrap();
             assert_eq!(denial(&disk).await, Denied::NoPeers);
             assert_eq!(disk.list("").await.unwrap(), [NAME]);
             assert!(!is_ordered(&*disk).await.unwrap());
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_directory_that_does_not_match_the_configuration_is_not_quarantined() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
             let settings = MembershipSettings::alone(NodeId(2), "n2:1");
             let membership = ClusterMembership::open(disk.clone(), settings).await.unwrap();
@@ -239,7 +236,6 @@ mod tests {
                 "{error}"
             );
             assert!(!is_ordered(&*disk).await.unwrap());
-        })
-        .unwrap();
+        });
     }
 }

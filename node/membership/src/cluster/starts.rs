@@ -214,7 +214,7 @@ crc32c 3c7eaa3f
 
     #[test]
     fn each_start_follows_the_one_before() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk = Arc::new(MemoryDisk::new());
             let starts = Starts::begin(&*disk).await.unwrap();
             let first = starts.own;
@@ -222,8 +222,7 @@ crc32c 3c7eaa3f
             let second = Starts::begin(&*disk).await.unwrap().own;
             assert_eq!((first.count, second.count, second.former), (1, 2, first.token));
             assert!(second.may_follow(&first) && !first.may_follow(&second));
-        })
-        .unwrap();
+        });
     }
 
     #[test]

@@ -323,12 +323,11 @@ async fn hosts() -> [Host; 3] {
 }
 
 fn run(test: impl Future<Output = ()>) {
-    rt::block_on(async {
+    net_testkit::run(async {
         rt::timeout(Duration::from_secs(60), test)
             .await
             .expect("a test in time")
-    })
-    .unwrap();
+    });
 }
 
 async fn until(what: &str, condition: impl Fn() -> bool) {
@@ -792,12 +791,12 @@ fn a_directory_without_a_valid_identity_is_not_taken_for_an_empty_one() {
         ("journal/0000000000000001.seg", "", &IdentityError::Missing.to_string()),
     ];
     for (name, text, expected) in table {
-        let read = rt::block_on(async {
+        let read = net_testkit::run(async {
             let disk = MemoryDisk::new();
             super::text_file::write_new(&disk, name, text.to_owned()).await.unwrap();
             super::identity_file::Identity::read(&disk).await
         });
-        let error = read.unwrap().expect_err(expected).to_string();
+        let error = read.expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

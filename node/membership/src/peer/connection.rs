@@ -180,7 +180,7 @@ mod tests {
     fn with_connection(test: impl AsyncFnOnce(Connection<DuplexStream>, DuplexStream)) {
         let (near, far) = duplex(64);
         let connection = || Connection::new(handshake::frames(near), Duration::from_secs(60));
-        rt::block_on(async { test(connection(), far).await }).unwrap();
+        net_testkit::run(async { test(connection(), far).await });
     }
 
     #[test]

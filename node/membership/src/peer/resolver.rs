@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn the_previous_result_is_used_only_while_a_lookup_is_pending() {
         let at = |port: u16| vec![SocketAddr::from(([127, 0, 0, 1], port))];
-        rt::block_on(async {
+        net_testkit::run(async {
             let resolver = Resolver::default();
             assert_eq!(resolver.resolve_by("a:1", ready(Ok(at(1)))).await, Ok(at(1)));
             assert_eq!(resolver.resolve_by("a:1", ready(Ok(at(2)))).await, Ok(at(2)));
@@ -102,19 +102,17 @@ mod tests {
             let failed = resolver.resolve_by("b:1", ready(Err("no such name".into()))).await;
             assert_eq!(failed, Err("no such name".into()));
             assert_eq!(resolver.resolve_by("b:1", pending()).now_or_never(), None);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_lookup_that_hangs_times_out_and_does_not_block_the_next() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let resolver = Resolver::default();
             let hanging = lookup(pending(), Duration::from_millis(1));
             let timed_out = resolver.resolve_by("a:1", hanging).await;
             assert_eq!(timed_out, Err("name lookup timed out".into()));
             assert_eq!(resolver.resolve_by("a:1", ready(Ok(Vec::new()))).await, Ok(Vec::new()));
-        })
-        .unwrap();
+        });
     }
 }

@@ -3,7 +3,7 @@
 mod slow_links;
 
 use std::{
-    io::{self, ErrorKind},
+    io,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -20,7 +20,7 @@ use net::{
     conn::Replayed,
     encryption::{Encryption, Remote},
     rng::RngSource,
-    rt::{self, Instant, TcpListener, TcpStream},
+    rt::{self, TcpListener, TcpStream},
 };
 use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
@@ -137,17 +137,8 @@ impl Drop for TestNode {
     }
 }
 
-/// Listens at an address, even if a connection of another test uses that port for a moment.
 async fn listen(at: &str) -> TcpListener {
-    let began = Instant::now();
-    loop {
-        match TcpListener::bind(at).await {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && began.elapsed() < LONG => {
-                rt::sleep(Duration::from_millis(20)).await;
-            }
-            listener => return listener.unwrap(),
-        }
-    }
+    TcpListener::bind(at).await.unwrap()
 }
 
 async fn start_node(cluster: &str, node_id: u64, at: &str, options: PeerOptions) -> TestNode {
@@ -215,12 +206,11 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 }
 
 fn run(test: impl Future<Output = ()>) {
-    rt::block_on(async {
+    net_testkit::run(async {
         rt::timeout(Duration::from_secs(30), test)
             .await
             .expect("a test in time")
-    })
-    .unwrap();
+    });
 }
 
 fn state(node: &TestNode, of: u64) -> PeerState {

@@ -296,7 +296,7 @@ mod tests {
             (of(9, 10), 1, 10),
             (of(9, 10), 0, 10),
         ] {
-            rt::block_on(async {
+            net_testkit::run(async {
                 let (store, key) = (store(&object, read_ahead).await, Arc::from("a"));
                 for _ in 0..2 {
                     let mut read = Vec::new();
@@ -315,14 +315,13 @@ mod tests {
                     assert!(read == object);
                 }
                 assert_eq!(store.traffic().now().gets, gets, "{} ahead", read_ahead);
-            })
-            .unwrap();
+            });
         }
     }
 
     #[test]
     fn a_range_of_many_blocks_is_one_call_except_for_cached_ones() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let object = vec![7; 10 * BLOCK];
             let (store, key) = (store(&object, 0).await, Arc::from("a"));
             let block = BLOCK as u64;
@@ -336,15 +335,14 @@ mod tests {
                 .expect("bytes");
             assert_eq!(read.len(), 10 * BLOCK - BLOCK / 2);
             assert_eq!(store.traffic().now().gets, 3);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn the_read_ahead_continues_after_cached_blocks_up_to_the_end_of_the_object() {
         // The first read fetches block 0, and then 1 and 2. The second one fetches 3 and 4.
         for (len, gets) in [(10 * BLOCK, 3), (2 * BLOCK + 10, 2)] {
-            rt::block_on(async {
+            net_testkit::run(async {
                 let (store, key) = (store(&vec![7; len], 4).await, Arc::from("a"));
                 for _ in 0..3 {
                     store.range(&key, 0..1, ReadAhead::IfSequential).await.expect("bytes");
@@ -353,8 +351,7 @@ mod tests {
                     }
                 }
                 assert_eq!(store.traffic().now().gets, gets, "{len} bytes");
-            })
-            .unwrap();
+            });
         }
     }
 }

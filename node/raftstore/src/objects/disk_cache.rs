@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn blocks_are_read_back_and_the_least_recently_used_makes_room() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
             let cache = DiskCache::new(disk.clone(), 25, 10).expect("two slots");
             assert_eq!(cache.get(&id(1)).await, None);
@@ -233,13 +233,12 @@ mod tests {
                 Some(block(3, 10)),
                 "the slot of the removed block is used first"
             );
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn blocks_do_not_wait_in_memory_for_a_busy_disk() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let cache = DiskCache::new(Arc::new(MemoryDisk::default()), 25, 10).map(Arc::new);
             let cache = cache.expect("two slots");
             let all = cache.writing.clone().acquire_many_owned(WRITING as u32).await;
@@ -251,13 +250,12 @@ mod tests {
             }
             assert_eq!(cache.get(&id(2)).await, Some(block(2, 10)));
             assert_eq!(cache.get(&id(1)).await, None);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_block_that_the_disk_lost_is_never_returned() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::default());
             let cache = DiskCache::new(disk.clone(), 10, 10).expect("a slot");
             cache.put(&id(1), block(1, 10)).await;
@@ -265,19 +263,17 @@ mod tests {
             file.write_at(3, vec![block(9, 1)]).await.unwrap();
             assert_eq!(cache.get(&id(1)).await, None);
             assert!(DiskCache::new(disk, 9, 10).is_none(), "not even one fits");
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_file_that_cannot_be_opened_disables_the_cache() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let disk = Arc::new(crate::replication::BrokenDisk(io::ErrorKind::PermissionDenied));
             assert_eq!(anew(&*disk).await.err().map(|error| error.kind()), Some(disk.0));
             let cache = DiskCache::new(disk, 25, 10).expect("two slots");
             cache.put(&id(1), block(1, 10)).await;
             assert_eq!(cache.get(&id(1)).await, None);
-        })
-        .unwrap();
+        });
     }
 }

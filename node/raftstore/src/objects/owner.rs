@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn an_unverified_store_is_not_changed() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let store = Store::new(Arc::new(MemoryColdStore::default()), options()).owned_by(0, owner(1));
             let (object, soon) = (packed(HEARTBEAT, &owner(0)), Instant::now() + Duration::from_secs(5));
             store.set_cluster(7);
@@ -282,8 +282,7 @@ mod tests {
             store.set_verified(false);
             assert_eq!(store.remove("a").await, Err(StoreError::Unverified));
             assert_eq!(store.names("a", None).await, Ok(vec!["a".to_owned()]));
-        })
-        .unwrap();
+        });
     }
 
     #[test]
@@ -298,7 +297,7 @@ mod tests {
 
     #[test]
     fn an_unknown_first_owner_ends_no_node() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let store = store();
             let ends = async || {
                 let waiting = wait_for_new_owner(store.clone(), Duration::from_millis(1), |_| false);
@@ -308,13 +307,12 @@ mod tests {
             assert!(!ends().await);
             assert_eq!(store.claim_generation(7, 1, &owner(2)).await, Ok(true));
             assert!(ends().await);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn each_generation_has_one_owner_and_the_last_one_counts() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let store = store();
             assert_eq!(store.owner(7).await, Ok(None));
             assert_eq!(store.claim_generation(7, 0, &owner(1)).await, Ok(true));
@@ -343,13 +341,12 @@ mod tests {
                 matches!(corrupt, Err(StoreError::Read(ColdReadError::Bad { .. }))),
                 "{corrupt:?}"
             );
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_corrupt_heartbeat_is_not_taken_for_silence() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let store = store();
             assert!(matches!(store.heartbeats(7).await, Ok(None)));
             let key = format!("{}1", heartbeat_prefix(7));
@@ -360,13 +357,12 @@ mod tests {
                 matches!(error, Some(StoreError::Read(ColdReadError::Bad { .. }))),
                 "{error:?}"
             );
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn ownership_is_claimed_once_and_before_the_first_upload() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let backend = Arc::new(MemoryColdStore::default());
             let object = packed(HEARTBEAT, &owner(0));
             for (data, key) in [(1, "a"), (2, "b")] {
@@ -379,8 +375,7 @@ mod tests {
             }
             let store = Store::new(backend.clone(), options());
             assert_eq!(store.names("", None).await.map(|names| names.len()), Ok(3));
-        })
-        .unwrap();
+        });
     }
 
     /// A store that does not list its objects.
@@ -410,7 +405,7 @@ mod tests {
 
     #[test]
     fn nothing_is_uploaded_while_the_owner_is_unknown() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let backend = Arc::new(Unlistable::default());
             let options = Options {
                 patience: Duration::from_millis(20),
@@ -422,13 +417,12 @@ mod tests {
             // The reason isn't checked: on a busy machine time may run out before the store has answered.
             assert!(store.put("a", &packed(HEARTBEAT, &owner(0)), soon).await.is_err());
             assert_eq!(backend.puts.load(Ordering::Relaxed), 0);
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_node_whose_cluster_was_restored_elsewhere_ends() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let store = store();
             store.claim_generation(7, 0, &owner(1)).await.unwrap();
             let wait_for_new_owner =
@@ -445,8 +439,7 @@ mod tests {
                 why.contains("restored elsewhere from its backup (generation 1)"),
                 "{why}"
             );
-        })
-        .unwrap();
+        });
     }
 
     /// A store in which every object exists. It answers no read, and only the deletion of `denied`.
@@ -475,7 +468,7 @@ mod tests {
 
     #[test]
     fn an_unconfirmed_put_or_deletion_is_not_reported_as_done() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let patience = Duration::from_millis(100);
             let store = Store::new(Arc::new(Stalling), Options { patience, ..options() });
             assert_eq!(
@@ -488,7 +481,6 @@ mod tests {
                 .put("a", &packed(OWNER, &owner(1)), Instant::now() + patience)
                 .await;
             assert_eq!(put, Err(StoreError::TimedOut));
-        })
-        .unwrap();
+        });
     }
 }

@@ -21,11 +21,11 @@ use super::{WAKE_STREAM, call, call_as, describe, link, pools::write, pull_wake,
 use crate::{
     access::{WRITER, jwt, ruled, with_rules_in},
     doubles::{FaultyDisk, FaultyIndex, Moment},
-    server::{Server, environment, with_environment},
+    server::{Server, environment, in_real_time, serve, within},
 };
 
 /// Runs a test on a node with the JSON stream `chat/a`, and the subscription `s` to `chat/*`. Every read uses the disk.
-fn with_faults(test: impl AsyncFnOnce(&Server, &FaultyDisk, &FaultyIndex)) {
+async fn serve_with_faults(test: impl AsyncFnOnce(&Server, &FaultyDisk, &FaultyIndex)) {
     let (disk, index) = (Arc::<FaultyDisk>::default(), Arc::<FaultyIndex>::default());
     let environment = Environment {
         disk: disk.clone(),
@@ -33,13 +33,18 @@ fn with_faults(test: impl AsyncFnOnce(&Server, &FaultyDisk, &FaultyIndex)) {
         ..environment()
     };
     let change = |config: &mut Config| config.cache.tail = 0;
-    with_environment(environment, change, async |server| {
+    serve(environment, change, async |server| {
         send(server, "", "PUT", "/v1/stream/chat/a", b"[100,200]")
             .await
             .expect(201);
         subscribe(server, "s", json!({ "pattern": "chat/*" })).await;
         test(server, &disk, &index).await;
-    });
+    })
+    .await;
+}
+
+fn with_faults(test: impl AsyncFnOnce(&Server, &FaultyDisk, &FaultyIndex)) {
+    within(serve_with_faults(test));
 }
 
 /// Runs a test on a node with these access rules.
@@ -126,7 +131,8 @@ fn a_link_that_is_overtaken_by_its_removal_does_not_succeed() {
 
 #[test]
 fn a_description_does_not_mix_two_subscriptions_of_one_name() {
-    with_faults(async |server, _, index| {
+    // A paused scan blocks its thread.
+    in_real_time(serve_with_faults(async |server, _, index| {
         let is_listing = |key: Key| matches!(key, Key::Stream { bucket: "chat", .. });
         let paused = index.pause_at(Box::new(is_listing), Moment::After);
         let (reply, ()) = join(call(server, "GET", "s", &Value::Null), async {
@@ -135,7 +141,7 @@ fn a_description_does_not_mix_two_subscriptions_of_one_name() {
         })
         .await;
         assert_eq!(reply.status, 404, "{reply:?}");
-    });
+    }));
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Several wakes in flight, and streams that fail.
 
 use futures_util::future::join_all;
-use net::clock::{Clock, SystemClock};
+use net::clock::Clock;
+use net_testkit::TestClock;
 use serde_json::{Value, json};
 
 use super::{
@@ -146,7 +147,7 @@ fn a_receiver_gets_its_pause_and_then_smaller_wakes() {
         let receiver = Receiver::start().await;
         call(server, "PUT", "s", &webhook(&receiver)).await.expect(201);
         write(server, &["a"]).await;
-        let before_ms = SystemClock.now_ms();
+        let before_ms = TestClock.now_ms();
         receiver.next().await.respond_with(503, "retry-after: 3600", "").await;
         write(server, &["b", "c", "d"]).await;
         let paused = until(server, &format!("{ROOT}/s/status"), |status| {

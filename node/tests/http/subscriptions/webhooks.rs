@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use net::clock::{Clock, SystemClock};
+use net::clock::Clock;
+use net_testkit::TestClock;
 use node::{config::Config, server::Environment, webhook::Jwks};
 use node_testkit::time::ManualClock;
 use serde_json::{Value, json};
@@ -39,10 +40,7 @@ fn a_webhook_is_signed_and_done_acknowledges_only_its_snapshot() {
         assert_eq!(describe(server, "s").await["webhook"], expected);
         assert_eq!(first.body["callback_url"], format!("{base}{ROOT}/s/callback"));
         let keys: Jwks = serde_json::from_value(keys).expect("a key set");
-        assert!(
-            keys.verify(&first.signature, &first.bytes, SystemClock.now_ms())
-                .is_ok()
-        );
+        assert!(keys.verify(&first.signature, &first.bytes, TestClock.now_ms()).is_ok());
 
         server.append("chat/a", b"more").await;
         first.respond(200, DONE).await;

@@ -1,10 +1,11 @@
 //! Bodies in any pieces and at any pace, within their limits.
 
-use std::{convert::Infallible, future::Future, pin::Pin};
+use std::{convert::Infallible, pin::Pin};
 
 use futures_util::stream;
 use http_body::Frame;
 use http_body_util::{Empty, Full, StreamBody};
+use net_testkit::run;
 
 use super::*;
 
@@ -14,10 +15,6 @@ const LIMITS: Limits = Limits {
     stall_timeout: Duration::from_millis(200),
     coding: Coding::Identity,
 };
-
-fn run<T>(future: impl Future<Output = T>) -> T {
-    rt::block_on(future).expect("a runtime")
-}
 
 fn pieces(pieces: Vec<Bytes>) -> StreamBody<impl futures_util::Stream<Item = Result<Frame<Bytes>, Infallible>>> {
     StreamBody::new(stream::iter(pieces.into_iter().map(|piece| Ok(Frame::data(piece)))))

@@ -76,14 +76,13 @@ mod tests {
     #[test]
     fn a_shortened_pause_doubles_up_to_the_interval() {
         let ms = Duration::from_millis;
-        rt::block_on(async {
+        net_testkit::run(async {
             let mut heartbeats = Heartbeats::new(Instant::now(), Duration::from_secs(3600), ms(7), None);
             heartbeats.pause = ms(1);
             for pause in [2, 4, 7, 7] {
                 assert_eq!(poll_fn(|cx| heartbeats.poll_next(cx)).await, Some(HEARTBEAT));
                 assert_eq!(heartbeats.pause, ms(pause));
             }
-        })
-        .expect("a runtime");
+        });
     }
 }

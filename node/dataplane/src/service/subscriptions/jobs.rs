@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_key_is_taken_until_its_task_finishes_and_dropping_aborts_the_rest() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let (held, dropped) = oneshot::channel::<()>();
             let mut jobs = Jobs::new();
             jobs.start(1, "endless", async move {
@@ -103,7 +103,6 @@ mod tests {
             assert!(jobs.is_running(&1) && !jobs.is_running(&2));
             drop(jobs);
             assert!(dropped.await.is_err(), "the endless task is aborted");
-        })
-        .unwrap();
+        });
     }
 }

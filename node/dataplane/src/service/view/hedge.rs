@@ -89,7 +89,7 @@ mod tests {
                 pending::<()>().await;
             }
         });
-        let ended = rt::block_on(calls.next()).unwrap().unwrap();
+        let ended = net_testkit::run(calls.next()).unwrap();
         assert_eq!((ended.target, ended.overtaken), (3, vec![1, 2]));
     }
 }

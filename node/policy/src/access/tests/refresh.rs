@@ -22,7 +22,7 @@ async fn fetch(access: &Access, keys: String) {
 
 fn run(test: impl AsyncFnOnce(&Access)) {
     let access = Access::closed(Some(JwtOptions::default()));
-    rt::block_on(test(&access)).expect("a runtime");
+    net_testkit::run(test(&access));
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn ok(body: &str) -> String {
 
 #[test]
 fn each_attempt_resolves_the_name_and_sends_the_signed_body() {
-    rt::block_on(async {
+    net_testkit::run(async {
         let fake = Arc::new(Fake::default());
         let sender = sender(fake.clone());
         let (listener, url) = listen("https://receiver.example").await;
@@ -93,8 +93,7 @@ fn each_attempt_resolves_the_name_and_sends_the_signed_body() {
         }
         let calls = ["resolve receiver.example", "encrypt receiver.example"];
         assert_eq!(*fake.0.lock().unwrap(), calls.repeat(2));
-    })
-    .unwrap();
+    });
 }
 
 #[test]
@@ -128,7 +127,7 @@ fn the_response_determines_the_result() {
         ("secret\r\n".to_owned(), Err("no valid response")),
         (String::new(), Err("no valid response")),
     ];
-    rt::block_on(async {
+    net_testkit::run(async {
         let sender = sender(Arc::new(Fake::default()));
         let (listener, url) = listen("http://localhost").await;
         for (case, (response, expected)) in cases.into_iter().enumerate() {
@@ -139,13 +138,12 @@ fn the_response_determines_the_result() {
                 (result, _) => panic!("case {case}: {result:?}"),
             }
         }
-    })
-    .unwrap();
+    });
 }
 
 #[test]
 fn an_address_that_is_not_admitted_gets_no_connection() {
-    rt::block_on(async {
+    net_testkit::run(async {
         let sender = Sender::new(AddressPolicy::default(), LIMITS, Arc::new(Fake::default()));
         for origin in ["https://receiver.example", "http://127.0.0.1"] {
             let (listener, url) = listen(origin).await;
@@ -156,8 +154,7 @@ fn an_address_that_is_not_admitted_gets_no_connection() {
                 rt::Either::Right(_) => panic!("{origin} was connected to"),
             }
         }
-    })
-    .unwrap();
+    });
 }
 
 #[test]
@@ -172,7 +169,7 @@ fn consecutive_turns_begin_with_each_address_of_the_host() {
             future::ready(Ok(io)).boxed()
         }
     }
-    rt::block_on(async {
+    net_testkit::run(async {
         let sender = sender(Arc::new(Twins));
         let (first, url) = listen("http://receiver.example").await;
         let second = TcpListener::bind(&format!("127.0.0.2:{}", url.port)).await.unwrap();
@@ -180,13 +177,12 @@ fn consecutive_turns_begin_with_each_address_of_the_host() {
             let (reply, _) = join(sender.post(&url, "t=1", BODY.into(), turn), respond(listener, &ok(""))).await;
             assert_eq!(reply.unwrap(), Reply::Accepted);
         }
-    })
-    .unwrap();
+    });
 }
 
 #[test]
 fn a_cancelled_attempt_closes_its_connection() {
-    rt::block_on(async {
+    net_testkit::run(async {
         let sender = sender(Arc::new(Fake::default()));
         let (listener, url) = listen("http://127.0.0.1").await;
         let raced = rt::race(sender.post(&url, "t=1", BODY.into(), 0), receive(&listener)).await;
@@ -195,13 +191,12 @@ fn a_cancelled_attempt_closes_its_connection() {
         };
         let read = rt::timeout(Duration::from_secs(60), io.read(&mut [0])).await;
         assert_eq!(read.unwrap().unwrap(), 0);
-    })
-    .unwrap();
+    });
 }
 
 #[test]
 fn a_node_without_a_resolver_and_tls_reports_which_it_lacks() {
-    rt::block_on(async {
+    net_testkit::run(async {
         for (origin, expected) in [
             ("https://receiver.example", "no resolver"),
             ("https://127.0.0.1", "no TLS client"),
@@ -213,6 +208,5 @@ fn a_node_without_a_resolver_and_tls_reports_which_it_lacks() {
                 .unwrap_err();
             assert!(error.to_string().contains(expected), "{error}");
         }
-    })
-    .unwrap();
+    });
 }

@@ -441,8 +441,7 @@ impl Node {
 }
 
 pub(super) fn run<T>(test: impl Future<Output = T>) -> T {
-    rt::block_on(async { rt::timeout(Duration::from_secs(60), test).await.expect("the test ends") })
-        .expect("there are threads")
+    net_testkit::run(async { rt::timeout(Duration::from_secs(60), test).await.expect("the test ends") })
 }
 
 /// Asserts that there is an error with this text.

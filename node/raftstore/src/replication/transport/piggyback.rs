@@ -201,7 +201,7 @@ mod tests {
             |follower| follower.requests.may_delay.store(false, Ordering::Relaxed),
         ];
         for cause in causes {
-            rt::block_on(async {
+            net_testkit::run(async {
                 let mut follower = Follower::in_batch();
                 assert_eq!(follower.append(3, 10), Some((2, 1, 1)));
                 assert_eq!(follower.append(4, 10), Some((3, 1, 1)));
@@ -210,14 +210,13 @@ mod tests {
                 assert_eq!(follower.next(), Some((4, 0, 3)));
                 assert_eq!(follower.next(), None);
                 assert_eq!(follower.append(5, 10), Some((4, 1, 4)));
-            })
-            .unwrap();
+            });
         }
     }
 
     #[test]
     fn a_batch_ends_at_either_limit() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let mut follower = Follower::in_batch();
             assert_eq!(follower.append(3, BATCH_BYTES - 1), Some((2, 1, 1)));
             assert_eq!(follower.append(4, 1), Some((3, 1, 3)));
@@ -227,13 +226,12 @@ mod tests {
             let mut follower = Follower::in_batch();
             follower.requests.batch_ends = Instant::now();
             assert_eq!(follower.append(3, 1), Some((2, 1, 2)));
-        })
-        .unwrap();
+        });
     }
 
     #[test]
     fn a_commit_that_is_withheld_when_the_requests_end_is_left_to_the_next_stream() {
-        rt::block_on(async {
+        net_testkit::run(async {
             let mut follower = Follower::in_batch();
             assert_eq!(follower.append(3, 10), Some((2, 1, 1)));
             let Follower { openraft, requests } = follower;
@@ -250,7 +248,6 @@ mod tests {
 
             // A new stream withholds nothing from its first request, even if no reader waits.
             assert_eq!(Follower::new(Arc::default(), may_delay).append(4, 10), Some((3, 1, 3)));
-        })
-        .unwrap();
+        });
     }
 }

@@ -415,7 +415,7 @@ mod tests {
             }
         };
         let mut pipeline = Pipeline::new(news, WINDOW, send, || false);
-        let result = rt::block_on(pipeline.next()).expect("a test machine gives threads");
+        let result = net_testkit::run(pipeline.next());
         assert_eq!(result.unwrap().unwrap(), Ok(Some(log_id(1, 1))));
         let sent = *sent.lock().unwrap();
         assert!(sent <= SKIPPED_MAX + WINDOW.requests, "{sent} requests for one result");

@@ -74,7 +74,7 @@ pub(crate) fn with_log_async<T>(
         running.await.unwrap();
         result
     };
-    rt::block_on(tested).unwrap()
+    net_testkit::run(tested)
 }
 
 /// A command on the stream `log`.
