@@ -39,8 +39,6 @@ from schemathesis.specs.openapi.checks import response_headers_conformance, resp
 
 URL = os.environ["URL"]
 EXAMPLES = int(os.environ["EXAMPLES"])
-# After this many seconds, the remaining operations get only a few requests.
-BUDGET = 80
 EVERYWHERE = ("date", "x-content-type-options", "cross-origin-resource-policy", "access-control-allow-origin")
 
 described = requests.get(f"{URL}/openapi.json", timeout=10)
@@ -401,9 +399,8 @@ def report(name, wrong, more=""):
 for result in schema.get_all_operations():
     operation = result.ok()
     name = f"{operation.method.upper()} {operation.path}"
-    examples = EXAMPLES if time.monotonic() - began < BUDGET else 2
     try:
-        wrong, statuses = check_operation(operation, examples)
+        wrong, statuses = check_operation(operation, EXAMPLES)
     except Exception as error:  # a lost connection, or an unusable description
         wrong, statuses = [f"{type(error).__name__}: {error}"], {}
     report(name, wrong, dict(sorted(statuses.items())))

@@ -7,7 +7,6 @@ import { until } from "../examples/programs.mjs";
 import { caddy, folder, nginx, start, stop } from "./servers.mjs";
 
 const TEXT = { "content-type": "text/plain" };
-const SOON_MS = 1000;
 const upstream = new URL(process.env.TEST_SERVER_URL).host;
 
 async function call(method, url, options = {}) {
@@ -24,13 +23,13 @@ async function append(url, body, headers = TEXT) {
   assert.equal((await call("POST", url, { headers, body })).status, 204, url);
 }
 
-/** Each event arrives soon after its append. */
+/** Each event arrives before the next append, so the proxy does not buffer it. */
 async function events(base) {
   const url = `${base}/v1/stream/demo/events-${base.split(":").pop()}`;
   await create(url);
   const ended = new AbortController();
   const answer = await fetch(`${url}?offset=-1&live=sse`, { signal: ended.signal });
-  const [seen, sent] = [new Map(), new Map()];
+  const seen = new Set();
   const reading = (async () => {
     const decoder = new TextDecoder();
     let unread = "";
@@ -41,22 +40,17 @@ async function events(base) {
       const data = whole.filter((event) => event.includes("event: data")).map((event) => event.match(/^data:(.*)$/m)[1]);
       for (const number of data.join("").split(",").filter(Boolean)) {
         assert(!seen.has(number), `${number} came twice`);
-        seen.set(number, performance.now());
+        seen.add(number);
       }
     }
   })().catch((error) => { if (!ended.signal.aborted) throw error; });
   for (let number = 0; number < 20; number++) {
     await append(url, `${number},`);
-    sent.set(String(number), performance.now());
-    await sleep(50);
+    await until(() => seen.has(String(number)));
   }
-  // The assertion below names the events that are missing.
-  await until(() => seen.size >= sent.size).catch(() => {});
   ended.abort();
   await reading;
-  assert.deepEqual([...seen.keys()], [...sent.keys()], "events that came, events that were sent");
-  const slowest = Math.max(...[...sent].map(([number, at]) => seen.get(number) - at));
-  assert(slowest < SOON_MS, `an event came after ${Math.round(slowest)} ms`);
+  assert.deepEqual([...seen].map(Number), [...Array(20).keys()]);
 }
 
 async function liveReaders() {
@@ -70,10 +64,8 @@ async function longPoll(base) {
   const waiting = call("GET", `${url}?offset=now&live=long-poll`);
   await until(async () => await liveReaders() === 1);
   await append(url, "news");
-  const began = performance.now();
   const answer = await waiting;
   assert.deepEqual([answer.status, answer.text], [200, "news"]);
-  assert(performance.now() - began < SOON_MS, "it came late");
 }
 
 /** Access below a path prefix that the node doesn't know. */

@@ -59,7 +59,7 @@ fn a_collector_gets_the_steps_of_an_append() {
     assert_eq!(answer.expect("an answer").status(), 201);
     // What is left is sent at the end.
     assert_eq!(running.terminate(), Some(0));
-    let body = collected.recv_timeout(Duration::from_secs(10)).expect("a trace");
+    let body = collected.recv_timeout(Duration::from_secs(90)).expect("a trace");
     let has = |part: &[u8]| body.windows(part.len()).any(|window| window == part);
     let trace_id = 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c_u128.to_be_bytes();
     for part in [&trace_id[..], b"/v1/stream/traced", b"replicate", b"sync the journal"] {

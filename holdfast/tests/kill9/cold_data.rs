@@ -1,6 +1,6 @@
 //! Data moves to cold storage while processes are killed: to a folder of one node, and to a bucket of three.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use harness::Server;
 use serde_json::Value;
@@ -42,7 +42,7 @@ fn files(folder: &Path) -> usize {
 
 #[test]
 fn data_moves_to_a_folder_while_a_process_is_killed() {
-    run(Duration::from_secs(58), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let settings = format!("[cold]\nbackend = 'local'\n{SOON}");
         let mut server = builder(folder.path()).settings(&settings).node("single");
@@ -91,7 +91,7 @@ mod in_a_bucket {
 
     #[test]
     fn only_a_node_that_has_used_its_bucket_starts_without_it() {
-        run(Duration::from_secs(58), async {
+        run(async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let settings = format!("cold.backend = 's3'\n{}", section(&moto, "away"));
@@ -118,7 +118,7 @@ mod in_a_bucket {
     #[test]
     fn three_processes_that_lost_all_their_disks_come_back_from_the_bucket_and_nothing_comes_back_beside_a_living_cluster()
      {
-        run(Duration::from_secs(300), async {
+        run(async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "lost");
@@ -224,7 +224,7 @@ mod in_a_bucket {
 
     #[test]
     fn three_processes_share_a_bucket_and_lose_nothing_while_they_are_killed() {
-        run(Duration::from_secs(300), async {
+        run(async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "three");
@@ -256,7 +256,7 @@ mod in_a_bucket {
 
     #[test]
     fn a_missing_bucket_is_refused_at_start() {
-        run(Duration::from_secs(50), async {
+        run(async {
             let moto = Moto::shared();
             let folder = tempfile::tempdir().unwrap();
             for (bucket, secret, word) in [

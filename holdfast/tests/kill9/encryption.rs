@@ -4,7 +4,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use harness::{Server, start_all};
@@ -48,7 +47,7 @@ async fn assert_rejected_after_restart(server: &mut Server, reason: &str) {
 
 #[test]
 fn a_cluster_changes_over_to_a_shared_secret_under_load() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let mut servers = cluster(folder.path(), "");
         start_all(&mut servers).unwrap();
@@ -133,7 +132,7 @@ impl Authority {
 
 #[test]
 fn nodes_prove_by_certificates_that_they_belong_to_the_cluster() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let (authority, stranger) = (Authority::new(), Authority::new());
         let ca = folder.path().join("ca.pem");
@@ -160,7 +159,7 @@ fn nodes_prove_by_certificates_that_they_belong_to_the_cluster() {
 
 #[test]
 fn a_certificate_is_replaced_while_the_node_runs() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::new();
         let [certificate, key] = authority.issue(folder.path(), "node", false);

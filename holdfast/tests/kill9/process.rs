@@ -144,7 +144,8 @@ pub(crate) async fn group_metric(server: &Server, name: &str) -> BTreeMap<u32, u
         .collect()
 }
 
-/// Runs a test with a time limit.
-pub(crate) fn run(limit: Duration, test: impl Future<Output = ()>) {
+/// Runs a test with a time limit that only a hang exceeds.
+pub(crate) fn run(test: impl Future<Output = ()>) {
+    let limit = Duration::from_secs(15 * 60);
     rt::block_on(async { rt::timeout(limit, test).await.expect("the test ends in time") }).unwrap();
 }

@@ -1,6 +1,6 @@
 //! Changes of the configuration: `config check`, SIGHUP, and the check before a rolling restart.
 
-use std::{fs, os::unix::fs::symlink, path::PathBuf, time::Duration};
+use std::{fs, os::unix::fs::symlink, path::PathBuf};
 
 use harness::{Server, Settings, Signal};
 use tempfile::TempDir;
@@ -64,7 +64,7 @@ impl Node {
 
 #[test]
 fn config_check_and_serve_reject_the_same_configurations() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let mut node = Node::new();
         node.start();
         node.server.kill();
@@ -109,7 +109,7 @@ fn config_check_and_serve_reject_the_same_configurations() {
 
 #[test]
 fn a_reload_applies_a_changed_setting_or_names_it() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let mut node = Node::new();
         let authority = Authority::new();
         for name in ["a", "b"] {
@@ -143,7 +143,7 @@ fn a_reload_applies_a_changed_setting_or_names_it() {
 
 #[test]
 fn a_rolling_restart_does_not_stop_a_node_that_would_not_start() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let mut node = Node::new();
         let (working, link) = (node.server.program.clone(), node.folder.path().join("holdfast"));
         let install = |binary: &std::path::Path| {
@@ -184,7 +184,7 @@ fn a_rolling_restart_does_not_stop_a_node_that_would_not_start() {
 
 #[test]
 fn probes_need_no_client_certificate() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let mut node = Node::new();
         let authority = Authority::new();
         let [certificate, key] = authority.issue(node.folder.path(), "a", false);

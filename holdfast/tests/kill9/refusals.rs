@@ -151,7 +151,7 @@ fn a_directory_that_lost_its_identity_is_refused() {
 /// After a purge, the journal lacks what only the index holds.
 #[test]
 fn an_index_that_was_removed_after_a_purge_is_refused() {
-    run(Duration::from_secs(60), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let settings = "[raft]\nsnapshot_entries = 10\nkeep_entries = 0\n[index]\nflush_interval = '100ms'";
         let mut first = node(folder.path(), "first", settings);

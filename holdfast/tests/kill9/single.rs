@@ -1,7 +1,7 @@
 //! One process, killed repeatedly during appends: everything acknowledged is stored once and in order.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::{
     process::{builder, run},
@@ -10,7 +10,7 @@ use super::{
 
 #[test]
 fn acknowledged_appends_survive_sigkill() {
-    run(Duration::from_secs(55), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let mut server = builder(folder.path()).node("single");
         server.start_ready().unwrap();
@@ -40,7 +40,7 @@ fn acknowledged_appends_survive_sigkill() {
 /// Concurrent writes must not look like damage.
 #[test]
 fn the_journal_of_a_busy_node_can_be_inspected() {
-    run(Duration::from_secs(55), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let settings =
             "[http]\nmax_body = '32KiB'\n[journal]\nsegment = '96KiB'\n[cold]\nhot_age = '100ms'\nevery = '50ms'";

@@ -49,7 +49,7 @@ async fn assert_no_quorum(survivor: &Server, load: &Workload) {
 
 #[test]
 fn three_processes_lose_nothing_while_they_are_killed_one_by_one_and_together() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let mut servers = started_in_order(folder.path(), [2, 0, 1]);
         let authorities = authorities(&servers);
@@ -83,7 +83,7 @@ fn three_processes_lose_nothing_while_they_are_killed_one_by_one_and_together() 
 
 #[test]
 fn a_shutdown_under_load_does_not_affect_other_nodes() {
-    run(Duration::from_secs(59), async {
+    run(async {
         let folder = tempfile::tempdir().unwrap();
         let mut servers = cluster(folder.path(), "");
         start_all(&mut servers).unwrap();
@@ -105,7 +105,7 @@ fn a_shutdown_under_load_does_not_affect_other_nodes() {
 
 #[test]
 fn three_nodes_form_a_cluster_in_any_order_of_start() {
-    run(Duration::from_secs(59), async {
+    run(async {
         for order in [[0, 1, 2], [2, 1, 0]] {
             let folder = tempfile::tempdir().unwrap();
             let servers = started_in_order(folder.path(), order);

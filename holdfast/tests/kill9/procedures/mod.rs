@@ -20,7 +20,4 @@ mod recovery;
 mod stale_copies;
 mod upgrade;
 
-/// Runs a test. Each step has a timeout of its own, which gives a better message than this one.
-fn run(test: impl Future<Output = ()>) {
-    crate::process::run(std::time::Duration::from_secs(900), test);
-}
+use crate::process::run;
