@@ -21,7 +21,7 @@ impl Proxies {
             .http(value("http_proxy"))
             .https(value("https_proxy"))
             .no(value("no_proxy"));
-        Self(matcher.build())
+        Self(matcher.build_lossy())
     }
 
     /// The proxy for a URL. Loopback addresses have none: the proxy would connect to its own machine.

@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec;
 
 use futures_util::{Stream, StreamExt};
 use net::rt;
@@ -14,9 +15,9 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use storage::error::is_disk_full;
 
 use crate::replication::{
-    adapter::types::{LogId, Payload, StoredMembership, Types},
+    adapter::types::{Entry, LogId, Payload, StoredMembership, Types},
     fatal::FatalLatch,
-    log::reader::{BATCH_BYTES, BATCH_ENTRIES},
+    log::reader::{BATCH_BYTES, BATCH_ENTRIES, LogReader},
     snapshot::incoming::IncomingSnapshot,
     state_machine::{
         StateMachine,
@@ -111,6 +112,7 @@ impl Applier {
     where
         Strm: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
+        let mut read_ahead = vec::IntoIter::default();
         let mut more = true;
         while more {
             let (mut batch, mut responders) = (Vec::new(), Vec::new());
@@ -120,7 +122,11 @@ impl Applier {
                     more = false;
                     break;
                 };
-                let (entry, responder) = next?;
+                let (mut entry, responder) = next?;
+                if matches!(entry.payload, Payload::Blank) {
+                    let (following, _) = entries.size_hint();
+                    entry = self.load(entry.log_id, following, &mut read_ahead).await?;
+                }
                 if let Payload::Normal(envelope) = &entry.payload {
                     bytes += envelope.body.len();
                 }
@@ -149,6 +155,18 @@ impl Applier {
             }
         }
         Ok(())
+    }
+
+    /// The entry for a placeholder of [`LogReader`]. Reads up to `following` further entries ahead.
+    async fn load(&self, id: LogId, following: usize, read_ahead: &mut vec::IntoIter<Entry>) -> io::Result<Entry> {
+        let is_wanted = |entry: &Entry| entry.log_id == id;
+        if let Some(entry) = read_ahead.find(is_wanted) {
+            return Ok(entry);
+        }
+        let reader = LogReader::new(self.machine.log.clone());
+        *read_ahead = reader.read_to_apply(id.index, 1 + following as u64).await?.into_iter();
+        let entry = read_ahead.find(is_wanted);
+        entry.ok_or_else(|| io::Error::other(format!("cannot apply entry {id}: it is not in the log")))
     }
 
     async fn install(&self, meta: &RaftSnapshotMeta, snapshot: GroupSnapshot) -> io::Result<()> {

@@ -22,7 +22,7 @@ use crate::replication::{
         piggyback::Piggybacked,
         pipeline::{Pipeline, ReplicationResult},
         transmission_time,
-        wire::{self, AppendRequest, AppendResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse},
+        wire::{self, AppendRequest, TransferRequest, TransferResponse, VoteRequest, VoteResponse},
     },
 };
 
@@ -50,19 +50,13 @@ impl RaftNetworkFactory<Types> for Network {
 impl RaftNetworkV2<Types> for PeerClient {
     type SnapshotData = GroupSnapshot;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendRequest,
-        option: RPCOption,
-    ) -> Result<AppendResponse, RPCError<Types>> {
-        // A late heartbeat is repeated. Entries that take long to store are not.
-        let deadline = if request.entries.is_empty() {
-            option.soft_ttl()
-        } else {
-            self.deadline(&option)
-        };
-        let appended = self.append(wire::encode_append(&request), deadline).await?;
-        Ok(appended.response)
+    async fn append_entries(&mut self, request: AppendRequest, option: RPCOption) -> ReplicationResult {
+        let prev = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let appended = self
+            .append(wire::encode_append(&request), self.deadline(&option))
+            .await?;
+        appended.response.into_result(prev, last)
     }
 
     fn stream_append<'s, S>(
@@ -114,7 +108,7 @@ impl RaftNetworkV2<Types> for PeerClient {
     }
 
     async fn pre_vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, RPCError<Types>> {
-        self.ask(Message::PreVote, RPCTypes::Vote, request, &option).await
+        self.ask(Message::PreVote, RPCTypes::PreVote, request, &option).await
     }
 
     async fn full_snapshot(

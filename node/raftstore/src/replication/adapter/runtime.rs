@@ -5,7 +5,7 @@
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::io;
-use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::ops::{Add, AddAssign, RangeInclusive, Sub, SubAssign};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use openraft::async_runtime::mutex::Mutex;
 use openraft::async_runtime::oneshot::{Oneshot, OneshotSender};
 use openraft::async_runtime::{AsyncRuntime, Instant, Select2, Select4};
 use openraft::{OptionalSend, OptionalSync};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::peer::Batching;
 use crate::replication::adapter::watch::FifoWatch;
@@ -155,6 +155,16 @@ impl Instant for RaftInstant {
     fn now() -> Self {
         Self(rt::Instant::now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        let nanos = self.0.as_nanos().checked_add(duration.as_nanos().try_into().ok()?)?;
+        Some(Self(rt::Instant::from_nanos(nanos)))
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        let nanos = self.0.as_nanos().checked_sub(duration.as_nanos().try_into().ok()?)?;
+        Some(Self(rt::Instant::from_nanos(nanos)))
+    }
 }
 
 impl Add<Duration> for RaftInstant {
@@ -228,6 +238,10 @@ impl Mpsc for TokioMpsc {
     fn channel<T: OptionalSend>(buffer: usize) -> (mpsc::Sender<T>, MpscRx<T>) {
         let (sender, receiver) = mpsc::channel(buffer);
         (sender, MpscRx(receiver))
+    }
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=Semaphore::MAX_PERMITS
     }
 }
 

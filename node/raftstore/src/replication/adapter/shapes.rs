@@ -9,7 +9,9 @@ use openraft::impls::leader_id_std::LeaderId;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::types::{LogId, Member, Membership, StoredMembership, Types, Vote, log_id};
+use super::types::{
+    InvalidMembership, LogId, Member, Membership, StoredMembership, Types, Vote, checked_membership, log_id,
+};
 use crate::ids::MemberId;
 
 /// Why no value has a shape.
@@ -18,7 +20,7 @@ pub(crate) enum InvalidShape {
     #[error("the vote has no candidate")]
     NoCandidate,
     #[error(transparent)]
-    Membership(#[from] openraft::errors::MembershipError<MemberId>),
+    Membership(#[from] InvalidMembership),
 }
 
 /// A type of openraft.
@@ -98,7 +100,7 @@ impl HasShape for Membership {
     }
 
     fn from_shape((voters, members): Self::Shape) -> Result<Self, InvalidShape> {
-        Ok(Self::new(voters, members)?)
+        Ok(checked_membership(voters, members)?)
     }
 }
 
@@ -122,12 +124,18 @@ impl HasShape for VoteRequest {
     type Shape = (<Vote as HasShape>::Shape, Option<(u64, u64)>, bool);
 
     fn shape(&self) -> Self::Shape {
-        (self.vote.shape(), self.last_log_id.shape(), self.leadership_transfer)
+        (
+            self.vote.shape(),
+            self.last_log_id.shape(),
+            self.leadership_transfer_from.is_some(),
+        )
     }
 
     fn from_shape((vote, last, is_transfer): Self::Shape) -> Result<Self, InvalidShape> {
         let mut request = Self::new(Vote::from_shape(vote)?, Option::from_shape(last)?);
-        request.leadership_transfer = is_transfer;
+        // The shape does not name the leader. Until the voter fills that in, the candidate's uncommitted vote marks the
+        // transfer, and overrides no lease.
+        request.leadership_transfer_from = is_transfer.then_some(request.vote);
         Ok(request)
     }
 }
@@ -148,39 +156,6 @@ impl HasShape for VoteResponse {
             Option::from_shape(last)?,
             is_granted,
         ))
-    }
-}
-
-type AppendResponse = openraft::raft::AppendEntriesResponse<Types>;
-
-/// The shape of an answer to AppendEntries.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum AppendAnswer {
-    Success,
-    PartialSuccess(Option<(u64, u64)>),
-    Conflict,
-    HigherVote(<Vote as HasShape>::Shape),
-}
-
-impl HasShape for AppendResponse {
-    type Shape = AppendAnswer;
-
-    fn shape(&self) -> Self::Shape {
-        match self {
-            Self::Success => AppendAnswer::Success,
-            Self::PartialSuccess(upto) => AppendAnswer::PartialSuccess(upto.shape()),
-            Self::Conflict => AppendAnswer::Conflict,
-            Self::HigherVote(vote) => AppendAnswer::HigherVote(vote.shape()),
-        }
-    }
-
-    fn from_shape(shape: Self::Shape) -> Result<Self, InvalidShape> {
-        Ok(match shape {
-            AppendAnswer::Success => Self::Success,
-            AppendAnswer::PartialSuccess(upto) => Self::PartialSuccess(Option::from_shape(upto)?),
-            AppendAnswer::Conflict => Self::Conflict,
-            AppendAnswer::HigherVote(vote) => Self::HigherVote(Vote::from_shape(vote)?),
-        })
     }
 }
 

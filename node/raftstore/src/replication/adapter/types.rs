@@ -1,10 +1,11 @@
 //! Types that openraft is instantiated with.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use openraft::errors::{EmptyMembership, NodeNotFound};
 use openraft::raft::responder::Responder;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -25,8 +26,10 @@ impl openraft::RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, MemberId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Envelope, MemberId, Member>;
-    type Entry = openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<MemberId, Member>;
+    type Payload = Payload;
+    type Entry = openraft::impls::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = Runtime;
     type Responder<T>
         = ProposalResponder<T>
@@ -46,15 +49,35 @@ pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 /// A log id and its payload.
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
 /// The payload of an entry.
-pub(crate) type Payload = openraft::EntryPayload<Envelope, MemberId, Member>;
+pub(crate) type Payload = openraft::impls::EntryPayload<Envelope, Membership>;
 /// Voters and learners.
-pub(crate) type Membership = openraft::Membership<MemberId, Member>;
+pub(crate) type Membership = openraft::impls::Membership<MemberId, Member>;
 /// Voters and learners, and the log id of their entry.
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 
 /// The log id of a term and an index.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(openraft::alias::CommittedLeaderIdOf::<Types>::new(term), index)
+}
+
+/// Why voters and members do not form a membership.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidMembership {
+    #[error(transparent)]
+    NoVoters(#[from] EmptyMembership),
+    #[error(transparent)]
+    UnknownVoter(#[from] NodeNotFound<MemberId>),
+}
+
+/// Validates a membership from a peer, a disk or a backup. openraft rejects empty voter sets only in proposals.
+pub(crate) fn checked_membership(
+    voters: Vec<BTreeSet<MemberId>>,
+    members: BTreeMap<MemberId, Member>,
+) -> Result<Membership, InvalidMembership> {
+    if voters.iter().any(BTreeSet::is_empty) {
+        return Err(EmptyMembership {}.into());
+    }
+    Ok(Membership::new(voters, members)?)
 }
 
 /// A member of a group.

@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use openraft::async_runtime::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use openraft::{OptionalSend, OptionalSync};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 
 /// The channel for openraft.
 #[derive(Debug)]
@@ -32,6 +32,7 @@ fn channel<T>(init: T) -> (Sender<T>, Receiver<T>) {
         senders: AtomicUsize::new(1),
         receivers: AtomicUsize::new(1),
         changed: Notify::new(),
+        filter: OnceCell::new(),
     });
     (Sender { shared: shared.clone() }, Receiver { shared, seen: 0 })
 }
@@ -44,6 +45,13 @@ struct Shared<T> {
     receivers: AtomicUsize,
     /// Notified after each value, and when the last sender is dropped. Wakes in the order of waiting.
     changed: Notify,
+    filter: OnceCell<Filter<T>>,
+}
+
+/// See [`Receiver::ignore_modifications`].
+struct Filter<T> {
+    clone: fn(&T) -> T,
+    is_ignored: fn(T, &T) -> bool,
 }
 
 impl<T> Shared<T> {
@@ -103,8 +111,12 @@ impl<T: OptionalSend + OptionalSync> WatchSender<FifoWatch, T> for Sender<T> {
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
-        let modified = modify(&mut self.shared.value.write().unwrap_or_else(PoisonError::into_inner));
-        if modified {
+        let mut value = self.shared.value.write().unwrap_or_else(PoisonError::into_inner);
+        let filtered = self.shared.filter.get().map(|filter| (filter, (filter.clone)(&value)));
+        let modified = modify(&mut value);
+        let is_announced = modified && !filtered.is_some_and(|(filter, old)| (filter.is_ignored)(old, &value));
+        drop(value);
+        if is_announced {
             self.shared.announce();
         }
         modified
@@ -127,6 +139,15 @@ impl<T: OptionalSend + OptionalSync> WatchSender<FifoWatch, T> for Sender<T> {
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
+}
+
+impl<T: Clone> Receiver<T> {
+    /// From now on, `send_if_modified` notifies no receiver of this channel if `is_ignored` holds for the old and the
+    /// new value. The new value is still stored. Only the first call has an effect.
+    pub(crate) fn ignore_modifications(&self, is_ignored: fn(T, &T) -> bool) {
+        let clone = T::clone;
+        let _first_or_not = self.shared.filter.set(Filter { clone, is_ignored });
+    }
 }
 
 impl<T> Clone for Receiver<T> {
@@ -215,6 +236,17 @@ mod tests {
                 }
             });
             assert_eq!(changed, Ok(()));
+        }
+    }
+
+    #[test]
+    fn an_ignored_modification_is_stored_without_a_notification() {
+        let (sender, mut receiver) = channel(10);
+        receiver.ignore_modifications(|old, new| old / 10 == new / 10);
+        for (value, is_notified) in [(11, false), (20, true), (21, false)] {
+            sender.send_if_different(value);
+            assert_eq!(receiver.changed().now_or_never().is_some(), is_notified, "{value}");
+            assert_eq!(*receiver.borrow_watched(), value);
         }
     }
 

@@ -33,7 +33,7 @@ use std::time::Duration;
 use net::rt::{self, Either, Mutex, Quantum};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{self, Fatal, RaftError};
-use openraft::{Config, Raft, SnapshotPolicy};
+use openraft::{Config, ConfigError, Raft, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
 use crate::ids::{GroupId, MemberId};
@@ -151,7 +151,7 @@ impl Group {
         transport: Arc<dyn Transport>,
         fatal: Arc<FatalLatch>,
         body_bytes: Arc<Semaphore>,
-    ) -> Result<Arc<Self>, Fatal<Types>> {
+    ) -> Result<Arc<Self>, RaftError<Types, ConfigError>> {
         let raft_settings = &settings.raft;
         let (number, node_id) = (machine.group, settings.member_id);
         let network = Network {
@@ -177,9 +177,14 @@ impl Group {
             fatal: fatal.clone(),
         };
         let raft = Raft::new(node_id, Arc::new(config(settings)), network.clone(), log, applier).await?;
+        // Every AppendEntries changes this field, and would wake all tasks that wait for a change of role or leader.
+        raft.server_metrics().ignore_modifications(|mut old, new| {
+            old.last_leader_contact = new.last_leader_contact;
+            old == *new
+        });
 
-        // openraft restores the vote after a restart, but not the promise that went with it. As long as the last leader may trust its
-        // lease, this node votes for no other, and is no candidate.
+        // As long as the last leader may trust its lease, this node votes for no other, and is no candidate. openraft
+        // renews the promise after a restart, but only for the current timeout, which may be shorter than before.
         let is_alone = raft.with_raft_state(move |state| {
             let membership = state.membership_state.effective().membership();
             // A replica that waits for its first Raft snapshot knows no voters, but may be one.
@@ -356,12 +361,13 @@ fn config(settings: &Settings) -> Config {
         api_channel_size: Some(8192),
         notification_channel_size: Some(8192),
         state_machine_channel_size: Some(1024),
-        // `leadership::election` has its own timers.
+        // `leadership` has its own timers.
+        enable_tick: false,
         enable_elect: false,
         enable_pre_vote: Some(true),
         // openraft would pause heartbeats as soon as the lease expires, after one lost heartbeat. See `leadership::heartbeat`.
         quorum_loss_probe_interval: None,
-        // A leader that lost its unsynced tail would write other entries under the same log ids.
+        // A restarted leader would campaign at once, without a pre-vote, and could depose its successor.
         enable_leader_restore: Some(false),
         // A follower loses its last acknowledged batch if that is corrupted during a power loss. Otherwise the leader would never send
         // those entries again, and would go on counting the follower as having them.

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::Group;
 use crate::peer::Message;
 use crate::replication::{
-    adapter::shapes::Shaped,
+    adapter::{shapes::Shaped, types::Vote},
     error::RequestError,
     transport::wire::{self, AppendResponse, Appended, TransferRequest, VoteRequest, decode},
 };
@@ -33,7 +33,7 @@ impl Group {
                 if admitted.is_none() && self.machine.log.state().vote.is_none_or(|own| own <= request.vote) {
                     return Err(RequestError::Released);
                 }
-                let appended = self.raft.append_entries(request).await;
+                let appended = self.raft.append_entries(request).await.map(AppendResponse::from);
                 self.locality.note_progress();
                 if !matches!(appended, Ok(AppendResponse::HigherVote(_))) {
                     self.last_heard.note(arrived);
@@ -45,9 +45,11 @@ impl Group {
                 Ok(appended.encode())
             }
             Message::Vote | Message::PreVote => {
-                let (Shaped(request), _) = decode::<Shaped<VoteRequest>>("RequestVote", &payload)?;
+                let (Shaped(mut request), _) = decode::<Shaped<VoteRequest>>("RequestVote", &payload)?;
                 // A leader that transfers its leadership has given up its lease.
-                if !request.leadership_transfer && rt::Instant::now() < self.votes_from {
+                if request.leadership_transfer_from.is_some() {
+                    request.leadership_transfer_from = self.predecessor_of(&request.vote);
+                } else if rt::Instant::now() < self.votes_from {
                     return Err(RequestError::VoteWithheld);
                 }
                 if message == Message::PreVote {
@@ -85,6 +87,14 @@ impl Group {
             }
             other => Err(RequestError::NotRaft(other)),
         }
+    }
+
+    /// The leader that has transferred its leadership to a candidate, which the wire format omits: it is the leader of
+    /// the preceding term. openraft overrides a lease only if it belongs to that leader.
+    fn predecessor_of(&self, candidate: &Vote) -> Option<Vote> {
+        let own = self.machine.log.state().vote?.leader_id;
+        let precedes = candidate.leader_id.term.checked_sub(1) == Some(own.term);
+        precedes.then(|| Vote::new_committed(own.term, own.voted_for))
     }
 
     /// Lets either a pre-vote or this node's own succeed. If both did, they would split the vote.

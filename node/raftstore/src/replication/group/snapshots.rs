@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt;
+use openraft::raft::AppendError;
 use openraft::storage::Snapshot;
 use storage::error::is_disk_full;
 
 use super::Group;
 use crate::replication::{
-    adapter::types::Vote,
+    adapter::types::{LogId, Vote},
     applier::GroupSnapshot,
     error::{GroupError, ReceiveError},
     log::{codec::damaged, resumable},
@@ -21,7 +22,7 @@ use crate::replication::{
         incoming::IncomingSnapshot,
     },
     state_machine::position::meta_of,
-    transport::wire::{AppendRequest, AppendResponse, Offer, OfferReply, Piece, PieceContent, PieceReply},
+    transport::wire::{AppendRequest, Offer, OfferReply, Piece, PieceContent, PieceReply},
 };
 
 /// How long an unfinished transfer is kept while no group receives a piece.
@@ -162,7 +163,7 @@ impl Group {
             ));
         };
         if position.applied <= self.machine.state().position.applied {
-            return self.refuse_snapshot(piece.vote).await;
+            return self.refuse_snapshot(piece.vote, position.applied).await;
         }
         // A deposed leader of an earlier version may send this.
         if position.is_beyond(&piece.vote) {
@@ -188,16 +189,20 @@ impl Group {
 
     /// Answers a snapshot that is not needed. The sender extends its lease by this answer, so openraft has to accept its vote as for any
     /// AppendEntries.
-    async fn refuse_snapshot(&self, vote: Vote) -> Result<PieceReply, ReceiveError> {
+    ///
+    /// The sender also counts the entries up to `last` as durable here, but the Raft snapshot that brought them may not
+    /// be flushed yet. openraft's response guarantees durability only up to the entry that the request names.
+    async fn refuse_snapshot(&self, vote: Vote, last: Option<LogId>) -> Result<PieceReply, ReceiveError> {
         let heartbeat = AppendRequest {
             vote,
-            prev_log_id: None,
+            prev_log_id: last,
             entries: Vec::new(),
             leader_commit: None,
         };
         match self.raft.append_entries(heartbeat).await {
-            Ok(AppendResponse::HigherVote(higher)) => Ok(PieceReply::Higher(higher)),
-            Ok(_) => Ok(PieceReply::Done(vote)),
+            Ok(Ok(_)) => Ok(PieceReply::Done(vote)),
+            Ok(Err(AppendError::HigherVote(higher))) => Ok(PieceReply::Higher(higher)),
+            Ok(Err(conflict @ AppendError::Conflict { .. })) => Ok(PieceReply::Restart(conflict.to_string())),
             Err(error) => Err(self.raft_failed(error).into()),
         }
     }

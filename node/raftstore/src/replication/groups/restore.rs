@@ -18,7 +18,7 @@ use openraft::entry::RaftEntry;
 use super::Groups;
 use crate::ids::{GroupId, MemberId};
 use crate::replication::{
-    adapter::types::{Entry, Envelope, LogId, Member, Membership, Payload, StoredMembership, Vote, log_id},
+    adapter::types::{Entry, Envelope, LogId, Member, Payload, StoredMembership, Vote, checked_membership, log_id},
     error::{GroupError, ReceiveError},
     group::{
         Group,
@@ -300,7 +300,7 @@ impl Restoration {
     pub async fn members(mut self, members: BTreeMap<MemberId, String>) -> Result<(), ReplayError> {
         let members = Member::all(members);
         let voters = members.keys().copied().collect();
-        let membership = Membership::new(vec![voters], members).map_err(|error| ReplayError::InvalidMembers {
+        let membership = checked_membership(vec![voters], members).map_err(|error| ReplayError::InvalidMembers {
             reason: error.to_string(),
         })?;
         self.add_new(Payload::Membership(membership));
@@ -344,7 +344,7 @@ impl Restoration {
             // Everything in a backup was committed.
             leader_commit: Some(last),
         };
-        let appended = self.group.raft.append_entries(request).await;
+        let appended = self.group.raft.append_entries(request).await.map(AppendResponse::from);
         match appended.map_err(|error| self.group.raft_failed(error))? {
             AppendResponse::Success => {
                 self.last = Some(last);

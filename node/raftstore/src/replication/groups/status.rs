@@ -124,11 +124,12 @@ impl Groups {
     ///
     /// Asks by a pre-vote that cannot succeed: every version responds to that with the end of its log, and changes nothing.
     pub async fn log_entries_of(&self, group: GroupId, member: MemberId, timeout: Duration) -> Option<u64> {
+        let vote = Vote::new(0, self.member_id());
         let request = VoteRequest {
-            vote: Vote::new(0, self.member_id()),
+            vote,
             last_log_id: None,
             // Otherwise a member that has just started rejects the request.
-            leadership_transfer: true,
+            leadership_transfer_from: Some(vote),
         };
         let parts = wire::encode(&Shaped(request), Vec::new());
         let transport = &self.group(group).transport;

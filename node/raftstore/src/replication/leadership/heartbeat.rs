@@ -1,8 +1,8 @@
 //! Heartbeat timer: one for all groups of a node.
 //!
-//! openraft has a timer in every group, which ticks five times for each heartbeat. With many groups, of which few are busy, that is most of
-//! what a node does. So these timers are off, and one timer sends the heartbeats of all groups that this node leads: those for one peer
-//! share frames. In between it checks groups without a leader when their [election timers](super::election) are due.
+//! openraft has a heartbeat timer in every group, and they fire at different times. So these timers are off, and one
+//! timer sends the heartbeats of all groups that this node leads: those for one peer share frames. In between it checks
+//! groups without a leader when their [election timers](super::election) are due.
 //!
 //! A leader without a quorum pauses its heartbeats from time to time, or the followers that it still reaches would never vote for another.
 //! The first pause comes late: after a short partition the followers may still wait for this leader, and its next heartbeat ends the outage.
@@ -62,10 +62,12 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, interval: Duration, ticks: Tick
             if is_heartbeat {
                 let pauses = leads && is_pause(group.without_quorum(&mut tenures[number], now), group.timeouts.silence);
                 group.pauses_heartbeats.store(pauses, Ordering::Relaxed);
-                group
-                    .raft
-                    .runtime_config()
-                    .tick(leads && !pauses && !group.send_heartbeats());
+                let needs_own_timer = leads && !pauses && !group.send_heartbeats();
+                let config = group.raft.runtime_config();
+                // Setting it wakes the group, even if nothing changes.
+                if config.is_tick_enabled() != needs_own_timer {
+                    config.tick(needs_own_timer);
+                }
             }
             if leads {
                 // When this node no longer leads, its election timer starts from here.
@@ -94,10 +96,6 @@ impl Group {
 
     /// Sends heartbeats. `false`: the group's queue is full, and openraft's own timer has to do it. Other groups don't wait for this one.
     fn send_heartbeats(&self) -> bool {
-        // A call to an openraft that has stopped waits for its end, and must not be cancelled.
-        if self.raft.metrics().borrow_watched().running_state.is_err() {
-            return false;
-        }
         self.is_triggered(self.raft.trigger().heartbeat().now_or_never())
     }
 }

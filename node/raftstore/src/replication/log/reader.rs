@@ -6,10 +6,12 @@ use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream;
 use net::rt::{self, Instant, Quantum};
 use openraft::OptionalSend;
+use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogReader;
+use smallvec::SmallVec;
 use storage::journal::{JournalError, RecordLocation};
 
 use crate::replication::{
@@ -76,6 +78,12 @@ impl LogReader {
             }
             rt::sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// One batch of at most `count` committed entries, for the state machine.
+    pub(crate) async fn read_to_apply(&self, from: u64, count: u64) -> io::Result<Vec<Entry>> {
+        let to = from.saturating_add(count.min(BATCH_ENTRIES.get_u64()));
+        self.read_within(APPLY_TIMEOUT, from, to, BATCH_BYTES.get()).await
     }
 
     /// Where the older entries are in the journal, and the newer ones, which are in memory.
@@ -169,6 +177,8 @@ impl RaftLogReader<Types> for LogReader {
         }
     }
 
+    /// Yields blank placeholders, whose payloads `applier` reads in bounded batches. openraft calls this only to apply
+    /// entries, and collects the whole range first, with no limit on its bytes.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -177,31 +187,16 @@ impl RaftLogReader<Types> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        let reader = self.clone();
-        stream::unfold(Some(from), move |next| {
-            let reader = reader.clone();
-            async move {
-                let from = next.filter(|from| *from < to)?;
-                let upto = to.min(from.saturating_add(BATCH_ENTRIES.get_u64()));
-                let (items, next) = match reader.read_within(APPLY_TIMEOUT, from, upto, BATCH_BYTES.get()).await {
-                    // Entries outside the log are no error: the state machine refuses what doesn't follow.
-                    Ok(entries) => {
-                        let next = entries.last().map(|last| last.log_id.index + 1);
-                        (entries.into_iter().map(Ok).collect(), next)
-                    }
-                    Err(error) => (vec![Err(error)], None),
-                };
-                Some((stream::iter::<Vec<io::Result<Entry>>>(items), next))
-            }
-        })
-        .flatten()
+        let state = self.log.state();
+        // Entries outside the log are no error: the state machine rejects a gap.
+        let ids = (from.max(state.first)..to).map_while(|index| Some(log_id(state.slot(index)?.term, index)));
+        let ids: SmallVec<[LogId; 16]> = ids.collect();
+        stream::iter(ids.into_iter().map(|id| Ok(Entry::new_blank(id))))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::entry::RaftEntry;
-
     use super::*;
     use crate::replication::{
         log::{

@@ -1,7 +1,7 @@
 //! Purging: tells openraft how much is flushed, so that it purges the log below.
 //!
 //! openraft purges only up to its last snapshot. Here such a snapshot holds nothing: it reports the position up to which the index is
-//! durable. Its own policy for purges is off: it could lower the target of a purge that waits for a follower.
+//! durable. Its own policy for purges is off: it knows neither the limits on bytes nor what must be retained.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -105,8 +105,8 @@ impl Group {
 
     /// Writes one entry with these members, and waits until it is committed.
     ///
-    /// Unlike `change_membership`, this call refuses until the leader has committed an entry of its own term. Otherwise two leaders could
-    /// each commit a change of the same members, with majorities that share no node.
+    /// openraft rejects it until the leader has committed an entry of its own term. Otherwise two leaders could each
+    /// commit a change of the same members, with majorities that share no node.
     async fn set_members(
         &self,
         voters: Vec<BTreeSet<MemberId>>,

@@ -9,6 +9,7 @@ mod data_loss;
 mod expiry;
 mod invalid_messages;
 pub(super) mod one_node;
+mod openraft_contract;
 mod openraft_suite;
 mod placement;
 mod recall;

@@ -84,7 +84,7 @@ fn a_member_of_a_cluster_does_not_apply_an_uncommitted_entry_to_leave_its_store(
             entries,
             leader_commit: None,
         };
-        groups.group(GROUP).raft.append_entries(request).await.unwrap();
+        groups.group(GROUP).raft.append_entries(request).await.unwrap().unwrap();
         node.stop(groups, false).await;
 
         node.former_cold = node.cold.take();

@@ -55,7 +55,7 @@ pub(crate) struct Network {
 pub(crate) struct PeerClient {
     pub(crate) network: Network,
     pub(crate) target: MemberId,
-    /// Whether its calls go before others.
+    /// Whether it sends heartbeats, which go before other calls.
     pub(crate) is_urgent: bool,
 }
 
@@ -120,12 +120,18 @@ impl PeerClient {
         option: &RPCOption,
     ) -> Result<A, RPCError<Types>> {
         let parts = wire::encode(&Shaped(request), Vec::new());
-        let answer = self.call(message, action, parts, self.deadline(option)).await;
+        // openraft does not enforce its limit, and would count a late pre-vote towards a later round.
+        let deadline = self.deadline(option).min(option.hard_ttl());
+        let answer = self.call(message, action, parts, deadline).await;
         answer.map(|Shaped(answer)| answer)
     }
 
     /// The deadline of a call that openraft gives this option.
     pub(crate) fn deadline(&self, option: &RPCOption) -> Duration {
+        if self.is_urgent {
+            // openraft sends a follower no heartbeat while the previous one is in flight.
+            return option.hard_ttl();
+        }
         option.soft_ttl().max(self.network.deadline)
     }
 }

@@ -1,7 +1,6 @@
 //! Piggybacking of commits: a follower without readers learns of a commit with the next entries, not by a request of its own.
 //!
 //! openraft produces an AppendEntries without entries whenever the commit index advances, which would double the number of requests.
-//! Such a request cannot be dropped once it exists, because openraft would count earlier responses towards its lease (see `pipeline`).
 //! So openraft's stream of requests is not polled unless
 //!
 //! - the log has new entries;

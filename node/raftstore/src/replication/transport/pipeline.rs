@@ -4,16 +4,12 @@
 //! openraft gets the answers in the order of the requests. The first one that is not a plain success ends the stream, and openraft starts
 //! the next one after the last acknowledged entry.
 //!
-//! **Leases.** openraft counts an answer for everything it has sent that ends at the same entry, also for later requests, and extends its
-//! lease by that. A request without entries, which only carries the committed index, ends at the same entry as the one before. So an
-//! answer is skipped while a later request that ends at the same entry has none: the answer to that one says the same, and is as new as
-//! openraft assumes. Otherwise a leader that was suspended would extend its lease by old answers.
+//! **Leases.** A request without entries, which only carries the committed index, ends at the same entry as the one
+//! before. openraft attributes a response to the earliest request that ends at its entry, so an old response never
+//! renews the lease from the time of a later request.
 //!
 //! **Fewer answers.** An answer without news is not passed on: it would cost openraft two turns of the task that handles all writes of a
 //! group. That applies to the committed index of entries that the follower has acknowledged.
-//!
-//! **Progress.** After a batch, openraft sends only committed indices until the batch is answered. While other clients write, there would
-//! always be a later request. So after some skipped answers nothing is sent until one is passed on.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -23,16 +19,12 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
 use futures_util::stream::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::StreamAppendResult;
+use openraft::raft::AppendResult;
 
 use crate::replication::{
     adapter::types::{Entry, LogId, Payload, Types},
     transport::wire::{AppendRequest, AppendResponse},
 };
-
-/// Answers that are skipped in a row before nothing more is sent until one is passed on. Two are usual, so that a single client never
-/// waits.
-const SKIPPED_MAX: usize = 3;
 
 /// With fewer bytes in flight, a pipeline ignores the backlog of its link. Small appends then pay nothing for the check.
 const SMALL_BYTES: usize = 64 << 10;
@@ -47,7 +39,7 @@ pub(crate) struct Window {
 }
 
 /// The result of one request, for openraft.
-pub(crate) type ReplicationResult = Result<StreamAppendResult<Types>, RPCError<Types>>;
+pub(crate) type ReplicationResult = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// Sends the requests of `input`, and yields their results. `send` also gets the bytes of earlier requests that are under way.
 pub(crate) struct Pipeline<S, F, B = fn() -> bool> {
@@ -59,11 +51,7 @@ pub(crate) struct Pipeline<S, F, B = fn() -> bool> {
     window: Window,
     /// There are few, and all are polled each time: that costs less than to find out which one was woken.
     under_way: VecDeque<MaybeDone<BoxFuture<'static, FollowerAnswer>>>,
-    /// The last entry of each.
-    ends: VecDeque<Option<LogId>>,
     bytes: usize,
-    /// Answers skipped since the last one that was passed on.
-    skipped: usize,
     /// The last entry sent here that openraft knows to be acknowledged.
     acknowledged: Option<LogId>,
     /// No request has succeeded yet.
@@ -92,9 +80,7 @@ where
             is_backlogged,
             window,
             under_way: VecDeque::new(),
-            ends: VecDeque::new(),
             bytes: 0,
-            skipped: 0,
             acknowledged: None,
             is_first: true,
             has_ended: false,
@@ -104,8 +90,7 @@ where
     fn has_room(&self) -> bool {
         let Window { requests, bytes } = self.window;
         self.under_way.is_empty()
-            || (self.skipped < SKIPPED_MAX
-                && self.under_way.len() < requests
+            || (self.under_way.len() < requests
                 && self.bytes < bytes
                 && (self.bytes < SMALL_BYTES || !(self.is_backlogged)()))
     }
@@ -121,7 +106,6 @@ where
                     let bytes = request.entries.iter().map(size).sum();
                     let sending = (self.send)(request, self.bytes);
                     self.bytes += bytes;
-                    self.ends.push_back(last);
                     self.under_way.push_back(maybe_done(Box::pin(async move {
                         let answer = sending.await;
                         FollowerAnswer {
@@ -148,21 +132,14 @@ where
         Some(answer)
     }
 
-    /// Processes an answer. `None`: it is skipped, because a later one will say the same or an earlier one has.
+    /// Processes an answer. `None`: it is skipped, because an earlier one has said the same.
     fn answered(&mut self, answer: FollowerAnswer) -> Option<ReplicationResult> {
         self.bytes -= answer.bytes;
-        self.ends.pop_front();
         let is_complete = match &answer.answer {
             Ok(AppendResponse::Success) => true,
             Ok(AppendResponse::PartialSuccess(upto)) => *upto == answer.last,
             _ => false,
         };
-        if is_complete && self.ends.front() == Some(&answer.last) {
-            self.is_first = false;
-            self.skipped += 1;
-            return None;
-        }
-        self.skipped = 0;
         let has_entries = answer.prev != answer.last;
         if is_complete && !has_entries && self.acknowledged.is_some() && self.acknowledged == answer.last {
             return None;
@@ -188,7 +165,7 @@ where
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => self.has_ended = true,
         }
-        Ok(appended.into_stream_result(answer.prev, answer.last))
+        appended.into_result(answer.prev, answer.last)
     }
 }
 
@@ -236,9 +213,8 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::stream;
-    use net::rt;
     use openraft::entry::RaftEntry;
-    use openraft::raft::StreamAppendError;
+    use openraft::raft::AppendError;
     use tokio::sync::{mpsc, oneshot};
 
     use super::*;
@@ -369,21 +345,6 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_skipped_if_a_later_request_ends_at_the_same_entry() {
-        let (follower, mut pipeline) = pipeline(stream::iter([request(1, 10), committed(1), request(2, 10)]));
-        assert!(pipeline.next().now_or_never().is_none());
-        answer(&follower, 1, Ok(AppendResponse::Success));
-        assert!(pipeline.next().now_or_never().is_none());
-        answer(&follower, COMMITTED + 1, Ok(AppendResponse::Success));
-        let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
-        assert_eq!(result, Ok(Some(log_id(1, 1))));
-        answer(&follower, 2, Ok(AppendResponse::Success));
-        let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
-        assert_eq!(result, Ok(Some(log_id(1, 2))));
-        assert!(pipeline.next().now_or_never().unwrap().is_none());
-    }
-
-    #[test]
     fn answers_without_news_are_skipped() {
         let (proposed, mut log) = mpsc::unbounded_channel();
         let (follower, mut pipeline) = pipeline(stream::poll_fn(move |cx| log.poll_recv(cx)));
@@ -403,48 +364,6 @@ mod tests {
     }
 
     #[test]
-    fn committed_indices_do_not_delay_an_answer_forever() {
-        let sent = Arc::new(Mutex::new(0));
-        let counted = sent.clone();
-        let news = stream::iter([request(1, 10)].into_iter().chain((0..1000).map(|_| committed(1))));
-        let send = move |_, _| {
-            *counted.lock().unwrap() += 1;
-            async {
-                rt::yield_now().await;
-                Ok(AppendResponse::Success)
-            }
-        };
-        let mut pipeline = Pipeline::new(news, WINDOW, send, || false);
-        let result = net_testkit::run(pipeline.next());
-        assert_eq!(result.unwrap().unwrap(), Ok(Some(log_id(1, 1))));
-        let sent = *sent.lock().unwrap();
-        assert!(sent <= SKIPPED_MAX + WINDOW.requests, "{sent} requests for one result");
-    }
-
-    #[test]
-    fn a_skipped_answer_is_not_passed_on_if_the_next_one_is_a_refusal() {
-        for refusal in [
-            Ok(AppendResponse::HigherVote(Vote::new(9, MemberId(2)))),
-            Ok(AppendResponse::Conflict),
-            Err(lost()),
-        ] {
-            let (follower, mut pipeline) = pipeline(stream::iter([request(1, 10), committed(1)]));
-            assert!(pipeline.next().now_or_never().is_none());
-            answer(&follower, 1, Ok(AppendResponse::Success));
-            let higher = matches!(refusal, Ok(AppendResponse::HigherVote(_)));
-            answer(&follower, COMMITTED + 1, refusal);
-            let result = pipeline.next().now_or_never().unwrap().unwrap();
-            match result {
-                Ok(Err(StreamAppendError::HigherVote(_))) => assert!(higher),
-                // The entry before it was acknowledged, so a conflict is a network error.
-                Err(RPCError::Network(_)) => assert!(!higher),
-                other => panic!("{other:?}"),
-            }
-            assert!(pipeline.next().now_or_never().unwrap().is_none());
-        }
-    }
-
-    #[test]
     fn answers_are_passed_on_while_the_log_has_nothing_new() {
         let (proposed, mut log) = mpsc::unbounded_channel();
         let (follower, mut pipeline) = pipeline(stream::poll_fn(move |cx| log.poll_recv(cx)));
@@ -459,17 +378,17 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_answer_is_made_up_for_after_the_requests_have_ended() {
+    fn responses_are_awaited_after_the_requests_have_ended() {
         // Like openraft's stream, this one panics if it is polled after its end.
         let requests = [request(1, 10), committed(1)].into_iter();
         let input = stream::unfold(requests, |mut requests| async { Some((requests.next()?, requests)) });
         let (follower, mut pipeline) = pipeline(input.boxed());
         assert!(pipeline.next().now_or_never().is_none());
         answer(&follower, 1, Ok(AppendResponse::Success));
-        assert!(pipeline.next().now_or_never().is_none());
-        answer(&follower, COMMITTED + 1, Ok(AppendResponse::Success));
         let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
         assert_eq!(result, Ok(Some(log_id(1, 1))));
+        assert!(pipeline.next().now_or_never().is_none());
+        answer(&follower, COMMITTED + 1, Ok(AppendResponse::Success));
         assert!(pipeline.next().now_or_never().unwrap().is_none());
     }
 
@@ -489,7 +408,13 @@ mod tests {
         assert!(pipeline.next().now_or_never().is_none());
         answer(&follower, 1, Ok(AppendResponse::Conflict));
         let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
-        assert_eq!(result, Err(StreamAppendError::Conflict(log_id(1, 0))));
+        assert_eq!(
+            result,
+            Err(AppendError::Conflict {
+                log_id: log_id(1, 0),
+                hint: None
+            })
+        );
         assert!(pipeline.next().now_or_never().unwrap().is_none());
     }
 
@@ -523,7 +448,7 @@ mod tests {
         assert!(pipeline.next().now_or_never().is_none());
         answer(&follower, 1, Ok(AppendResponse::HigherVote(Vote::new(9, MemberId(2)))));
         let result = pipeline.next().now_or_never().unwrap().unwrap().unwrap();
-        assert_eq!(result, Err(StreamAppendError::HigherVote(Vote::new(9, MemberId(2)))));
+        assert_eq!(result, Err(AppendError::HigherVote(Vote::new(9, MemberId(2)))));
         assert!(pipeline.next().now_or_never().unwrap().is_none());
     }
 }

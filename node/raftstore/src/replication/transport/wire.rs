@@ -7,6 +7,8 @@
 //! The tail holds what must not be copied: encoded entries, or bytes of a snapshot.
 
 use bytes::Bytes;
+use openraft::errors::{NetworkError, RPCError};
+use openraft::raft::{AppendError, AppendResult};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -14,7 +16,7 @@ use smallvec::SmallVec;
 use crate::peer::detach_short;
 use crate::replication::{
     adapter::{
-        shapes::{self, Shaped},
+        shapes,
         types::{LogId, Types, Vote},
     },
     log::codec::{EntryEncoder, damaged, decode_entry, entry_len, strip_version, take_varint},
@@ -31,8 +33,6 @@ const SHORT: usize = 256;
 
 /// AppendEntries of openraft.
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
-/// The answer to it.
-pub(crate) type AppendResponse = openraft::raft::AppendEntriesResponse<Types>;
 /// RequestVote of openraft.
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
 /// The answer to it.
@@ -217,6 +217,49 @@ pub(crate) fn decode_append(payload: &Bytes) -> Result<AppendRequest, BadFormat>
     })
 }
 
+/// The result of AppendEntries on the wire. It has no log ids that the request has, and no conflict hint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    Success,
+    PartialSuccess(#[serde(with = "shapes")] Option<LogId>),
+    Conflict,
+    HigherVote(#[serde(with = "shapes")] Vote),
+}
+
+impl From<AppendResult<Types>> for AppendResponse {
+    /// openraft accepts all entries of a request or none.
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendResponse {
+    /// The result of a request for the entries after `prev`, up to `last`.
+    ///
+    /// # Errors
+    /// If it reports a conflict with the start of the log.
+    pub(crate) fn into_result(
+        self,
+        prev: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        Ok(match (self, prev) {
+            (Self::Success, _) => Ok(last),
+            (Self::PartialSuccess(upto), _) => Ok(upto),
+            (Self::HigherVote(vote), _) => Err(AppendError::HigherVote(vote)),
+            (Self::Conflict, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+            (Self::Conflict, None) => {
+                let error = damaged("AppendEntries response", "conflict without a previous entry");
+                return Err(RPCError::Network(NetworkError::new(&error)));
+            }
+        })
+    }
+}
+
 /// The response to AppendEntries.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
@@ -228,7 +271,7 @@ pub(crate) struct Appended {
 
 impl Appended {
     pub(crate) fn encode(self) -> Vec<Bytes> {
-        encode_answer(&(Shaped(self.response), self.may_delay_commits))
+        encode_answer(&(self.response, self.may_delay_commits))
     }
 
     /// # Errors
@@ -236,7 +279,7 @@ impl Appended {
     pub(crate) fn decode(payload: &[u8]) -> Result<Self, BadFormat> {
         const WHAT: &str = "AppendEntries response";
         let taken = postcard::take_from_bytes(strip_version(WHAT, VERSION, payload)?);
-        let (Shaped(response), rest) = taken.map_err(|error| damaged(WHAT, error))?;
+        let (response, rest) = taken.map_err(|error| damaged(WHAT, error))?;
         Ok(Self {
             response,
             may_delay_commits: rest.first() == Some(&1),

@@ -78,7 +78,7 @@ fn elections_and_transfers_keep_the_format_of_the_first_release() {
     let leader = Vote::new_committed(300, MemberId(1));
     let last = Some(log_id(2, 300));
     let mut ask = VoteRequest::new(vote, last);
-    ask.leadership_transfer = true;
+    ask.leadership_transfer_from = Some(vote);
     check_request(&Shaped(ask), "0109030102000102ac0201");
     check_request(&Shaped(VoteRequest::new(vote, None)), "0106030102000000");
     check_answer(
@@ -109,17 +109,11 @@ fn elections_and_transfers_keep_the_format_of_the_first_release() {
 /// Golden.
 #[test]
 fn answers_to_appends_keep_the_format_of_the_first_release() {
-    check_answer(&Shaped(AppendResponse::Success), "0100");
-    check_answer(&Shaped(AppendResponse::PartialSuccess(None)), "010100");
-    check_answer(
-        &Shaped(AppendResponse::PartialSuccess(Some(log_id(2, 300)))),
-        "01010102ac02",
-    );
-    check_answer(&Shaped(AppendResponse::Conflict), "0102");
-    check_answer(
-        &Shaped(AppendResponse::HigherVote(Vote::new(9, MemberId(1)))),
-        "010309010100",
-    );
+    check_answer(&AppendResponse::Success, "0100");
+    check_answer(&AppendResponse::PartialSuccess(None), "010100");
+    check_answer(&AppendResponse::PartialSuccess(Some(log_id(2, 300))), "01010102ac02");
+    check_answer(&AppendResponse::Conflict, "0102");
+    check_answer(&AppendResponse::HigherVote(Vote::new(9, MemberId(1))), "010309010100");
 }
 
 /// Golden.
@@ -298,8 +292,8 @@ fn answers_and_pieces_survive_a_round_trip() {
         AppendResponse::PartialSuccess(Some(log_id(1, 2))),
         higher,
     ] {
-        let bytes = encode_answer(&Shaped(answer.clone())).concat();
-        assert_eq!(decode_answer("answer", &bytes), Ok(Shaped(answer)));
+        let bytes = encode_answer(&answer).concat();
+        assert_eq!(decode_answer("answer", &bytes), Ok(answer));
     }
     let piece = Piece {
         vote: Vote::new_committed(1, MemberId(1)),
@@ -345,13 +339,13 @@ fn the_permission_to_delay_commits_is_compatible_with_earlier_versions() {
         response: AppendResponse::Success,
         may_delay_commits,
     };
-    let earlier = encode_answer(&Shaped(AppendResponse::Success));
+    let earlier = encode_answer(&AppendResponse::Success);
     assert_eq!(Appended::decode(&earlier.concat()), Ok(appended(false)));
     for (may_delay, golden) in [(false, "010000"), (true, "010001")] {
         let bytes = appended(may_delay).encode();
         assert_eq!(hex(&bytes), golden);
         assert_eq!(Appended::decode(&bytes.concat()), Ok(appended(may_delay)));
         let read_by_earlier = decode_answer("answer", &bytes.concat());
-        assert_eq!(read_by_earlier, Ok(Shaped(AppendResponse::Success)));
+        assert_eq!(read_by_earlier, Ok(AppendResponse::Success));
     }
 }
