@@ -22,13 +22,9 @@ pub struct SystemEntropy;
 
 impl Entropy for SystemEntropy {
     #[expect(clippy::disallowed_methods, reason = "the implementation that the lint points to")]
-    fn fill(&self, mut bytes: &mut [u8]) {
-        while !bytes.is_empty() {
-            match rustix::rand::getrandom(&mut *bytes, rustix::rand::GetRandomFlags::empty()) {
-                Ok(filled) => bytes = &mut bytes[filled..],
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => panic!("cannot read random numbers from the operating system: {error}"),
-            }
+    fn fill(&self, bytes: &mut [u8]) {
+        if let Err(error) = getrandom::fill(bytes) {
+            panic!("cannot read random numbers from the operating system: {error}");
         }
     }
 }
