@@ -1,4 +1,5 @@
-//! Memory and threads of an idle index: a node has 60 MB in all.
+//! Memory and threads of an idle index: a node has 60 MB in all. Reads `/proc`.
+#![cfg(target_os = "linux")]
 
 use std::fs;
 

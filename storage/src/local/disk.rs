@@ -19,7 +19,7 @@ use rustix::fs::{FallocateFlags, FlockOperation};
 use crate::{
     disk::{Disk, File, Fut, Space},
     local::{
-        folders::{create_durably, entries},
+        folders::{UNSUPPORTED, create_durably, entries},
         read::read_up_to,
     },
 };
@@ -264,7 +264,7 @@ impl LocalFile {
                     self.preallocated.store(len, Ordering::Relaxed);
                     return Ok(());
                 }
-                Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS | rustix::io::Errno::INVAL) => {}
+                Err(error) if UNSUPPORTED.contains(&error) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -286,6 +286,7 @@ impl File for LocalFile {
     }
 
     fn sync(&self) -> Fut<'_, io::Result<()>> {
+        // On macOS this is `F_FULLFSYNC`. A plain `fsync` would not flush the cache of the drive there.
         Box::pin(async move { self.file.sync_data() })
     }
 

@@ -4,6 +4,9 @@ use std::{fs, io, path::Path};
 
 use rustix::io::Errno;
 
+/// The errors of a file system that lacks an operation. The first two are distinct on macOS.
+pub(super) const UNSUPPORTED: [Errno; 4] = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOSYS, Errno::INVAL];
+
 /// Creates a folder and its missing parents, and makes their names durable. Blocks.
 pub(super) fn create_durably(folder: &Path) -> io::Result<()> {
     create(folder, &mut sync)
@@ -62,8 +65,8 @@ pub(super) fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
 }
 
 fn is_refusal(error: &io::Error) -> bool {
-    let refusals = [Errno::ACCESS, Errno::PERM, Errno::INVAL, Errno::OPNOTSUPP, Errno::ROFS];
-    Errno::from_io_error(error).is_some_and(|errno| refusals.contains(&errno))
+    let refusals = [Errno::ACCESS, Errno::PERM, Errno::ROFS];
+    Errno::from_io_error(error).is_some_and(|errno| refusals.contains(&errno) || UNSUPPORTED.contains(&errno))
 }
 
 #[expect(clippy::disallowed_methods, reason = "the implementation that the lint points to")]
