@@ -3,26 +3,21 @@
 //! One connection sends one append at a time, so no sync or message is shared. The client allocates nothing. The disk and the index are in memory,
 //! and their allocations count.
 
-use std::alloc::System;
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use net::rt::{self, TcpStream};
 use node::config::{Config, Raft};
-use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
+use stats_alloc::Region;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::RUNNING;
 use crate::server::{Server, with_server, within};
 use crate::three_nodes::{end, three};
-
-#[global_allocator]
-static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+use crate::{ALLOCATOR, RUNNING};
 
 /// The budgets, a few percent above what `--nocapture` prints. Lower them when a change saves allocations.
 const ONE_NODE_MAX: usize = 104;
 const WITH_EVENT_MAX: usize = 107;
-/// With a larger margin: followers apply in batches that are limited by time, and so smaller on a slow machine.
 const THREE_NODES_MAX: usize = 255;
 
 /// Bytes that an append of 1 KiB allocates on one node. Most are futures, which are also copied into place.

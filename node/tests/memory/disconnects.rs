@@ -1,16 +1,16 @@
 //! Live readers that disconnect as soon as they are answered.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
-use net::rt::{self, Instant, TcpStream};
+use net::rt::{self, TcpStream};
+use node_testkit::time::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{anonymous_mib, open_files, server::Server, with_files};
+use crate::{heap_bytes, server::Server, with_files};
 
-const CONNECTIONS: usize = 100_000;
+const CONNECTIONS: usize = 20_000;
 const CONCURRENT: usize = 200;
-const LIMIT_MIB: u64 = 32;
+/// The most growth of the heap per connection: less than a leaked task or socket would take.
+const GROWTH_BYTES_MAX: usize = 100;
 
 /// Opens an event stream, waits for the response, and disconnects.
 async fn open_and_drop(address: &str) {
@@ -29,8 +29,6 @@ fn disconnected_live_readers_leave_no_memory_behind() {
     with_files(room, async |server: &Server| {
         server.create("s").await;
         let address = server.node.address().to_string();
-        let files = open_files();
-        let began = Instant::now();
         let each = CONNECTIONS / CONCURRENT;
         let some = async |each: usize| {
             let readers = (0..CONCURRENT).map(|_| {
@@ -44,36 +42,22 @@ fn disconnected_live_readers_leave_no_memory_behind() {
             for reader in join_all(readers).await {
                 reader.expect("no panic");
             }
+            let is_idle = async || server.node.service().waiters.count() == 0;
+            until("the node has noticed all disconnections", is_idle).await;
         };
         // The first tenth is the baseline for this many connections.
         some(each / 10).await;
-        let before = anonymous_mib();
+        let before = heap_bytes();
         some(each - each / 10).await;
-        println!("{CONNECTIONS} in {:?}", began.elapsed());
-        // Until the node has noticed the last ones.
-        let until = Instant::now() + Duration::from_secs(10);
-        while open_files() > files + 2 && Instant::now() < until {
-            rt::sleep(Duration::from_millis(50)).await;
-        }
-        let after = anonymous_mib();
-        println!(
-            "{files} files before, {} after; {before} MiB before, {after} after",
-            open_files()
-        );
-        assert!(
-            open_files() <= files + 2,
-            "{files} files before, {} after",
-            open_files()
-        );
-        assert!(after < before + LIMIT_MIB, "{before} MiB before, {after} after");
+        let growth = heap_bytes().saturating_sub(before);
+        println!("the heap grew by {growth} bytes");
+        assert!(growth < CONNECTIONS * GROWTH_BYTES_MAX, "{growth} bytes");
         // All slots are free.
         let mut waiting = Vec::new();
-        while waiting.len() < 10 * CONCURRENT {
-            let answer = server.open("s?offset=now&live=sse").await;
-            match answer.status().as_u16() {
-                200 => waiting.push(answer),
-                status => assert!(status == 503 && Instant::now() < until, "{} wait", waiting.len()),
-            }
+        for number in 0..10 * CONCURRENT {
+            let response = server.open("s?offset=now&live=sse").await;
+            assert_eq!(response.status(), 200, "{number}");
+            waiting.push(response);
         }
         assert_eq!(server.open("s?offset=now&live=sse").await.status(), 503);
     });

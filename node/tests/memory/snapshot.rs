@@ -6,7 +6,7 @@ use net::rt;
 use tokio::io::AsyncWriteExt;
 
 use crate::{
-    anonymous_mib,
+    heap_mib,
     server::{Server, TEXT, read_until_silence},
     with_files,
 };
@@ -15,7 +15,7 @@ const PIECES: usize = 1024;
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Far less than the 64 MiB of the snapshot.
-const LIMIT_MIB: u64 = 24;
+const LIMIT_MIB: usize = 24;
 
 fn piece(number: usize) -> Vec<u8> {
     (0..PIECE_BYTES).map(|at| ((at + number * 31) % 251) as u8).collect()
@@ -33,7 +33,7 @@ fn a_large_snapshot_is_uploaded_and_read_with_little_memory() {
         server.create("demo/log").await;
         server.append("demo/log", b"0123456789").await;
         let path = format!("/demo/log/snapshot/{:020}", 10);
-        let before = anonymous_mib();
+        let before = heap_mib();
         let mut most = before;
         // Without a content length; the body is generated as it is sent.
         let mut connection = server.connect().await;
@@ -44,7 +44,7 @@ fn a_large_snapshot_is_uploaded_and_read_with_little_memory() {
             for part in [size.as_bytes(), &piece(number), b"\r\n"] {
                 connection.write_all(part).await.expect("an open connection");
             }
-            most = most.max(anonymous_mib());
+            most = most.max(heap_mib());
         }
         connection.write_all(b"0\r\n\r\n").await.expect("an open connection");
         let received = read_until_silence(&mut connection, Duration::from_secs(2)).await;
@@ -64,7 +64,7 @@ fn a_large_snapshot_is_uploaded_and_read_with_little_memory() {
                 unread.drain(..PIECE_BYTES);
                 number += 1;
             }
-            most = most.max(anonymous_mib());
+            most = most.max(heap_mib());
             // A slow reader.
             rt::yield_now().await;
         }

@@ -7,14 +7,13 @@ use h2::{RecvStream, client::SendRequest};
 use http::Request;
 use net::rt;
 
-use crate::{anonymous_mib, server::Server, with_files};
+use crate::{heap_mib, server::Server, with_files};
 
 const APPENDS: usize = 64;
 const APPEND_BYTES: usize = 4 << 20;
 
-/// The most memory for all of them, including caches, request bodies and the allocator's reserve: clearly less than the 256 MiB
-/// of their appends.
-const LIMIT_MIB: u64 = 180;
+/// The most memory for all of them, including caches and request bodies: well below the 256 MiB of their appends.
+const LIMIT_MIB: usize = 180;
 
 const STALL: Duration = Duration::from_secs(10);
 
@@ -45,7 +44,7 @@ fn stalled_readers_hold_only_their_pieces_and_are_disconnected() {
         let body = vec![b'x'; APPEND_BYTES];
         server.create("before").await;
         server.append("before", &body).await;
-        let before = anonymous_mib();
+        let before = heap_mib();
         let (mut readers, mut most) = (Vec::new(), before);
         for number in 0..APPENDS {
             let path = format!("s{number}");
@@ -54,7 +53,7 @@ fn stalled_readers_hold_only_their_pieces_and_are_disconnected() {
             readers.push(get(server, &sender, &format!("{path}?offset=now&live=sse")).await);
             server.append(&path, &body).await;
             readers.push(get(server, &sender, &path).await);
-            most = most.max(anonymous_mib());
+            most = most.max(heap_mib());
         }
         println!("{before} MiB before, {most} MiB at most");
         assert!(most < before + LIMIT_MIB, "{before} MiB before, {most} MiB at most");
