@@ -24,11 +24,10 @@ pub(crate) fn raise_limit(config: &mut Config) {
         return;
     };
     let permitted = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
-    let raised = Rlimit {
-        current: Some(permitted),
-        ..limit
-    };
-    let open_files = setrlimit(Resource::Nofile, raised).map_or(current, |()| permitted);
+    let open_files = highest_accepted(current, permitted, |files| {
+        let current = Some(files);
+        setrlimit(Resource::Nofile, Rlimit { current, ..limit }).is_ok()
+    });
     let deliveries_max = DELIVERIES_MIN + open_files.saturating_sub(needed);
     if deliveries_max < deliveries {
         tracing::info!(
@@ -49,6 +48,21 @@ pub(crate) fn raise_limit(config: &mut Config) {
     }
 }
 
+/// Sets the highest limit up to `permitted` that the system accepts, by bisection. macOS reports no hard limit, but may
+/// reject a soft limit above `kern.maxfilesperproc`.
+fn highest_accepted(current: u64, permitted: u64, mut try_set: impl FnMut(u64) -> bool) -> u64 {
+    let (mut accepted, mut rejected, mut next) = (current, permitted, permitted);
+    while next > accepted {
+        if try_set(next) {
+            accepted = next;
+        } else {
+            rejected = next;
+        }
+        next = accepted.midpoint(rejected);
+    }
+    accepted
+}
+
 /// How many clients fit into a limit of open files, beside the node's own files and silent connections.
 fn clients_within(open_files: u64) -> u64 {
     let for_connections = open_files.saturating_sub(NODE_FILES);
@@ -59,6 +73,20 @@ fn clients_within(open_files: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limit_rises_as_far_as_the_system_accepts() {
+        for ceiling in [0, 256, 257, 10_240, 19_999, 20_000, u64::MAX] {
+            let mut in_effect = 256;
+            let reported = highest_accepted(256, 20_000, |files| {
+                if files <= ceiling {
+                    in_effect = files;
+                }
+                files <= ceiling
+            });
+            assert_eq!([reported, in_effect], [ceiling.clamp(256, 20_000); 2]);
+        }
+    }
 
     #[test]
     fn the_files_of_the_node_take_precedence_over_clients() {

@@ -8,6 +8,8 @@ use std::net::TcpListener;
 use std::sync::{Mutex, PoisonError};
 use std::{env, process};
 
+use rustix::process::{Resource, getrlimit, setrlimit};
+
 /// Linux assigns ports from 32768 on, macOS from 49152 on.
 const FIRST: u32 = 10_000;
 const COUNT: u32 = 22_000;
@@ -33,6 +35,9 @@ pub fn free_port() -> u16 {
     let locks = env::temp_dir().join(format!("holdfast-ports-{}", rustix::process::getuid().as_raw()));
     fs::create_dir_all(&locks).expect("the temporary directory is writable");
     let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    if reserved.is_empty() {
+        raise_open_file_limit();
+    }
     let start = process::id() * STRIDE % COUNT;
     for offset in (0..COUNT).skip(reserved.len()) {
         let port = u16::try_from(FIRST + (start + offset) % COUNT).expect("the range has only valid ports");
@@ -43,6 +48,17 @@ pub fn free_port() -> u16 {
         }
     }
     panic!("all {COUNT} ports from {FIRST} on are in use");
+}
+
+/// Each reserved port holds a file open, and the default limit on macOS is 256.
+fn raise_open_file_limit() {
+    /// `OPEN_MAX` of macOS, which may reject more.
+    const WANTED: u64 = 10_240;
+    let mut limit = getrlimit(Resource::Nofile);
+    if limit.current.is_some_and(|current| current < WANTED) {
+        limit.current = Some(limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED)));
+        setrlimit(Resource::Nofile, limit).expect("the soft limit can be raised up to the hard limit");
+    }
 }
 
 #[cfg(test)]
