@@ -21,6 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{Failure, no_runtime, print};
 use nodes::Nodes;
+pub(crate) use nodes::exit_with_parent;
 use traffic::Rounds;
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,13 +57,6 @@ pub(crate) fn run(args: &DemoArgs) -> Result<(), Failure> {
     };
     // A read of standard input cannot be interrupted, so it is not waited for.
     rt::block_on_and_shut_down(demo, Duration::ZERO).map_err(no_runtime(Failure::failed))?
-}
-
-/// Makes this process exit when the demo that started it is killed.
-pub(crate) fn exit_with_parent() -> Result<(), Failure> {
-    #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL)).map_err(Failure::failed)?;
-    Ok(())
 }
 
 /// Resolves on SIGINT, SIGTERM or SIGHUP, which are caught from this call on.

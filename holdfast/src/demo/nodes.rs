@@ -65,6 +65,26 @@ pub(super) fn holdfast() -> io::Result<Command> {
     Ok(command)
 }
 
+/// Makes this process exit when the demo that started it is killed.
+#[cfg(target_os = "linux")]
+pub(crate) fn exit_with_parent() -> Result<(), Failure> {
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL)).map_err(Failure::failed)
+}
+
+/// The same without a parent-death signal: polls until process 1 has adopted this one.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn exit_with_parent() -> Result<(), Failure> {
+    use rustix::process::{Signal, getpid, kill_process};
+
+    let watchdog = std::thread::Builder::new().spawn(|| {
+        while std::os::unix::process::parent_id() != 1 {
+            std::thread::sleep(std::time::Duration::from_millis(200));
+        }
+        kill_process(getpid(), Signal::KILL)
+    });
+    watchdog.map(drop).map_err(Failure::failed)
+}
+
 impl Nodes {
     /// Nodes that are not started yet, on the ports from `first_port` on, or on any.
     pub(super) fn new(count: u16, first_port: Option<u16>) -> Result<Self, Failure> {
