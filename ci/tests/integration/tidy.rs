@@ -44,6 +44,7 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("ci/harness", &[]),
     ("ci/compilers", &[]),
     ("ci/features", &[]),
+    ("ci/launcher", &[]),
 ];
 
 /// The layers, and `node` above them.
