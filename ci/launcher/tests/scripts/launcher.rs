@@ -1,4 +1,4 @@
-//! `cargo run` and `ci/serve`.
+//! `cargo run`, `cargo sim` and `ci/serve`.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -100,4 +100,18 @@ fn a_failed_build_does_not_start_the_previous_binary() {
     machine.stand_in("bin/cargo", r#"[ "$1" != build ] || exit 101"#);
     assert_eq!(machine.command(LAUNCHER).status().unwrap().code(), Some(101));
     assert!(machine.calls("holdfast").is_empty());
+}
+
+#[test]
+fn only_many_seeds_get_the_optimised_simulator_and_a_failed_build_runs_none() {
+    for (command, build) in [
+        ("sweep", "cargo sim-lto sweep swarm"),
+        ("run", "cargo build --profile=test"),
+    ] {
+        let machine = with_server("");
+        machine.stand_in("bin/cargo", "exit 101");
+        let mut launcher = machine.command(env!("CARGO_BIN_EXE_sim_launcher"));
+        assert_eq!(launcher.args([command, "swarm"]).status().unwrap().code(), Some(101));
+        assert_eq!((machine.calls(build).len(), machine.calls("").len()), (1, 1));
+    }
 }
