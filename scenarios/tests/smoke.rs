@@ -1,4 +1,5 @@
-//! A few seeds of every scenario: every property holds, the scenario met what it tests, and another process gives the same run.
+//! One seed of every scenario, in which every property holds. The feature `slow-tests` adds a second seed, and checks
+//! that the scenario reached what it tests, that another process gives the same run, and that every rare event happens.
 //! Each scenario is a test of its name, so that a filter selects it. `cargo sim sweep` runs more seeds.
 
 use std::collections::BTreeMap;
@@ -13,8 +14,10 @@ use scenarios::page;
 use scenarios::run::Run;
 use scenarios::runner::run;
 
+const SLOW_TESTS: bool = cfg!(feature = "slow-tests");
+
 /// Seeds of each scenario.
-const SEEDS: u64 = 2;
+const SEEDS: u64 = if SLOW_TESTS { 2 } else { 1 };
 
 /// Seeds to try for a rare event, beginning with one that once showed it: the order of events changes with the code.
 const SEEDS_AFTER: u64 = 40;
@@ -54,7 +57,7 @@ fn failures_of(name: &str, rare: &mut BTreeMap<String, u64>) -> Vec<String> {
     let seeds = if name == LONG { 1 } else { SEEDS };
     for seed in 100..100 + seeds {
         let run = run(by_name(name, seed).expect("it is in the list"), seed, None);
-        if seed == 100 && name != LONG {
+        if SLOW_TESTS && seed == 100 && name != LONG {
             failures.extend(difference_in_another_process(name, seed, &run));
         }
         add(rare, &run.rare_events);
@@ -65,7 +68,7 @@ fn failures_of(name: &str, rare: &mut BTreeMap<String, u64>) -> Vec<String> {
         }
     }
     let missed = coverage::missing(name, &met);
-    if !missed.is_empty() {
+    if SLOW_TESTS && !missed.is_empty() {
         failures.push(format!("{name}: in none of {SEEDS} seeds: {missed:?}"));
     }
     failures
@@ -143,9 +146,11 @@ fn main() -> ExitCode {
         scenarios.push(seeds.clone());
         trials.push(Trial::test(entry.name, move || every_property_holds(&seeds)));
     }
-    trials.push(Trial::test("every_rare_event_happens", move || {
-        every_rare_event_happens(&scenarios)
-    }));
+    if SLOW_TESTS {
+        trials.push(Trial::test("every_rare_event_happens", move || {
+            every_rare_event_happens(&scenarios)
+        }));
+    }
     let mut arguments = Arguments::from_args();
     for filter in arguments.filter.iter_mut().chain(&mut arguments.skip) {
         *filter = current_scenario(filter);

@@ -2,7 +2,8 @@
 
 mod compat;
 mod faulty_servers;
+#[cfg(feature = "slow-tests")]
 mod independent_checkers;
-#[cfg(feature = "runner")]
+#[cfg(feature = "slow-tests")]
 mod program;
 mod simulation;

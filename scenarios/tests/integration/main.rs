@@ -5,6 +5,7 @@ mod commit_delay;
 mod corpus;
 mod crash_points;
 mod damage;
+#[cfg(feature = "slow-tests")]
 mod determinism;
 mod directed;
 mod elections;
@@ -14,5 +15,6 @@ mod members;
 mod rare_rows;
 mod restart;
 mod silent_replicas;
+#[cfg(feature = "slow-tests")]
 mod sweep;
 mod tail_cost;
