@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use ci::selection::{Rotation, Selection};
+use ci::selection::{Scope, Selection};
 use ci::shell::Shell;
 use ci::steps::{self, QUICK, STEPS};
 use ci::{coverage, engines, explore, mutants, planted, runner, servers};
@@ -15,13 +15,13 @@ use clap::Parser;
 enum Task {
     /// Run the gate, or some of its steps with their prerequisites.
     Ci {
-        /// The steps to run. The default is the core, the steps whose own files have changed, and one other group.
+        /// The steps to run. Without any, the default steps run, which are the same for every commit.
         #[arg(value_name = "STEP")]
         steps: Vec<String>,
-        /// Run all steps of the gate.
+        /// Also run fresh seeds, seeded bugs and the expensive builds.
         #[arg(long, conflicts_with = "steps")]
         full: bool,
-        /// Count the files as changed that differ from this revision. The default is the last day of commits.
+        /// Also run the steps of `--full` whose own files differ from this revision.
         #[arg(long, value_name = "REV", conflicts_with_all = ["steps", "full"])]
         since: Option<String>,
         /// Run the gate from this step on.
@@ -62,7 +62,7 @@ fn run(task: Task) -> Result<()> {
     match task {
         Task::Ci { list: true, .. } => {
             for step in STEPS {
-                println!("{:<16} {:<11} {}", step.name, format!("{:?}", step.group), step.about);
+                println!("{:<16} {:<11} {}", step.name, format!("{:?}", step.level), step.about);
             }
             Ok(())
         }
@@ -74,13 +74,12 @@ fn run(task: Task) -> Result<()> {
             keep_going,
             ..
         } => {
-            let rotation = (!full).then(|| Rotation::of(&shell, since.as_deref())).transpose()?;
-            if let Some(Rotation { group, .. }) = &rotation {
-                println!(
-                    "Running the core, the group {group:?}, and the steps whose files have changed. `--full` runs all steps."
-                );
-            }
-            run_steps(Selection::Gate { from, rotation }, keep_going)
+            let scope = match since {
+                Some(revision) => Scope::since(&shell, &revision)?,
+                None if full => Scope::Full,
+                None => Scope::Default,
+            };
+            run_steps(Selection::Gate { from, scope }, keep_going)
         }
         Task::Quick => run_steps(Selection::Named(QUICK.map(String::from).into()), false),
         Task::Planted(arguments) => planted::run(&shell, &arguments),

@@ -1,19 +1,20 @@
 //! Runs the selected steps of a table, and reports the time of each.
 //!
-//! Steps start in the order of the table, each when its predecessors have ended. The runner waits for a foreground step before it
-//! starts the next one. The output of a background step is printed after it has ended.
+//! A step starts when its predecessors and all earlier foreground steps have ended. The output of a background step is
+//! printed after it has ended, and not during a foreground step.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Seek};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc::{self, Sender};
 use std::time::{Duration, Instant};
+use std::{panic, thread};
 
 use anyhow::{Result, anyhow, ensure};
 
 use crate::selection::{Selection, select};
 use crate::shell::Shell;
-use crate::step::{Group, Skipped, Step};
+use crate::step::{Level, Skipped, Step};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
@@ -23,18 +24,21 @@ enum Outcome {
     Skipped(&'static str),
 }
 
-/// A background step.
-struct Job {
+/// A step that has ended.
+struct Ended {
     step: Step,
-    log: File,
-    thread: JoinHandle<(Result<()>, Duration)>,
+    /// The output of a background step.
+    log: Option<File>,
+    result: Result<()>,
+    took: Duration,
 }
 
 struct Runner<'a> {
     shell: &'a Shell,
     keep_going: bool,
     began: Instant,
-    jobs: Vec<Job>,
+    /// Output of background steps that is not printed yet.
+    logs: Vec<(Step, File)>,
     ended: BTreeMap<&'static str, (Outcome, Duration)>,
     is_cancelled: bool,
 }
@@ -47,34 +51,55 @@ pub fn run(table: &[Step], selection: &Selection, shell: &Shell, keep_going: boo
     let steps = select(table, selection)?;
     let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
     let shell = &shell.with_steps(names.clone());
-    let is_omitted = |step: &&Step| step.group != Group::ByName && !names.contains(&step.name);
+    let is_omitted = |step: &&Step| step.level != Level::ByName && !names.contains(&step.name);
     let is_gate = matches!(selection, Selection::Gate { .. });
     let omitted: Vec<&Step> = table.iter().filter(|_| is_gate).filter(is_omitted).collect();
     let mut runner = Runner {
         shell,
         keep_going,
         began: Instant::now(),
-        jobs: Vec::new(),
+        logs: Vec::new(),
         ended: BTreeMap::new(),
         is_cancelled: false,
     };
-    for step in &steps {
-        let precedes = |name| step.needs.contains(&name) || step.after.contains(&name);
-        runner.finish(|job| precedes(job.step.name) || job.thread.is_finished())?;
-        if !runner.is_cancelled && step.needs.iter().all(|name| runner.has_passed(name)) {
-            runner.start(*step)?;
-        }
-    }
-    runner.finish(|_| true)?;
+    runner.run_all(&steps)?;
     runner.report(&steps, &omitted)
 }
 
-fn timed(step: Step, shell: &Shell) -> (Result<()>, Duration) {
-    let began = Instant::now();
-    ((step.run)(shell), began.elapsed())
+/// The first of the unfinished steps that is not running, and need not wait for an earlier one.
+fn next_due(unfinished: &[Step], running: &[Step]) -> Option<usize> {
+    unfinished.iter().enumerate().position(|(position, step)| {
+        let waits_for = |it: &Step| !it.is_background || step.needs.contains(&it.name) || step.after.contains(&it.name);
+        running.iter().all(|it| it.name != step.name) && !unfinished[..position].iter().any(waits_for)
+    })
 }
 
 impl Runner<'_> {
+    fn run_all(&mut self, steps: &[Step]) -> Result<()> {
+        let (sender, receiver) = mpsc::channel();
+        let (mut unfinished, mut running) = (steps.to_vec(), Vec::new());
+        while !unfinished.is_empty() {
+            if let Some(position) = next_due(&unfinished, &running) {
+                let step = unfinished[position];
+                if !self.is_cancelled && step.needs.iter().all(|name| self.has_passed(name)) {
+                    self.start(step, sender.clone())?;
+                    running.push(step);
+                } else {
+                    unfinished.remove(position);
+                }
+                continue;
+            }
+            let ended = receiver.recv()?;
+            unfinished.retain(|step| step.name != ended.step.name);
+            running.retain(|step| step.name != ended.step.name);
+            self.record(ended);
+            if running.iter().all(|step| step.is_background) {
+                self.print_logs()?;
+            }
+        }
+        Ok(())
+    }
+
     fn has_passed(&self, name: &str) -> bool {
         matches!(self.ended.get(name), Some((Outcome::Passed, _)))
     }
@@ -84,37 +109,40 @@ impl Runner<'_> {
         self.shell.print(format_args!("\n=== [{seconds:4}s] {text}"));
     }
 
-    fn start(&mut self, step: Step) -> Result<()> {
-        if step.is_background {
-            self.heading(&format!("{}: started in the background", step.name));
-            let log = tempfile::tempfile()?;
-            let shell = self.shell.logging_to(log.try_clone()?);
-            let thread = thread::spawn(move || timed(step, &shell));
-            self.jobs.push(Job { step, log, thread });
-        } else {
+    fn start(&self, step: Step, ended: Sender<Ended>) -> Result<()> {
+        let log = step.is_background.then(tempfile::tempfile).transpose()?;
+        let (shell, about) = match &log {
+            Some(log) => (self.shell.logging_to(log.try_clone()?), "started in the background"),
+            None => (self.shell.clone(), step.about),
+        };
+        self.heading(&format!("{}: {about}", step.name));
+        thread::spawn(move || {
+            let began = Instant::now();
+            let result = panic::catch_unwind(|| (step.run)(&shell)).unwrap_or_else(|_| Err(anyhow!("it panicked")));
+            let took = began.elapsed();
+            let _abandoned = ended.send(Ended {
+                step,
+                log,
+                result,
+                took,
+            });
+        });
+        Ok(())
+    }
+
+    fn print_logs(&mut self) -> Result<()> {
+        for (step, mut log) in std::mem::take(&mut self.logs) {
             self.heading(&format!("{}: {}", step.name, step.about));
-            let (result, took) = timed(step, self.shell);
-            self.record(step, result, took);
+            log.rewind()?;
+            io::copy(&mut log, &mut io::stdout())?;
         }
         Ok(())
     }
 
-    /// Waits for the background steps that `is_due` accepts, and prints their output.
-    fn finish(&mut self, is_due: impl Fn(&Job) -> bool) -> Result<()> {
-        while let Some(position) = self.jobs.iter().position(&is_due) {
-            let Job { step, mut log, thread } = self.jobs.remove(position);
-            let (result, took) = thread.join().map_err(|_| anyhow!("step `{}` panicked", step.name))?;
-            if !self.is_cancelled {
-                self.heading(&format!("{}: {}", step.name, step.about));
-                log.rewind()?;
-                io::copy(&mut log, &mut io::stdout())?;
-            }
-            self.record(step, result, took);
-        }
-        Ok(())
-    }
-
-    fn record(&mut self, step: Step, result: Result<()>, took: Duration) {
+    fn record(&mut self, ended: Ended) {
+        let Ended { step, result, took, .. } = ended;
+        self.logs
+            .extend(ended.log.filter(|_| !self.is_cancelled).map(|log| (step, log)));
         let outcome = match result.map_err(anyhow::Error::downcast) {
             Ok(()) => Outcome::Passed,
             Err(Ok(Skipped(reason))) => Outcome::Skipped(reason),
@@ -151,11 +179,9 @@ impl Runner<'_> {
             self.shell
                 .print(format_args!("{name:<16} {:>5}s  {outcome}", took.as_secs()));
         }
-        for Step { name, group, .. } in omitted {
-            self.shell.print(format_args!(
-                "{name:<16} {:>6}  skipped: not selected (group {group:?})",
-                ""
-            ));
+        for Step { name, .. } in omitted {
+            self.shell
+                .print(format_args!("{name:<16} {:>6}  skipped: not selected", ""));
         }
         ensure!(
             failed.is_empty(),
@@ -171,7 +197,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::selection::Rotation;
+    use crate::selection::Scope;
 
     const fn step(name: &'static str) -> Step {
         Step::new(name, "", |_| Ok(()))
@@ -183,9 +209,8 @@ mod tests {
         let log = directory.path().join("log");
         let shell = Shell::default().within(directory.path());
         let shell = shell.logging_to(File::create(&log).unwrap());
-        let (group, changed) = (Group::Engines, Vec::new());
-        let rotation = Some(Rotation { group, changed });
-        let result = run(table, &Selection::Gate { from: None, rotation }, &shell, keep_going);
+        let scope = Scope::Default;
+        let result = run(table, &Selection::Gate { from: None, scope }, &shell, keep_going);
         let log = fs::read_to_string(log).unwrap();
         let rows = log.split_once("time per step\n").unwrap().1.lines();
         let row = |row: &str| format!("{} {}", row[..16].trim(), row[23..].trim());
@@ -197,12 +222,19 @@ mod tests {
         let waits = |shell: &Shell| shell.run(&["sh", "-c", "until [ -f go ]; do sleep 0.01; done; touch done"]);
         let table = [
             Step::new("waits", "", waits).in_background(),
+            // It does not hold up the later steps while it waits for its predecessor.
+            Step::new("follows", "", |shell| shell.run(&["test", "-f", "done"]))
+                .after(&["waits"])
+                .in_background(),
             Step::new("releases", "", |shell| shell.run(&["touch", "go"])),
             Step::new("checks", "", |shell| shell.run(&["test", "-f", "done"])).after(&["waits"]),
         ];
         let (result, report) = run_table(&table, false);
         result.unwrap();
-        assert_eq!(report, ["waits passed", "releases passed", "checks passed"]);
+        assert_eq!(
+            report,
+            ["waits passed", "follows passed", "releases passed", "checks passed"]
+        );
     }
 
     #[test]
@@ -221,12 +253,12 @@ mod tests {
     fn steps_that_cannot_run_or_are_not_selected_are_reported_as_skipped() {
         let table = [
             Step::new("offline", "", |_| Err(Skipped("no database").into())),
-            step("other").of(Group::Clients, &[]),
+            step("other").only_in_full(&[]),
             step("last"),
         ];
         let (result, report) = run_table(&table, false);
         result.unwrap();
-        let other = "other skipped: not selected (group Clients)";
+        let other = "other skipped: not selected";
         assert_eq!(report, ["offline SKIPPED: no database", "last passed", other]);
     }
 

@@ -1,14 +1,11 @@
-//! Decides which steps run. The gate runs its core, the steps whose own files have changed, and one other group.
+//! Decides which steps run. By default they are the same for every commit.
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
 
 use crate::shell::{Shell, UsageError};
-use crate::step::{Group, Step};
-
-/// Without `--since`, the commits of so many seconds before the last one count as changes.
-const RECENT_S: u64 = 24 * 60 * 60;
+use crate::step::{Level, Step};
 
 /// Which steps to run.
 pub enum Selection {
@@ -16,59 +13,42 @@ pub enum Selection {
     Gate {
         /// The first one.
         from: Option<String>,
-        /// `None` selects all.
-        rotation: Option<Rotation>,
+        /// Which of them.
+        scope: Scope,
     },
     /// The steps with these names.
     Named(Vec<String>),
 }
 
-/// What decides on the steps outside of the core.
-pub struct Rotation {
-    /// The group whose turn it is.
-    pub group: Group,
-    /// The files that have changed.
-    pub changed: Vec<String>,
+/// The extent of a run of the gate.
+pub enum Scope {
+    /// The default steps.
+    Default,
+    /// Also the steps that have one of these files as an input.
+    Changed(Vec<String>),
+    /// All steps.
+    Full,
 }
 
-impl Rotation {
-    /// That of the working copy, with the changes since a revision. If the history has none that is old enough, all files count.
+impl Scope {
+    /// The files of the working copy that differ from a revision.
     ///
     /// # Errors
     /// If git fails, or does not know the revision.
-    pub fn of(shell: &Shell, since: Option<&str>) -> Result<Self> {
-        let git = |words: &[&str]| shell.read(&[&["git"], words].concat());
-        let base = match since {
-            Some(revision) => revision.to_owned(),
-            None => {
-                let last: u64 = git(&["log", "-1", "--format=%ct"])?.trim().parse()?;
-                let before = format!("--min-age={}", last.saturating_sub(RECENT_S));
-                git(&["rev-list", "-1", &before, "HEAD"])?
-            }
-        };
-        let tracked = match base.trim() {
-            "" => git(&["ls-files", "-z"])?,
-            base => git(&[
-                "diff",
-                "--name-only",
-                "--no-renames",
-                "-z",
-                "--end-of-options",
-                base,
-                "--",
-            ])?,
-        };
-        let files = tracked + &git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
-        let commits: usize = git(&["rev-list", "--count", "HEAD"])?.trim().parse()?;
-        Ok(Self {
-            group: Group::ROTATING[commits % Group::ROTATING.len()],
-            changed: files.split_terminator('\0').map(String::from).collect(),
-        })
+    pub fn since(shell: &Shell, revision: &str) -> Result<Self> {
+        let diff = ["git", "diff", "--name-only", "--no-renames", "-z", "--end-of-options"];
+        let tracked = shell.read(&[&diff[..], &[revision, "--"]].concat())?;
+        let files = tracked + &shell.read(&["git", "ls-files", "--others", "--exclude-standard", "-z"])?;
+        Ok(Self::Changed(files.split_terminator('\0').map(String::from).collect()))
     }
 
     fn includes(&self, step: &Step) -> bool {
-        let has_changed = |input: &&str| self.changed.iter().any(|file| file.starts_with(input));
-        [Group::Core, self.group].contains(&step.group) || step.inputs.iter().any(has_changed)
+        let is_input = |file: &String| step.inputs.iter().any(|input| file.starts_with(input));
+        match (step.level, self) {
+            (Level::Default, _) | (Level::Full, Self::Full) => true,
+            (Level::Full, Self::Changed(files)) => files.iter().any(is_input),
+            (Level::Full, Self::Default) | (Level::ByName, _) => false,
+        }
     }
 }
 
@@ -83,11 +63,9 @@ pub fn select(table: &[Step], selection: &Selection) -> Result<Vec<Step>, UsageE
     };
     let mut wanted = BTreeSet::new();
     match selection {
-        Selection::Gate { from, rotation } => {
+        Selection::Gate { from, scope } => {
             let rest = table[from.as_ref().map_or(Ok(0), position)?..].iter();
-            let is_due =
-                |step: &&Step| step.group != Group::ByName && rotation.as_ref().is_none_or(|it| it.includes(step));
-            wanted.extend(rest.filter(is_due).map(|step| step.name));
+            wanted.extend(rest.filter(|step| scope.includes(step)).map(|step| step.name));
         }
         Selection::Named(names) => {
             for name in names {
@@ -114,9 +92,9 @@ mod tests {
             step("a"),
             step("b").needs(&["a"]),
             step("part").only_by_name(),
-            step("c").of(Group::Clients, &["ci/c/"]),
-            step("d").needs(&["b"]).after(&["c"]).of(Group::Engines, &[]),
-            step("e").needs(&["d"]).of(Group::Backends, &["docs/e.md"]),
+            step("c").only_in_full(&["ci/c/"]),
+            step("d").needs(&["b"]).after(&["c"]).only_in_full(&[]),
+            step("e").needs(&["d"]).only_in_full(&["docs/e.md"]),
         ];
         Ok(select(&table, &selection)?.iter().map(|step| step.name).collect())
     }
@@ -125,8 +103,8 @@ mod tests {
     fn a_selection_includes_its_prerequisites_in_the_order_of_the_table() {
         let named = |names: [&str; 2]| selected(Selection::Named(names.map(String::from).into()));
         let from = |name: Option<&str>| {
-            let (from, rotation) = (name.map(String::from), None);
-            selected(Selection::Gate { from, rotation })
+            let (from, scope) = (name.map(String::from), Scope::Full);
+            selected(Selection::Gate { from, scope })
         };
         assert_eq!(from(None).unwrap(), "abcde");
         assert_eq!(named(["d", "part"]).unwrap(), "abpartd");
@@ -136,42 +114,30 @@ mod tests {
     }
 
     #[test]
-    fn the_gate_runs_the_core_one_group_and_what_has_changed() {
-        for (group, changed, expected) in [
-            (Group::Deployment, "README.md", "ab"),
-            (Group::Clients, "README.md", "abc"),
-            (Group::Engines, "ci/c/run", "abcd"),
-            (Group::Deployment, "docs/e.md", "abde"),
+    fn the_gate_runs_the_default_steps_and_on_request_those_whose_files_have_changed() {
+        let changed = |file: &str| Scope::Changed(vec![file.to_owned()]);
+        for (scope, expected) in [
+            (Scope::Default, "ab"),
+            (changed("README.md"), "ab"),
+            (changed("ci/c/run"), "abc"),
+            (changed("docs/e.md"), "abde"),
         ] {
-            let changed = vec![changed.to_owned()];
-            let rotation = Some(Rotation { group, changed });
-            assert_eq!(selected(Selection::Gate { from: None, rotation }).unwrap(), expected);
+            assert_eq!(selected(Selection::Gate { from: None, scope }).unwrap(), expected);
         }
     }
 
     #[test]
-    fn changes_are_those_of_the_last_day_of_commits_and_of_the_working_copy() {
+    fn changes_are_those_of_later_commits_and_of_the_working_copy() {
         let directory = tempfile::tempdir().unwrap();
         let shell = Shell::default().within(directory.path());
-        let commit = |file: &str, hour: u64| {
+        for file in ["a", "b", "c"] {
             let script =
                 format!("git init -q; touch {file}; git add .; git -c user.name=a -c user.email=a commit -qm {file}");
-            let shell = shell.with("GIT_COMMITTER_DATE", format!("@{} +0000", 1_000_000_000 + hour * 3600));
             shell.run(&["sh", "-ec", &script]).unwrap();
-            Rotation::of(&shell, None).unwrap()
-        };
-        let rotations = [commit("a", 0), commit("b", 20), commit("c", 30), commit("d", 60)];
-        assert_eq!(
-            rotations.each_ref().map(|it| it.changed.concat()),
-            ["a", "ab", "bc", "d"]
-        );
-        assert!(
-            Group::ROTATING
-                .iter()
-                .all(|group| rotations.iter().any(|it| it.group == *group))
-        );
+        }
         shell.run(&["touch", "new"]).unwrap();
-        assert_eq!(Rotation::of(&shell, Some("HEAD~2")).unwrap().changed, ["c", "d", "new"]);
-        assert!(Rotation::of(&shell, Some("unknown")).is_err());
+        let scope = Scope::since(&shell, "HEAD~2").unwrap();
+        assert!(matches!(scope, Scope::Changed(files) if files == ["b", "c", "new"]));
+        assert!(Scope::since(&shell, "unknown").is_err());
     }
 }

@@ -11,24 +11,13 @@ pub struct Skipped(pub &'static str);
 
 /// When the gate runs a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Group {
-    /// Always.
-    Core,
-    /// The simulator's other engines, and seeded bugs.
-    Engines,
-    /// What operators install and run.
-    Deployment,
-    /// Browsers, examples and other implementations.
-    Clients,
-    /// The AWS SDK, RocksDB and a real cluster.
-    Backends,
+pub enum Level {
+    /// Always. It must not depend on the commit's hash or date, nor on an unseeded random number.
+    Default,
+    /// With `--full`, or with `--since` if one of its inputs has changed.
+    Full,
     /// Never: it is a part of another step.
     ByName,
-}
-
-impl Group {
-    /// The groups that take turns.
-    pub const ROTATING: [Self; 4] = [Self::Engines, Self::Deployment, Self::Clients, Self::Backends];
 }
 
 /// A named check, or a build that checks need.
@@ -45,8 +34,8 @@ pub struct Step {
     /// Whether later steps start while it runs.
     pub is_background: bool,
     /// When the gate runs it.
-    pub group: Group,
-    /// Prefixes of the paths of its own files. The gate also runs it when one of them has changed.
+    pub level: Level,
+    /// Prefixes of the paths of its own files, for `--since`.
     pub inputs: &'static [&'static str],
     /// Commands that install what it needs. The step `tools` runs them ahead of it.
     pub installs: &'static [&'static str],
@@ -55,7 +44,7 @@ pub struct Step {
 }
 
 impl Step {
-    /// A foreground step of the gate's core, without prerequisites.
+    /// A foreground step of the default gate, without prerequisites.
     pub const fn new(name: &'static str, about: &'static str, run: fn(&Shell) -> Result<()>) -> Self {
         Self {
             name,
@@ -63,7 +52,7 @@ impl Step {
             needs: &[],
             after: &[],
             is_background: false,
-            group: Group::Core,
+            level: Level::Default,
             inputs: &[],
             installs: &[],
             run,
@@ -89,10 +78,11 @@ impl Step {
         self
     }
 
-    /// Sets [`Step::group`] and [`Step::inputs`].
+    /// Leaves it out of the default gate, and sets [`Step::inputs`].
     #[must_use]
-    pub const fn of(self, group: Group, inputs: &'static [&'static str]) -> Self {
-        Self { group, inputs, ..self }
+    pub const fn only_in_full(mut self, inputs: &'static [&'static str]) -> Self {
+        self.level = Level::Full;
+        Self { inputs, ..self }
     }
 
     /// Sets [`Step::installs`].
@@ -103,7 +93,8 @@ impl Step {
 
     /// Leaves it out of the gate.
     #[must_use]
-    pub const fn only_by_name(self) -> Self {
-        self.of(Group::ByName, &[])
+    pub const fn only_by_name(mut self) -> Self {
+        self.level = Level::ByName;
+        self
     }
 }

@@ -7,7 +7,6 @@ mod builds;
 use anyhow::{Result, ensure};
 
 use crate::shell::{Shell, root, word};
-use crate::step::Group::{Backends, Clients, Deployment, Engines};
 use crate::step::{Skipped, Step};
 use crate::{engines, planted};
 pub use builds::{WHOLE, gate_shell};
@@ -36,18 +35,21 @@ pub const STEPS: &[Step] = &[
     Step::new("determinism", "a seed gives the same run in two processes", determinism).needs(&["build"]),
     Step::new("build-server", "the server and its tests compile without lints", builds::server).in_background()
         .installs(&["ci/prepare clang", "OPT=0 ci/rocksdb"]),
-    Step::new("test", "the README's test command: unit, contract, property and simulation tests", readme_tests).needs(&["build"]),
-    Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]).in_background(),
-    Step::new("opinion", "an independent checker agrees on linearizability", opinion).needs(&["build"])
-        .of(Clients, &["ci/opinion/", "jepsen/examples/second_opinion"]),
-    Step::new("build-engines", "the simulator compiles for turmoil and madsim", build_engines).after(SERVER).in_background()
-        .of(Engines, &[]),
+    Step::new("test", "the README's test command, with the slow tests", readme_tests).needs(&["build"]).after(SERVER).in_background(),
+    Step::new("engines-smoke", "a few simulations on turmoil and madsim", builds::engines_smoke).needs(&["build"]).after(SERVER).in_background(),
+    Step::new("fresh-seeds", "one seed per scenario, different for each commit", fresh_seeds).needs(&["build"]).after(&["test"]).in_background()
+        .only_in_full(&[]),
+    Step::new("opinion", "an independent checker agrees on linearizability", opinion).needs(&["build"]),
+    Step::new("build-engines", "the simulator compiles for turmoil and madsim", build_engines).after(&["engines-smoke"]).in_background()
+        .only_in_full(&[]),
     Step::new("processes", "the CLI, RocksDB and S3 contracts, and real servers that are killed", processes).needs(SERVER).after(&["tools"])
         .installs(&["ci/s3/moto install"]),
     Step::new("sdk-and-rocks", "simulations with the AWS SDK and with RocksDB", sdk_and_rocks).needs(SERVER).in_background()
-        .of(Backends, &["sim/src/s3/", "sim/src/index/reference.rs", "sim/tests/s3/", "sim/tests/rocks_", "scenarios/tests/sdk.rs", "scenarios/tests/rocks_", "storage/s3/src/", "storage/rocks/src/"]),
+        .only_in_full(&["sim/src/s3/", "sim/src/index/reference.rs", "sim/tests/s3/", "sim/tests/rocks_", "scenarios/tests/sdk.rs", "scenarios/tests/rocks_", "storage/s3/src/", "storage/rocks/src/"]),
+    Step::new("cross", "the workspace compiles for other platforms", cross).after(&["tools", "test"]).in_background()
+        .only_in_full(&["ci/cross/", "ci/rocksdb", "Cargo.lock"]).installs(&["ci/cross/run install"]),
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
-        .of(Clients, &["ci/picture/"]).installs(&["ci/prepare browser"]),
+        .installs(&["ci/prepare browser"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/first-steps")).needs(SERVER),
     Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/guides/run")).needs(SERVER),
     Step::new("lint-scripts", "ESLint, ruff and mypy", lint_scripts).after(&["tools"])
@@ -57,30 +59,29 @@ pub const STEPS: &[Step] = &[
     Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/openapi/run")).needs(SERVER).in_background()
         .installs(&["ci/openapi/run install"]),
     Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/proxies/run")).needs(SERVER).in_background()
-        .of(Deployment, &["ci/proxies/", "docs/proxies.md"]).installs(&["ci/prepare proxies"]),
+        .installs(&["ci/prepare proxies"]),
     Step::new("differential", "Holdfast and the reference server agree, except for listed differences", differential).needs(SERVER).in_background()
         .installs(&["ci/differential/run install"]),
-    Step::new("reference", "the checkers accept the reference server", reference).needs(&["build"])
-        .of(Clients, &["ci/reference/", "jepsen/examples/judge_a_server"]),
+    Step::new("reference", "the checkers accept the reference server", reference).needs(&["build"]),
     Step::new("console", "the console, in a browser", |shell| script(shell, "ci/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .of(Clients, &["ci/console/", "node/api/src/http/console"]).installs(&["ci/console/run install"]),
+        .installs(&["ci/console/run install"]),
     Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .of(Deployment, &["ci/package", "packaging/", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
+        .only_in_full(&["ci/package", "packaging/", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
     Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .of(Deployment, &["ci/monitoring/", "monitoring/", "docs/monitoring.md"]).installs(&["ci/monitoring/run install"]),
+        .installs(&["ci/monitoring/run install"]),
     Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background()
-        .of(Clients, &["ci/examples/", "examples/", "clients/typescript/", "ci/typescript/build", "docs/clients.md", "docs/quickstart.md", "docs/per-user-streams.md"]).installs(&["ci/examples/run install"]),
+        .installs(&["ci/examples/run install"]),
     Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/typescript/run")).needs(SERVER).after(&["examples"]).in_background()
-        .of(Clients, &["ci/typescript/", "clients/typescript/"]).installs(&["ci/typescript/run install"]),
+        .installs(&["ci/typescript/run install"]),
     Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .of(Clients, &["ci/ecosystem/", "docs/electric-agents.md"]).installs(&["ci/ecosystem/run install"]),
+        .installs(&["ci/ecosystem/run install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
     Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples", "typescript", "ecosystem"]).in_background()
-        .of(Backends, &["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
-    Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(shell, &[])).needs(&["build-engines"])
-        .of(Engines, &["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
-    Step::new("planted", "the simulator finds two seeded bugs, different for each commit", planted::few).after(&["build-engines"])
-        .of(Engines, &["ci/src/planted.rs", "ci/src/bugs.rs", "ci/src/scratch.rs"]),
+        .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
+    Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
+        .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
+    Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::few(&shell.nice(19))).after(&["build-engines"])
+        .only_in_full(&["ci/src/planted.rs", "ci/src/bugs.rs", "ci/src/scratch.rs"]),
 ];
 
 /// The test with which the step `determinism` precedes all others.
@@ -88,7 +89,7 @@ const DETERMINISM: &str = "in_the_swarm";
 
 /// The README's test command, with more arguments.
 fn test(shell: &Shell, arguments: &[&str]) -> Result<()> {
-    shell.run(&[&["cargo", "test", "--features", "sim"], arguments].concat())
+    shell.run(&[&["cargo", "test", builds::TESTED], arguments].concat())
 }
 
 /// The same with incremental compilation. It shares the dependencies with the gate's build.
@@ -98,7 +99,7 @@ fn quick_test(shell: &Shell, arguments: &[&str]) -> Result<()> {
 }
 
 fn readme_tests(shell: &Shell) -> Result<()> {
-    test(shell, &["--no-fail-fast", "--", "--skip", DETERMINISM])
+    test(&shell.nice(10), &["--no-fail-fast", "--", "--skip", DETERMINISM])
 }
 
 fn determinism(shell: &Shell) -> Result<()> {
@@ -167,6 +168,11 @@ fn lint_scripts(shell: &Shell) -> Result<()> {
     shell
         .with("CARGO_TARGET_DIR", builds::whole_target())
         .run(&["ci/lint/run"])
+}
+
+fn cross(shell: &Shell) -> Result<()> {
+    let shell = shell.nice(19).with("CARGO_TARGET_DIR", builds::whole_target());
+    shell.run(&["ci/cross/run"])
 }
 
 fn reports(shell: &Shell) -> Result<()> {

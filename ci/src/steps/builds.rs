@@ -12,8 +12,15 @@ use serde_json::Value;
 use crate::scratch::reuse_dependencies;
 use crate::shell::{Shell, root, target};
 
+/// The features of the README's test command, and the one that adds the slow tests.
+pub(super) const TESTED: &str = "--features=sim,slow-tests";
+
 /// One set of packages and features for everything in the second target directory, so that nothing is compiled twice.
-pub const WHOLE: [&str; 3] = ["--workspace", "--features", "scenarios/sdk,scenarios/rocks"];
+pub const WHOLE: [&str; 3] = [
+    "--workspace",
+    "--features",
+    "scenarios/sdk,scenarios/rocks,scenarios/slow-tests",
+];
 
 /// Its tests with real processes, files and sockets.
 #[rustfmt::skip]
@@ -93,12 +100,23 @@ fn compile(shell: &Shell, arguments: &[&str]) -> Result<Vec<Value>> {
 }
 
 pub(super) fn tests(shell: &Shell) -> Result<()> {
-    compile(shell, &["--features", "sim"]).map(drop)
+    compile(shell, &[TESTED]).map(drop)
+}
+
+/// Runs a few simulations on turmoil and madsim. The simulator is compiled without optimisation.
+pub(super) fn engines_smoke(shell: &Shell) -> Result<()> {
+    let directory = target().join("engines");
+    reuse_dependencies(shell, &directory)?;
+    let shell = shell.nice(19).with("CARGO_TARGET_DIR", directory);
+    let unoptimised = ["sim", "scenarios"].map(|name| format!("--config=profile.test.package.{name}.opt-level=0"));
+    let mut words = vec!["cargo", "test", TESTED, "--features=turmoil", "--test=engines"];
+    words.extend(unoptimised.iter().map(String::as_str));
+    words.extend(["--", "--skip=half", "--skip=minimised"]);
+    shell.with("RUSTC_WRAPPER", root().join("ci/madsim/enable")).run(&words)
 }
 
 pub(super) fn server(shell: &Shell) -> Result<()> {
-    let shell = shell.nice(19);
-    reuse_dependencies(&shell, &whole_target())?;
+    reuse_dependencies(shell, &whole_target())?;
     shell.run(&["ci/prepare"])?;
     let others = ["--quiet", "--bench", "server", "--test", "differential"];
     // Here and not in their step, during which other steps need the lock of the target directory.
@@ -108,7 +126,7 @@ pub(super) fn server(shell: &Shell) -> Result<()> {
         &[]
     };
     let arguments = [&WHOLE[..], PROCESS_TESTS, simulations, &others].concat();
-    compile(&with_rocksdb(&shell)?, &arguments).map(drop)
+    compile(&with_rocksdb(shell)?, &arguments).map(drop)
 }
 
 /// The binary with the tests of a target of [`server`]. `kind` is cargo's option for that target.

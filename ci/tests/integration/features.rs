@@ -71,7 +71,7 @@ fn tests_enable_no_further_features_of_the_program() {
 fn the_build_of_the_server_can_reuse_the_libraries_of_the_test_build() {
     // Without build dependencies and macros, whose features are separate.
     let edges = ["--edges", "normal,dev,no-proc-macro"];
-    let tested = crates(&[&["--features", "sim"], &edges[..]].concat());
+    let tested = crates(&[&["--features", "sim,slow-tests"], &edges[..]].concat());
     let whole = crates(&[&ci::steps::WHOLE[..], &edges].concat());
     assert!(tested.keys().any(|name| name.starts_with("openraft v")));
     // The simulator's own features differ on purpose.
