@@ -18,13 +18,13 @@ use crate::{ALLOCATOR, RUNNING};
 /// The budgets, a few percent above what `--nocapture` prints. Lower them when a change saves allocations.
 const ONE_NODE_MAX: usize = 104;
 const WITH_EVENT_MAX: usize = 107;
-const THREE_NODES_MAX: usize = 255;
+const THREE_NODES_MAX: usize = 210;
 
 /// Bytes that an append of 1 KiB allocates on one node. Most are futures, which are also copied into place.
 const ONE_NODE_BYTES_MAX: usize = 28_500;
 
-/// Bytes that a waiting reader holds, including the socket of the client.
-const SSE_BYTES_MAX: usize = 3_300;
+/// Bytes that a waiting reader holds, including both ends of its connection and their buffers.
+const SSE_BYTES_MAX: usize = 4_000;
 const LONG_POLL_BYTES_MAX: usize = 24_000;
 
 const APPENDS: usize = 100;
