@@ -397,6 +397,11 @@ fn a_leader_repairs_what_a_follower_needs() {
         t.pass_ms(SETTLE_MS).await;
         corrupt(&t, leader, &appends(&t, leader)[20], part);
         t.heal().await;
+        if part == Part::Sector {
+            // Entries without a header are purged, which waits until they are no longer being sent to the follower.
+            t.pass_ms(SETTLE_MS).await;
+        }
+        assert!(part != Part::Body || integrity(&t, leader).repaired > 0, "{case}");
         assert_all_serve(&t, &log, &acked, &case).await;
     });
 }

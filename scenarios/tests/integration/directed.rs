@@ -305,8 +305,10 @@ fn a_failed_sync_ends_the_node_and_loses_nothing() {
 /// A bit of a follower's journal flips while it is down. It repairs the record when it starts, and all three nodes serve everything.
 #[test]
 fn a_node_with_bit_rot_repairs_it_and_serves_everything() {
+    // The follower may crash before it flushes its index. Then the copy of an entry must come from another node's log.
+    let keep_logs = |shape: &mut Shape| shape.config.raft.keep_entries = shape.config.raft.snapshot_entries;
     for seed in 0..4 {
-        DirectedTest::seed(0x4071 + seed).run(|t| async move {
+        DirectedTest::seed(0x4071 + seed).set(keep_logs).run(|t| async move {
             let log = t.create("log").await;
             let leader = t.leader();
             let (damaged, other) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -61,14 +61,16 @@ async fn restart(t: &TestCluster, node: usize, fault: fn(Target) -> Fault) -> u6
 
 #[test]
 fn a_start_reads_a_few_segments_however_many_there_are() {
-    for fault in [Fault::Stop, Fault::Crash, Fault::PowerLoss] {
+    // Of 45 segments. A power loss may tear the last write, and the start then reads the tail twice.
+    let faults = [Fault::Stop, Fault::Crash, Fault::PowerLoss];
+    for (fault, segments) in faults.into_iter().zip([8, 8, 12]) {
         let single = |shape: &mut Shape| shape.nodes = 1;
         let test = DirectedTest::seed(0x5e9).set(small_segments).set(single);
         test.run(move |t| async move {
             let (log, acked) = filled(&t, 400).await;
             for _ in 0..2 {
                 let read = restart(&t, 0, fault).await;
-                assert!((SEGMENT..8 * SEGMENT).contains(&read), "{read} bytes");
+                assert!((SEGMENT..segments * SEGMENT).contains(&read), "{read} bytes");
                 // After a power loss, the first request finds the client's connection dead.
                 let _reconnect = t.read(0, &"other".into()).await;
                 assert_eq!(t.read(0, &log).await.as_ref(), Ok(&acked));

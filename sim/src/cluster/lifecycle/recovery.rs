@@ -371,6 +371,10 @@ impl Cluster {
 
     /// Waits until the backup of every group has what is applied now.
     pub(super) async fn wait_for_backup(&self) {
+        // Right after the bootstrap, the id of the cluster has not been observed, and `backup_gap` would find no gap.
+        while self.state().clusters.id().is_none() && !self.exempts_majority_corruption() {
+            self.wait_for("the id of the cluster is unknown").await;
+        }
         let marks = self.state().applied_marks.clone();
         while let Some(incomplete) = self.backup_gap(&marks) {
             self.wait_for(incomplete).await;
