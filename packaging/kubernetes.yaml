@@ -48,7 +48,7 @@ spec:
                 matchLabels: *labels
       containers:
         - name: holdfast
-          image: registry.example.org/holdfast:0.3.0
+          image: registry.example.org/holdfast:0.4.0
           args: [serve]
           ports:
             - name: http

@@ -36,6 +36,9 @@ const VERSION_SUBSCRIPTIONS: u8 = 7;
 /// Version byte of a meta with a [`PoolAction`](super::subscription::PoolAction). The layout is that of [`VERSION_HISTORY`].
 const VERSION_POOLS: u8 = 9;
 
+/// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]. The layout is that of [`VERSION_HISTORY`].
+const VERSION_ENDINGS: u8 = 10;
+
 /// The first format in which a command may have an [`ExternalBody`].
 pub const LOG_FORMAT_EXTERNAL_BODY: u8 = VERSION_EXTERNAL;
 
@@ -60,8 +63,11 @@ pub const LOG_FORMAT_POOLS: u8 = VERSION_POOLS;
 /// The first format in which the index counts the log entries of each journal segment. It adds no command.
 pub const LOG_FORMAT_ENTRY_COUNTS: u8 = VERSION_POOLS;
 
+/// The first format that records why a stream was closed, and why a wake ended.
+pub const LOG_FORMAT_ENDINGS: u8 = VERSION_ENDINGS;
+
 /// The newest format that this program reads. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = LOG_FORMAT_POOLS;
+pub const LOG_FORMAT: u8 = LOG_FORMAT_ENDINGS;
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
@@ -91,7 +97,7 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> (Bytes, Bytes) {
         let meta = match (self.log_format(), self.external_body.as_deref()) {
-            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
+            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS | VERSION_ENDINGS), external) => {
                 versioned::encode(version, &(external, self.options, self))
             }
             (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
@@ -117,8 +123,8 @@ impl Command {
             VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
             _ => {
                 let version = match found {
-                    VERSION_HISTORY | VERSION_SUBSCRIPTIONS => found,
-                    _ => VERSION_POOLS,
+                    VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS => found,
+                    _ => VERSION_ENDINGS,
                 };
                 let (external, options, command) = versioned::decode(what, version, meta)?;
                 (external, Self { options, ..command })
@@ -148,9 +154,7 @@ impl Command {
     /// Also when the meta is of a newer format.
     pub fn decode_up_to(log_format: u8, meta: &[u8], body: Bytes) -> Result<Self, BadFormat> {
         match meta.first() {
-            Some(&found) if found > log_format && found <= VERSION_POOLS => {
-                Err(BadFormat::HeldBack { found, log_format })
-            }
+            Some(&found) if found > log_format && found <= LOG_FORMAT => Err(BadFormat::HeldBack { found, log_format }),
             _ => Self::decode(meta, body),
         }
     }
@@ -161,7 +165,7 @@ mod tests {
     use super::LOG_FORMAT;
 
     /// Each version, and the newest log format that it writes. Only add rows.
-    const VERSIONS: [(&str, u8); 3] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9)];
+    const VERSIONS: [(&str, u8); 4] = [("0.1.0", 4), ("0.2.0", 6), ("0.3.0", 9), ("0.4.0", 10)];
 
     /// A log format is irreversible, so operators must be able to tell from the version which one a binary writes.
     #[test]
