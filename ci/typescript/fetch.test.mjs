@@ -85,10 +85,10 @@ describe("fetch", TOGETHER, () => {
     assert.deepEqual(await response.json(), [1]);
   });
 
-  it("reports an append whose response is lost, and does not store it twice", async (test) => {
+  it("completes an append whose response is lost, and does not store it twice", async (test) => {
     await create("fetch/lost");
     const holdfast = new Holdfast({ urls: [(await proxy(test, urls[0], dropFirst())).url, urls[1]] });
-    await assert.rejects(holdfast.stream("fetch/lost").append("1"), { code: "outcome_unknown" });
+    await holdfast.stream("fetch/lost").append("1");
     await holdfast.stream("fetch/lost").append("2");
     assert.deepEqual(await read("fetch/lost"), [1, 2]);
   });

@@ -1,12 +1,28 @@
 // One HTTP request to one node, with a limit on each wait for it.
 import { onAbort, timer } from "./waiting.js";
 
+function timeoutError(ms: number): Error {
+  return Object.assign(new Error(`no response within ${ms} ms`), { name: "TimeoutError" });
+}
+
 export class Attempt {
+  /** It was aborted, as opposed to having failed or timed out. */
+  isInterrupted = false;
   readonly #controller = new AbortController();
   readonly #unlink: () => void;
 
-  constructor(signal: AbortSignal | null | undefined) {
-    this.#unlink = onAbort(signal, (reason) => this.#controller.abort(reason));
+  constructor(signal: AbortSignal | null | undefined, onEnd: () => void) {
+    const unlink = onAbort(signal, (reason) => this.abort(reason));
+    this.#unlink = () => {
+      unlink();
+      onEnd();
+    };
+    onAbort(this.signal, this.#unlink);
+  }
+
+  abort(reason: unknown): void {
+    this.isInterrupted = true;
+    this.#controller.abort(reason);
   }
 
   get signal(): AbortSignal {
@@ -16,7 +32,7 @@ export class Attempt {
   /** Waits for a promise that `signal` rejects. The attempt is over if it fails or takes longer than this. */
   async within<T>(ms: number, promise: Promise<T>): Promise<T> {
     const limit = timer(ms);
-    void limit.promise.then(() => this.#controller.abort(new DOMException(`no response within ${ms} ms`, "TimeoutError")));
+    void limit.promise.then(() => this.#controller.abort(timeoutError(ms)));
     try {
       return await promise;
     } catch (error) {
@@ -29,9 +45,10 @@ export class Attempt {
 
   /** Receives the whole body, so that a truncated one fails this attempt instead of its caller. */
   async buffer(response: Response, idleMs: number): Promise<Response> {
+    if (!response.body?.getReader) return this.#bufferAtOnce(response, idleMs);
     const chunks: BlobPart[] = [];
-    const reader = response.body?.getReader();
-    while (reader) {
+    const reader = response.body.getReader();
+    for (;;) {
       const { done, value } = await this.within(idleMs, reader.read());
       if (done) break;
       chunks.push(value);
@@ -39,6 +56,18 @@ export class Attempt {
     this.#unlink();
     // A response with status 204 or 304 must not have a body, not even an empty one.
     return new Response(chunks.length > 0 ? new Blob(chunks) : null, response);
+  }
+
+  /** For a `fetch` without streams. In React Native, a `Response` that is made of bytes does not decode UTF-8. */
+  async #bufferAtOnce(response: Response, ms: number): Promise<Response> {
+    if (response.status === 204 || response.status === 304) {
+      this.#unlink();
+      return response;
+    }
+    const isText = /^text\/|json/.test(response.headers.get("content-type") ?? "");
+    const body = await this.within<BodyInit>(ms, isText ? response.text() : response.arrayBuffer());
+    this.#unlink();
+    return new Response(body, response);
   }
 
   /** Passes a body on as its consumer reads it. Only the time for which the consumer waits counts as idle. */

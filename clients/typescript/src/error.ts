@@ -29,7 +29,9 @@ export const UNEXPECTED_RESPONSE = "unexpected_response";
 export async function errorOf(response: Response, url: string): Promise<HoldfastError> {
   const { status, headers } = response;
   const json = (await response.json().catch(() => undefined)) as { error?: { code?: string; message?: string } } | undefined;
-  const { code = UNEXPECTED_RESPONSE, message = `status ${status} from ${url}` } = json?.error ?? {};
+  // Some gateways have errors of the same shape, with the status as their code.
+  const isOwn = typeof json?.error?.code === "string" && /^[a-z_]+$/i.test(json.error.code);
+  const { code = UNEXPECTED_RESPONSE, message = `status ${status} from ${url}` } = isOwn ? json.error! : {};
   return new HoldfastError(code, message, { status, headers, json, url });
 }
 
@@ -40,6 +42,22 @@ export function hasCode(error: unknown, ...codes: string[]): error is HoldfastEr
 
 /** The errors of a read from an incarnation that no longer exists. */
 export const DELETED = ["stream_not_found", "stream_gone", "incarnation_mismatch"];
+
+export function unknownOutcome(request: string, cause: unknown): HoldfastError {
+  const message = `${request} may or may not have been executed (${messageOf(cause)})`;
+  return new HoldfastError("outcome_unknown", message, { url: cause instanceof HoldfastError ? cause.url : "", cause });
+}
+
+/** For an option that an older node has ignored. */
+export function unsupported(option: string): HoldfastError {
+  return new HoldfastError("upgrade_unfinished", `${option} requires version 0.4.0 on all nodes`);
+}
+
+export function requirePositive(options: Record<string, number>): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (!(value > 0)) throw new RangeError(`${name} must be positive, not ${value}`);
+  }
+}
 
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);

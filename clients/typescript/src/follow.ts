@@ -1,9 +1,10 @@
 // Follows many streams over one connection (`POST /v1/follow`), and keeps the position in each.
 import { fromBase64 } from "./base64.js";
-import { DELETED, hasCode, HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
-import { AS_MESSAGES, incarnationOf, isBeginning, type Message } from "./message.js";
+import { DELETED, hasCode } from "./error.js";
+import { type Feed, forbiddenBy, type Item, MISSING, type Selection } from "./feed.js";
+import { AS_MESSAGES, type CloseReason, isBeginning, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
-import { isEventStream, serverEvents } from "./sse.js";
+import { loadSnapshot } from "./snapshot.js";
 import type { Transport } from "./transport.js";
 import { backoffMs, onAbort, sleep } from "./waiting.js";
 
@@ -19,13 +20,18 @@ export interface Position {
 export type Positions = Readonly<Record<string, Position>>;
 
 export interface Update<T = unknown> {
-  /** `deleted`: discard what you have of this stream. `trimmed`: messages were removed before they could be delivered. */
-  type: "messages" | "deleted" | "trimmed";
+  /**
+   * `deleted`: discard what you have of this stream. `snapshot`: replace it with `messages`.
+   * `trimmed`: messages were removed before they could be delivered. `forbidden`: the access token may not read it.
+   */
+  type: "messages" | "deleted" | "snapshot" | "trimmed" | "forbidden";
   stream: string;
-  /** Empty for `deleted` and `trimmed`, and if only `upToDate` or `closed` is new. */
+  /** Empty for `deleted`, `trimmed` and `forbidden`, and if only `upToDate` or `closed` is new. */
   messages: Message<T>[];
   upToDate: boolean;
   closed: boolean;
+  /** How a closed stream has ended. */
+  closeReason?: CloseReason;
 }
 
 export interface ReadOptions {
@@ -33,6 +39,8 @@ export interface ReadOptions {
   last?: number;
   /** A stream without a position starts at this commit time. With `last`, the later start applies. */
   since?: Date;
+  /** A stream starts at its snapshot, if it has no position or that was trimmed. Excludes `last` and `since`. */
+  snapshot?: boolean;
   /** Ends the iteration without an error. */
   signal?: AbortSignal;
   /** Called with true when the first event arrives, with false when an attempt to connect fails, and so on. */
@@ -44,18 +52,6 @@ export type FollowOptions = ReadOptions & {
   from?: Positions;
 } & ({ streams: Iterable<string>; prefix?: undefined } | { prefix: string; streams?: undefined });
 
-/** An item of a `data` event. */
-interface Item<T> {
-  stream: string;
-  offset: string;
-  streamNextOffset: string;
-  data?: Message<T>[] | string;
-  encoding?: "base64";
-  upToDate?: boolean;
-  streamClosed?: boolean;
-  error?: "offset_trimmed" | "stream_deleted";
-}
-
 /** One incarnation of a selected stream. */
 interface Followed {
   /** Absent until the server has chosen the start. */
@@ -63,10 +59,10 @@ interface Followed {
   /** As of the last update. */
   upToDate?: boolean;
   isLoadingOlder?: boolean;
+  /** It has been reported as forbidden, and not been read since. */
+  isForbidden?: boolean;
 }
 
-/** The position in a listed stream that does not exist. */
-const MISSING: Position = { next: "-1" };
 const PAGE_DEFAULT = 50;
 /** The server ends every response after at least this time. One that ends earlier has failed. */
 const LIFETIME_MIN_MS = 1000;
@@ -74,19 +70,26 @@ const LIFETIME_MIN_MS = 1000;
 /** An endless sequence of updates. An iteration that follows a `break` or an error continues at the same positions. */
 export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   readonly #transport: Transport;
+  readonly #feed: Feed;
   readonly #options: FollowOptions;
   readonly #streams = new Map<string, Followed>();
+  /** The forbidden streams, which are requested again after the next response or `add()`. */
+  readonly #omitted = new Set<string>();
   /** Under a prefix: any stream without a position was created after the start, and is read from its beginning. */
   #hasStarted: boolean;
   #isConnected: boolean | undefined;
   /** Present during an iteration. Aborting it causes a reconnect. */
   #connection: AbortController | undefined;
 
-  constructor(transport: Transport, options: FollowOptions) {
+  constructor(transport: Transport, feed: Feed, options: FollowOptions) {
     const { streams, prefix, from } = options;
     if ((streams === undefined) === (prefix === undefined)) throw new TypeError("follow() needs either streams or prefix");
     if (typeof streams === "string") throw new TypeError("streams must be a list of names");
+    if (options.snapshot && (options.last !== undefined || options.since)) {
+      throw new TypeError("snapshot excludes last and since");
+    }
     this.#transport = transport;
+    this.#feed = feed;
     this.#options = options;
     this.#hasStarted = from !== undefined;
     const saved = new Map(Object.entries(from ?? {}));
@@ -103,14 +106,16 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   /** Follows another stream: from a saved position, or else as `last` and `since` say. Has no effect if it is followed already. */
   add(stream: string, from?: Position): void {
     this.#requireList();
-    if (this.#streams.has(stream)) return;
-    this.#streams.set(stream, { position: from });
+    if (this.#streams.has(stream) && !this.#omitted.has(stream)) return;
+    if (!this.#streams.has(stream)) this.#streams.set(stream, { position: from });
+    this.#omitted.delete(stream);
     this.#connection?.abort();
   }
 
   /** Stops following a stream, and forgets its position. No further update of it is yielded. */
   remove(stream: string): void {
     this.#requireList();
+    this.#omitted.delete(stream);
     if (this.#streams.delete(stream)) this.#connection?.abort();
   }
 
@@ -143,20 +148,28 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     if (this.#connection) throw new TypeError("another iteration is in progress");
     const { signal } = this.#options;
     const unlink = onAbort(signal, () => this.#connection?.abort());
+    const unlinkReset = this.#transport.onTokenReset(() => {
+      this.#omitted.clear();
+      this.#connection?.abort();
+    });
     try {
       for (let failures = 0; !signal?.aborted;) {
         const connection = (this.#connection = new AbortController());
         const startedAt = performance.now();
         try {
           yield* this.#read(connection.signal);
+          if (!connection.signal.aborted) this.#omitted.clear();
         } catch (error) {
-          if (!connection.signal.aborted) throw error;
+          if (!connection.signal.aborted) yield* this.#omitForbidden(error);
         }
         if (performance.now() - startedAt >= LIFETIME_MIN_MS) failures = 0;
         else if (!connection.signal.aborted) await sleep(backoffMs(failures++), connection.signal);
+        connection.abort();
       }
     } finally {
       unlink();
+      unlinkReset();
+      this.#omitted.clear();
       this.#connection?.abort();
       this.#connection = undefined;
     }
@@ -164,60 +177,86 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
 
   /** Yields the updates of one response. */
   async *#read(signal: AbortSignal): AsyncGenerator<Update<T>, void> {
-    while (this.#options.prefix === undefined && this.#streams.size === 0 && !signal.aborted) await sleep(Infinity, signal);
-    const path = `/v1/follow${query({ ...this.#start(), ...AS_MESSAGES })}`;
+    const isEmpty = () => this.#options.prefix === undefined && this.#streams.size === this.#omitted.size;
+    while (isEmpty() && !signal.aborted) await sleep(Infinity, signal);
     const onRetry = () => this.#setConnected(false);
-    const response = await this.#transport.request(path, { json: this.#selection(), idempotent: true, retryMs: Infinity, signal, onRetry });
-    if (!isEventStream(response)) throw new HoldfastError(UNEXPECTED_RESPONSE, `${path} did not return an event stream`, response);
-
     let isFirst = true;
-    for await (const { type, data } of serverEvents(response.body!)) {
+    for await (const items of this.#feed.read({ select: () => this.#selection(), signal, onRetry })) {
       if (signal.aborted) return;
-      if (type === "overflow") throw new HoldfastError("too_many_streams", `the prefix has outgrown the server's limit: ${data}`);
-      if (type !== "data") continue;
-      const items = JSON.parse(data) as Item<T>[];
       if (isFirst) this.#begin(items);
       isFirst = false;
       for (const item of items) {
         // The positions cover only what was yielded, so the next response repeats the remaining items.
         if (signal.aborted) return;
+        const { stream, offset, streamNextOffset } = item;
+        if (item.snapshot) {
+          const snapshot = await loadSnapshot(this.#transport, stream, streamNextOffset, signal);
+          if (!snapshot || signal.aborted) return;
+          this.#streams.set(stream, { position: { next: snapshot.next } });
+          yield { ...notice("snapshot", stream), messages: snapshot.messages as Message<T>[] };
+          if (snapshot.next !== streamNextOffset) return;
+          continue;
+        }
+        const { next } = this.#streams.get(stream)?.position ?? MISSING;
+        if (next === MISSING.next && !item.error && !isBeginning(offset)) {
+          this.#streams.set(stream, { position: { next: offset } });
+          yield notice("trimmed", stream);
+          if (signal.aborted) return;
+        }
         const update = this.#apply(item);
         if (update) yield update;
       }
     }
   }
 
-  /** The parameters for streams without a position. */
-  #start(): Record<string, string | number | undefined> {
-    const { prefix, last, since } = this.#options;
+  /** Reports the streams that an error names as forbidden. Throws it if it names none, or no other stream remains. */
+  *#omitForbidden(error: unknown): Generator<Update<T>, void> {
+    const names = forbiddenBy(error).filter((name) => this.#streams.has(name) && !this.#omitted.has(name));
+    for (const name of names) this.#omitted.add(name);
+    const isList = this.#options.prefix === undefined;
+    if (!isList || names.length === 0 || this.#omitted.size === this.#streams.size) throw error;
+    this.#connection?.abort();
+    for (const name of names) {
+      const followed = this.#streams.get(name);
+      if (!followed || followed.isForbidden) continue;
+      followed.isForbidden = true;
+      followed.upToDate = undefined;
+      yield notice("forbidden", name);
+    }
+  }
+
+  #start(): Selection["start"] {
+    const { prefix, last, since, snapshot } = this.#options;
+    if (snapshot) return { offset: "snapshot" };
     if (prefix !== undefined && this.#hasStarted) return {};
     return last === 0 ? { offset: "now" } : { tail: last, since: since?.toISOString() };
   }
 
-  #selection(): object {
-    const { prefix } = this.#options;
-    const streams: [string, string | null][] = [];
-    const closed: [string, string][] = [];
-    for (const [name, { position }] of this.#streams) {
-      if (prefix !== undefined && position?.closed) closed.push([name, incarnationOf(position.next)]);
-      else streams.push([name, position?.next ?? null]);
-    }
-    return { streams: Object.fromEntries(streams), ...(prefix !== undefined && { prefix, closed: Object.fromEntries(closed) }) };
+  #selection(): Selection {
+    const streams: Selection["streams"] = [];
+    for (const [name, { position }] of this.#streams) if (!this.#omitted.has(name)) streams.push([name, position]);
+    return { start: this.#start(), streams, prefix: this.#options.prefix };
   }
 
   /** Records the start of every stream from the first event of a response, so that it is not chosen a second time. */
-  #begin(items: Item<T>[]): void {
-    for (const { stream, offset, error } of items) {
+  #begin(items: Item[]): void {
+    const start = this.#start();
+    const skipsData = start.offset === "now" || start.tail !== undefined || start.since !== undefined;
+    for (const { stream, offset, error } of skipsData ? items : []) {
       if (error || this.#streams.get(stream)?.position) continue;
       this.#streams.set(stream, { position: { next: offset, oldest: isBeginning(offset) ? undefined : offset } });
     }
-    for (const followed of this.#streams.values()) followed.position ??= MISSING;
+    for (const [name, followed] of this.#streams) {
+      if (this.#omitted.has(name)) continue;
+      followed.position ??= MISSING;
+      followed.isForbidden = false;
+    }
     this.#hasStarted = true;
     this.#setConnected(true);
   }
 
   /** Advances the position past an item. Returns an update, unless the item has nothing new. */
-  #apply(item: Item<T>): Update<T> | undefined {
+  #apply(item: Item): Update<T> | undefined {
     const { stream, streamNextOffset: next, error, upToDate = false, streamClosed: closed = false } = item;
     if (error === "stream_deleted") {
       if (this.#options.prefix === undefined) this.#streams.set(stream, { position: MISSING });
@@ -225,13 +264,14 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
       return { type: "deleted", stream, messages: [], upToDate, closed };
     }
     const followed = this.#streams.get(stream) ?? {};
-    const messages = messagesOf(item);
+    const messages = messagesOf<T>(item);
     const isNew = messages.length > 0 || upToDate !== followed.upToDate || closed !== (followed.position?.closed ?? false);
     followed.position = { next, oldest: error ? undefined : followed.position?.oldest, closed };
     followed.upToDate = upToDate;
     this.#streams.set(stream, followed);
-    if (error) return { type: "trimmed", stream, messages, upToDate, closed };
-    return isNew ? { type: "messages", stream, messages, upToDate, closed } : undefined;
+    if (!error && !isNew) return undefined;
+    const ending = closed && { closeReason: item.closeReason ?? "complete" };
+    return { type: error ? "trimmed" : "messages", stream, messages, upToDate, closed, ...ending };
   }
 
   async #page(stream: string, before: string, tail: number): Promise<{ messages: Message<T>[]; oldest?: string }> {
@@ -258,9 +298,13 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   }
 }
 
-function messagesOf<T>({ data, encoding, offset, streamNextOffset: next }: Item<T>): Message<T>[] {
-  if (!data) return [];
-  if (typeof data !== "string") return data;
-  const value = encoding === "base64" ? fromBase64(data) : data;
+function notice(type: Update["type"], stream: string): Update<never> {
+  return { type, stream, messages: [], upToDate: false, closed: false };
+}
+
+function messagesOf<T>({ data, encoding, offset, streamNextOffset: next }: Item): Message<T>[] {
+  if (!data?.length) return [];
+  if (Array.isArray(data)) return data as Message<T>[];
+  const value = typeof data === "string" && encoding === "base64" ? fromBase64(data) : data;
   return [{ value: value as T, offset, next, time: null }];
 }

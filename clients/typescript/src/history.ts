@@ -1,4 +1,5 @@
 // One stream as a sequence that grows at both ends: live messages at one, and older pages at the other.
+import type { Feed } from "./feed.js";
 import { Follow, type Position, type ReadOptions, type Update } from "./follow.js";
 import type { Message } from "./message.js";
 import type { Transport } from "./transport.js";
@@ -14,9 +15,10 @@ export class History<T = unknown> implements AsyncIterable<Update<T>> {
   readonly #follow: Follow<T>;
   #hasEnded = false;
 
-  constructor(transport: Transport, stream: string, { from, ...options }: HistoryOptions) {
+  constructor(transport: Transport, feed: Feed, stream: string, { from, ...options }: HistoryOptions) {
     this.#stream = stream;
-    this.#follow = new Follow(transport, { ...options, streams: [stream], from: from ? { [stream]: from } : undefined });
+    const positions = from ? { [stream]: from } : undefined;
+    this.#follow = new Follow(transport, feed, { ...options, streams: [stream], from: positions });
   }
 
   /** The position after the last update and the last older page, for `from`. Undefined until the start is known. */

@@ -1,22 +1,45 @@
 // The entry point: a client of one cluster.
 import { BackoffDefaults, DurableStream, type DurableStreamOptions } from "@durable-streams/client";
 
+import { HttpFeed, type Feed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
 import { History, type HistoryOptions } from "./history.js";
 import { SigningKeys } from "./keys.js";
+import { type Ending, Lifecycle } from "./lifecycle.js";
+import { list, type ListedStream } from "./list.js";
 import { streamPath } from "./paths.js";
+import { Producers } from "./producer.js";
+import { respond, type RespondOptions, type Source, writerOptionsOf } from "./respond.js";
+import { SharedFeed } from "./shared.js";
+import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
 import type { Handler } from "./wake.js";
 import { handleWebhook, verifyWebhook, type Webhook, type WebhookOptions, type WebhookRequest, type WebhookResult } from "./webhook.js";
 import { work, type WorkOptions } from "./work.js";
+import { Writer, type WriterOptions } from "./writer.js";
 
 export class Holdfast {
   readonly #transport: Transport;
   readonly #keys: SigningKeys;
+  readonly #producers: Producers;
+  readonly #feed: Feed;
+  readonly #historyFeed: Feed;
 
   constructor(options: HoldfastOptions) {
+    const { live = "auto" } = options;
+    if (live !== "auto" && live !== "poll") throw new TypeError(`live must be "auto" or "poll", not ${live}`);
     this.#transport = new Transport(options);
     this.#keys = new SigningKeys(this.#transport);
+    this.#producers = new Producers(this.#transport);
+    this.#feed = new HttpFeed(this.#transport, live === "auto");
+    // In workerd, a connection ends with the incoming request that has opened it.
+    const canShare = globalThis.navigator?.userAgent !== "Cloudflare-Workers";
+    this.#historyFeed = canShare ? new SharedFeed(this.#feed) : this.#feed;
+  }
+
+  /** Discards the cached access token, and reconnects live reads. Call it when a user signs in or out. */
+  resetToken(): void {
+    this.#transport.resetToken();
   }
 
   /** A `fetch` with failover, retries and the access token. It accepts a path, or a URL below any of `urls`. */
@@ -27,21 +50,50 @@ export class Holdfast {
     return this.#transport.urls[0] + streamPath(stream);
   }
 
-  /** The official client's handle of a stream, with this client's `fetch`. The content type is JSON by default. */
+  /** The official client's handle of a stream, with failover and idempotent appends. Default content type: JSON. */
   stream(stream: string, options: Omit<DurableStreamOptions, "url" | "fetch" | "backoffOptions"> = {}): DurableStream {
     // The official client's own retries would repeat an append whose result is unknown.
     const backoffOptions = { ...BackoffDefaults, maxRetries: 0 };
-    return new DurableStream({ contentType: "application/json", ...options, url: this.url(stream), fetch: this.fetch, backoffOptions });
+    const fetch: typeof this.fetch = (input, init) =>
+      this.#transport.fetch(input, init, (path, call) => this.#producers.sendPlain(path, call));
+    const url = this.url(stream);
+    return new DurableStream({ contentType: "application/json", ...options, url, fetch, backoffOptions });
+  }
+
+  /** A writer whose appends are stored exactly once and in order, across outages of any length. */
+  writer<T = unknown>(stream: string, options: WriterOptions = {}): Writer<T> {
+    return new Writer(this.#transport, this.#producers, stream, options);
+  }
+
+  /** Creates a stream, writes a source to it, and closes it. If another client closes it, the source is aborted. */
+  async respond<T>(stream: string, source: Source<T>, options: RespondOptions = {}): Promise<Ending> {
+    return respond(this.writer(stream, writerOptionsOf(options)), source, options);
+  }
+
+  /** Closes a stream as `cancelled`, unless it is closed already. */
+  async cancel(stream: string): Promise<Ending> {
+    const { retryMs, session } = this.#transport;
+    return new Lifecycle(this.#transport, stream).close("cancelled", { retryMs, session });
+  }
+
+  /** Lists the streams of a bucket, such as `rooms`, or those with a prefix, such as `rooms/a`, by name. */
+  list(prefix: string, { signal }: { signal?: AbortSignal } = {}): AsyncIterable<ListedStream> {
+    return list(this.#transport, prefix, signal);
+  }
+
+  /** The handle of a subscription, which need not exist yet. */
+  subscription(id: string): Subscription {
+    return new Subscription(this.#transport, id);
   }
 
   /** Reads a stream from its last messages on, and its older ones on demand. */
   history<T = unknown>(stream: string, options: HistoryOptions = {}): History<T> {
-    return new History(this.#transport, stream, options);
+    return new History(this.#transport, this.#historyFeed, stream, options);
   }
 
   /** Reads a list of streams, or all with a prefix, over one connection. */
   follow<T = unknown>(options: FollowOptions): Follow<T> {
-    return new Follow(this.#transport, options);
+    return new Follow(this.#transport, this.#feed, options);
   }
 
   /** Handles the messages of a pull-wake subscription until `signal` aborts. Rejects after a permanent error, once all handlers have returned. */

@@ -1,18 +1,27 @@
 // Keeps the lease of a claimed wake, and acknowledges its progress.
 import { hasCode, HoldfastError } from "./error.js";
+import type { Failure } from "./job.js";
 import type { Call, Transport } from "./transport.js";
-import type { Failure, Wake } from "./wake.js";
+import type { Wake } from "./wake.js";
 import { sleep, timer } from "./waiting.js";
 
 export interface Claim extends Wake {
   token: string;
-  lease_ttl_ms: number;
+  lease_ttl_ms?: number;
 }
 
 /** Leaves time to try another node when one does not respond. */
 const RENEWALS_PER_LEASE = 3;
 
+/** The webhooks of 0.3.0 do not state their lease, which is within these limits. */
+const TTL_MIN_MS = 1000;
+const TTL_MAX_MS = 600_000;
+
 export class Lease {
+  readonly ttlMs: number;
+  /** Whether all nodes accept `access_token`, `park` and `interrupted`. */
+  readonly isUpgraded: boolean;
+  readonly #presentsAccessToken: boolean;
   readonly #transport: Transport;
   readonly #path: string;
   readonly #claim: Claim;
@@ -22,17 +31,32 @@ export class Lease {
   readonly #lost = new AbortController();
   readonly #renewing = new AbortController();
 
-  constructor(transport: Transport, subscriptionPath: string, claim: Claim) {
+  constructor(transport: Transport, subscriptionPath: string, route: "ack" | "callback", claim: Claim) {
     this.#transport = transport;
-    this.#path = `${subscriptionPath}/ack`;
+    this.#path = `${subscriptionPath}/${route}`;
     this.#claim = claim;
-    this.#intervalMs = claim.lease_ttl_ms / RENEWALS_PER_LEASE;
+    this.ttlMs = claim.lease_ttl_ms ?? TTL_MAX_MS;
+    this.isUpgraded = claim.streams.some(({ attempt }) => attempt !== undefined);
+    this.#presentsAccessToken = this.isUpgraded && route === "ack";
+    this.#intervalMs = (claim.lease_ttl_ms ?? TTL_MIN_MS) / RENEWALS_PER_LEASE;
     void this.#renew();
   }
 
   /** Aborts when the server rejects a renewal, or none has succeeded for the duration of the lease. */
   get signal(): AbortSignal {
     return this.#lost.signal;
+  }
+
+  /** Aborts `signal` and stops the renewals, so that a handler that hangs does not keep the lease. */
+  abandon(reason: unknown): void {
+    if (!this.#renewing.signal.aborted) this.#lost.abort(reason);
+    this.#renewing.abort();
+  }
+
+  /** The failure without the fields that this cluster would reject. */
+  supported(failure: Failure): Failure {
+    const { stream, error, delay_ms } = failure;
+    return this.isUpgraded ? failure : { stream, error, ...(delay_ms !== undefined && { delay_ms }) };
   }
 
   /** The offset is acknowledged with the next renewal, or by `end`. */
@@ -45,21 +69,18 @@ export class Lease {
     this.#renewing.abort();
     // A lease that has expired by the local clock may have been renewed by a request whose response was lost.
     if (hasCode(this.signal.reason, "FENCED")) throw this.signal.reason;
-    await this.#acknowledge({ done: true, failed }, { retryMs: this.#claim.lease_ttl_ms });
+    await this.#acknowledge({ done: true, failed }, { retryMs: this.#claim.lease_ttl_ms ?? this.#transport.retryMs });
     this.signal.throwIfAborted();
   }
 
   async #renew(): Promise<void> {
     const { signal } = this.#renewing;
-    const lose = (reason: unknown) => {
-      if (!signal.aborted) this.#lost.abort(reason);
-      this.#renewing.abort();
-    };
+    const lose = (reason: unknown) => this.abandon(reason);
     while (!signal.aborted) {
-      const expiry = timer(this.#claim.lease_ttl_ms);
+      const expiry = timer(this.ttlMs);
       void expiry.promise.then(() => lose(new HoldfastError("lease_expired", `wake ${this.#claim.generation} was not renewed in time`)));
       await sleep(this.#intervalMs, signal);
-      await this.#acknowledge({}, { retryMs: Infinity, signal }).catch(lose);
+      await this.#acknowledge({}, { signal }).catch(lose);
       expiry.cancel();
     }
   }
@@ -67,11 +88,17 @@ export class Lease {
   async #acknowledge(fields: object, call: Call): Promise<void> {
     const { wake_id, generation, token } = this.#claim;
     const acks = [...this.#progress].map(([stream, offset]) => ({ stream, offset }));
+    const json = { wake_id, generation, acks, ...fields };
     await this.#transport.request(this.#path, {
-      init: { headers: { authorization: `Bearer ${token}` } },
-      json: { wake_id, generation, acks, ...fields },
+      json,
+      anonymous: !this.#presentsAccessToken,
+      amend: (request, access_token) => {
+        request.headers.set("authorization", `Bearer ${token}`);
+        if (access_token) request.body = JSON.stringify({ ...json, access_token });
+      },
       idempotent: true,
-      timeoutMs: Math.min(this.#intervalMs, this.#transport.timeoutMs),
+      persistent: true,
+      timeoutMs: Math.min(this.ttlMs / RENEWALS_PER_LEASE, this.#transport.timeoutMs),
       ...call,
     });
     for (const { stream, offset } of acks) if (this.#progress.get(stream) === offset) this.#progress.delete(stream);

@@ -11,6 +11,13 @@ export interface Message<T = unknown> {
   time: string | null;
 }
 
+/** `cancelled`: by a stop button. `abandoned`: by the server, after the stream's idle timeout. */
+export type CloseReason = "complete" | "failed" | "cancelled" | "abandoned";
+
+export function closeReasonOf(headers: Headers): CloseReason {
+  return (headers.get("stream-close-reason") ?? "complete") as CloseReason;
+}
+
 /** The parameters with which a read returns a `Message` for each message. */
 export const AS_MESSAGES = { envelope: true, offsets: "qualified" };
 
@@ -21,4 +28,19 @@ export function incarnationOf(qualified: string): string {
 /** Whether nothing can precede this qualified offset. */
 export function isBeginning(qualified: string): boolean {
   return /^0+~/.test(qualified);
+}
+
+export function bytesBetween(from: string, to: string): number {
+  return parseInt(to, 10) - parseInt(from, 10);
+}
+
+/** Returns a function that subtracts a number of bytes from this qualified offset. */
+export function offsetsBefore(qualified: string): (bytes: number) => string {
+  const digits = qualified.indexOf("~");
+  const [end, suffix] = [parseInt(qualified, 10), qualified.slice(digits)];
+  return (bytes) => String(end - bytes).padStart(digits, "0") + suffix;
+}
+
+export function isJson(contentType: string): boolean {
+  return /^application\/json\s*(;|$)/i.test(contentType);
 }

@@ -9,6 +9,10 @@ export function subscriptionPath(id: string): string {
   return `/v1/stream/__ds/subscriptions/${segment(id, id)}`;
 }
 
+export function listingPath(bucket: string): string {
+  return `/${segment(bucket, bucket)}/streams`;
+}
+
 /** A query string without the parameters that are `undefined`. */
 export function query(parameters: Record<string, string | number | boolean | undefined>): string {
   const pairs = Object.entries(parameters).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(value)}`));

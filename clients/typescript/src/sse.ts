@@ -5,22 +5,33 @@ export interface ServerEvent {
   data: string;
 }
 
-export function isEventStream({ ok, body, headers }: Response): boolean {
-  return ok && body !== null && (headers.get("content-type") ?? "").startsWith("text/event-stream");
+export function isEventStream({ ok, headers }: Response): boolean {
+  return ok && (headers.get("content-type") ?? "").startsWith("text/event-stream");
 }
 
-/** Yields the complete events of a body, and ends when the body ends or fails. It reads only when its consumer asks for an event. */
-export async function* serverEvents(body: ReadableStream<Uint8Array>): AsyncGenerator<ServerEvent, void> {
-  const reader = body.getReader();
-  const decoder = new TextDecoder();
+/**
+ * Yields the complete events of a response, and ends when its body ends or fails. It reads only when its consumer asks
+ * for an event. `watch` gets each read before the first event, or within an event.
+ */
+export async function* serverEvents(
+  response: Response,
+  watch = (read: Promise<string | undefined>) => read,
+): AsyncGenerator<ServerEvent, void> {
+  const reader = response.body?.getReader();
+  const decoder = reader && new TextDecoder();
+  const read = async () => {
+    if (!reader) return response.bodyUsed ? undefined : response.text();
+    const chunk = await reader.read().catch(() => undefined);
+    return chunk?.value && decoder!.decode(chunk.value, { stream: true });
+  };
   let line = "";
   let type = "message";
   let data: string[] = [];
-  for (;;) {
-    const chunk = await reader.read().catch(() => undefined);
-    if (!chunk || chunk.done) return;
+  for (let isBetweenEvents = false; ;) {
+    const text: string | undefined = await (isBetweenEvents ? read() : watch(read()));
+    if (text === undefined) return;
     // Only the new text is searched, because one line can span many chunks.
-    const [continuation = "", ...beginnings] = decoder.decode(chunk.value, { stream: true }).split("\n");
+    const [continuation = "", ...beginnings] = text.split("\n");
     line += continuation;
     for (const beginning of beginnings) {
       if (line.startsWith("event:")) type = line.slice("event:".length).trim();
@@ -32,5 +43,6 @@ export async function* serverEvents(body: ReadableStream<Uint8Array>): AsyncGene
       }
       line = beginning;
     }
+    isBetweenEvents = line === "" && type === "message" && data.length === 0;
   }
 }

@@ -1,64 +1,89 @@
-// Caches the access token, and renews it.
+// Caches the access token of the current user, and renews it.
 import { fromBase64 } from "./base64.js";
-import { abortable } from "./waiting.js";
+import { abortable, timer } from "./waiting.js";
 
-/** An access token, or a function that obtains a new one. The function returns `undefined` if there is none, as after a sign-out. */
+/** An access token, or a function that obtains a new one. The function returns `undefined` if there is none. */
 export type TokenSource = string | (() => string | undefined | Promise<string | undefined>);
 
+/** Times are those of `Date.now()`, which continues while a device sleeps. */
 export interface Token {
   value: string | undefined;
-  /** In the time of `Date.now()`, which continues while a device sleeps. */
   renewAt: number;
+  expiresAt: number;
+  /** It has lacked a permission that a new one may have. */
+  isInsufficient?: boolean;
 }
 
-export class TokenCache {
+/** The longest wait for the renewal of a token that is still valid. */
+const RENEWAL_WAIT_MS = 1000;
+const RENEWAL_RETRY_MS = 5000;
+
+/** The tokens between two calls of `resetToken()`. A late result of the source stays in the session that asked. */
+export class Session {
   readonly #source: TokenSource | undefined;
   #token: Token | undefined;
   #pending: Promise<Token> | undefined;
+  /** The subject of the first token, or that token itself if it has none. */
+  #user: string | undefined;
 
   constructor(source: TokenSource | undefined) {
     this.#source = source;
   }
 
-  /** Concurrent requests share one call of the source. */
-  async get(signal: AbortSignal): Promise<Token> {
-    if (this.#token && Date.now() < this.#token.renewAt) return this.#token;
-    const pending: Promise<Token> = (this.#pending ??= this.#obtain().finally(() => this.#forget(pending)));
+  /** Concurrent requests share one call of the source. While it fails, a token is used until it expires. */
+  async token(timeoutMs: number, signal: AbortSignal | null | undefined): Promise<Token> {
+    const cached = this.#valid();
+    if (cached && Date.now() < cached.renewAt && !cached.isInsufficient) return cached;
+    const pending = (this.#pending ??= this.#obtain());
+    const waitMs = cached && !cached.isInsufficient ? Math.min(timeoutMs / 2, RENEWAL_WAIT_MS) : timeoutMs;
+    const limit = timer(waitMs);
     try {
-      return await abortable(pending, signal);
+      const token = await abortable(Promise.race([pending, limit.promise]), signal);
+      if (!token) throw new Error(`no token within ${waitMs} ms`);
+      return token;
     } catch (error) {
-      // A call that hangs must not block later requests.
-      if (error instanceof DOMException && error.name === "TimeoutError") this.#forget(pending);
-      throw error;
+      const valid = this.#valid();
+      if (!valid || signal?.aborted) throw error;
+      return Object.assign(valid, { renewAt: Date.now() + RENEWAL_RETRY_MS, isInsufficient: false });
+    } finally {
+      limit.cancel();
+      // Also after a timeout: a call that hangs must not block later requests.
+      if (this.#pending === pending) this.#pending = undefined;
     }
   }
 
-  /** Discards a token that the server has rejected. Returns whether the source can provide another. */
-  reject(token: Token): boolean {
-    if (this.#token === token) this.#token = undefined;
+  /** Records that the server has rejected a token. Returns whether the source can provide another. */
+  reject(token: Token, isInvalid: boolean): boolean {
+    token.isInsufficient = true;
+    if (isInvalid && this.#token === token) this.#token = undefined;
     return typeof this.#source === "function";
+  }
+
+  hasUserOf(other: Session): boolean {
+    return this === other || (this.#user !== undefined && this.#user === other.#user);
+  }
+
+  #valid(): Token | undefined {
+    return this.#token && Date.now() < this.#token.expiresAt ? this.#token : undefined;
   }
 
   async #obtain(): Promise<Token> {
     const value = typeof this.#source === "function" ? await this.#source() : this.#source;
+    const { exp = 0, sub } = claimsOf(value);
     const now = Date.now();
-    const remainingMs = expiryOf(value) - now;
     // If the local clock says that a new token has expired, only the server can tell when it does.
-    this.#token = { value, renewAt: remainingMs > 0 ? now + remainingMs / 2 : Infinity };
+    const expiresAt = exp * 1000 > now ? exp * 1000 : Infinity;
+    this.#user ||= sub ?? value ?? "";
+    this.#token = { value, expiresAt, renewAt: (now + expiresAt) / 2 };
     return this.#token;
-  }
-
-  #forget(pending: Promise<Token>): void {
-    if (this.#pending === pending) this.#pending = undefined;
   }
 }
 
-/** The `exp` claim of a JWT in milliseconds, or NaN for any other token. */
-function expiryOf(token: string | undefined): number {
+/** The claims of a JWT. Any other token has none. */
+function claimsOf(token: string | undefined): { exp?: number; sub?: string } {
   try {
-    const claims = new TextDecoder().decode(fromBase64(token?.split(".")[1] ?? ""));
-    return (JSON.parse(claims) as { exp: number }).exp * 1000;
+    return { ...(JSON.parse(new TextDecoder().decode(fromBase64(token?.split(".")[1] ?? ""))) as object) };
   } catch {
-    return NaN;
+    return {};
   }
 }

@@ -38,3 +38,21 @@ export function timer(ms: number): { promise: Promise<void>; cancel: () => void 
 export function backoffMs(failures: number): number {
   return Math.min(100 * 2 ** failures, 5000) * (0.5 + Math.random() / 2);
 }
+
+/** React Native's signals have neither `throwIfAborted` nor `reason`. */
+export function throwIfAborted(signal: AbortSignal | null | undefined): void {
+  if (signal?.aborted) throw signal.reason ?? new Error("aborted");
+}
+
+/** A condition variable. */
+export class Condition {
+  readonly #waiters: (() => void)[] = [];
+
+  async until(holds: () => boolean): Promise<void> {
+    while (!holds()) await new Promise<void>((resolve) => this.#waiters.push(resolve));
+  }
+
+  notify(): void {
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+}

@@ -1,6 +1,8 @@
 // Reads the pending messages of a wake, and passes them to a handler. Workers and webhook receivers share this.
-import { DELETED, hasCode, messageOf } from "./error.js";
-import { AS_MESSAGES, type Message } from "./message.js";
+import { DELETED, hasCode, messageOf, requirePositive } from "./error.js";
+import { type Failure, failureOf, runJob } from "./job.js";
+import type { Lease } from "./lease.js";
+import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import type { Transport } from "./transport.js";
 import { sleep } from "./waiting.js";
@@ -11,6 +13,10 @@ export interface WakeStream {
   tail_offset: string;
   has_pending: boolean;
   incarnation?: string;
+  /** That of the first pending message. Absent until all nodes have version 0.4.0. */
+  attempt?: number;
+  /** Its close is pending. */
+  closed?: boolean;
 }
 
 export interface Wake {
@@ -23,7 +29,9 @@ export interface HandlerContext {
   stream: string;
   /** Higher in each later wake: a fencing token for the handler's effects on this stream. */
   generation: number;
-  /** Aborts when the lease is lost, after which another worker may get this message. */
+  /** 1 at first, and higher after each failure of this message that counts towards `max_attempts`. */
+  attempt: number;
+  /** Aborts at the time limit or when the lease is lost, after which another worker may get this message. */
   signal: AbortSignal;
 }
 
@@ -33,77 +41,138 @@ export type Handler<T = unknown> = (message: Message<T>, context: HandlerContext
 /** `stream` is absent if the error concerns a whole wake. */
 export type ErrorListener = (error: unknown, stream?: string) => void;
 
-export interface Failure {
-  stream: string;
-  error: string;
+export interface HandlingOptions {
+  /** The time limit of each call of the handler, after which its signal aborts and the attempt has failed. */
+  timeoutMs?: number;
+  /** How long a wake starts further messages before other streams get a turn. Default: the lease, at most 5,000. */
+  turnMs?: number;
+  /** With `wake_on_close`: handles the close of a stream after its last message, and is retried as a handler is. */
+  onClose?: (close: { closeReason: CloseReason }, context: HandlerContext) => unknown;
+  /** Called when a handler or a read fails, messages were trimmed, or the lease is lost. Default: `console.error`. */
+  onError?: ErrorListener;
 }
 
-interface Handling<T> {
+interface Handling<T> extends HandlingOptions {
   handler: Handler<T>;
-  signal: AbortSignal;
-  onError: ErrorListener;
-  /** Called with the offset before which a stream needs no more work. Returns whether to continue with the wake. */
-  onProgress?: (stream: string, offset: string) => boolean;
+  lease: Lease;
+  /** Ends the wake after the current message. */
+  shutdown?: AbortSignal;
 }
 
+export interface Handled {
+  failed: Failure[];
+  /** The other streams with remaining work, as interruptions. */
+  unfinished: Failure[];
+}
+
+/** A message, trimmed data, or the close. */
+interface Step<T> {
+  message?: Message<T>;
+  closeReason?: CloseReason;
+  next: string;
+  /** No message of the wake follows. */
+  isLast: boolean;
+}
+
+const TURN_MAX_MS = 5000;
 /** Bounds the memory for a backlog. */
 const PAGE_BYTES = 1 << 20;
-/** The server keeps no more of an error message. */
-const ERROR_BYTES = 256;
 /** Handlers without I/O would otherwise keep the event loop from renewing the lease. */
 const YIELD_INTERVAL_MS = 20;
 
 export const logError: ErrorListener = (error, stream) => console.error(`${stream ?? "wake"}: ${messageOf(error)}`);
 
-/** Handles the streams of a wake one after another, until `signal` aborts. Returns those that have failed. */
-export async function handleWake<T>(transport: Transport, { streams, generation }: Wake, handling: Handling<T>): Promise<Failure[]> {
-  const { handler, signal, onError, onProgress = () => true } = handling;
-  const failed: Failure[] = [];
-  let yieldedAt = performance.now();
-  for (const pending of streams.filter(({ has_pending }) => has_pending)) {
-    const stream = pending.path;
-    try {
-      for await (const { message, next } of readPending<T>(transport, pending, handling)) {
-        signal.throwIfAborted();
-        if (message) await handler(message, { stream, generation, signal });
-        if (!onProgress(stream, next)) return failed;
-        if (performance.now() - yieldedAt < YIELD_INTERVAL_MS) continue;
-        await sleep(0, signal);
-        yieldedAt = performance.now();
-      }
-    } catch (error) {
-      if (signal.aborted) break;
-      // Cut as bytes, because half of a surrogate pair would make the request invalid.
-      failed.push({ stream, error: new TextDecoder().decode(new TextEncoder().encode(messageOf(error)).subarray(0, ERROR_BYTES)) });
-      onError(error, stream);
-    }
-  }
-  return failed;
+export function validateHandling({ timeoutMs = Infinity, turnMs = Infinity }: HandlingOptions): void {
+  requirePositive({ timeoutMs, turnMs });
 }
 
-/** Yields each message between the acknowledged offset and the tail, and a step without a message for trimmed data. */
+/** Gives each stream of a wake its share of the turn, and at least one message. Rejects only if `onError` throws. */
+export async function handleWake<T>(transport: Transport, wake: Wake, handling: Handling<T>): Promise<Handled> {
+  const { handler, lease, shutdown, onClose, onError = logError } = handling;
+  const { timeoutMs = Infinity, turnMs = Math.min(lease.ttlMs, TURN_MAX_MS) } = handling;
+  const { signal } = lease;
+  const endAt = performance.now() + turnMs;
+  let yieldedAt = performance.now();
+  let hasProgress = false;
+  // Older nodes count a wake without progress as a failure, so a shutdown takes effect only after a message.
+  const isStopped = () => signal.aborted || (hasProgress && shutdown?.aborted);
+
+  async function takeTurn(pending: WakeStream, shareMs: number): Promise<Failure | "finished" | "unfinished"> {
+    const context = { stream: pending.path, generation: wake.generation, attempt: pending.attempt ?? 1 };
+    let shareEndAt: number | undefined;
+    let isReading = true;
+    try {
+      for await (const { message, closeReason, next, isLast } of readPending<T>(transport, pending, handling)) {
+        if (signal.aborted) return "unfinished";
+        shareEndAt ??= performance.now() + shareMs;
+        isReading = false;
+        if (message) await runJob((signal) => handler(message, { ...context, signal }), signal, timeoutMs);
+        if (closeReason) await runJob((signal) => onClose!({ closeReason }, { ...context, signal }), signal, timeoutMs);
+        isReading = hasProgress = true;
+        context.attempt = 1;
+        lease.advance(pending.path, next);
+        if (performance.now() - yieldedAt >= YIELD_INTERVAL_MS) {
+          await sleep(0, signal);
+          yieldedAt = performance.now();
+        }
+        if (!isLast && (isStopped() || performance.now() >= shareEndAt)) return "unfinished";
+      }
+      return "finished";
+    } catch (error) {
+      if (signal.aborted) return "unfinished";
+      onError(error, pending.path);
+      // `bad_query` means that the stream is not JSON.
+      const isOutage = isReading && !hasCode(error, "bad_query", "forbidden");
+      return { ...failureOf(pending.path, error), ...(isOutage && { interrupted: true }) };
+    }
+  }
+
+  const handled: Handled = { failed: [], unfinished: [] };
+  const streams = wake.streams.filter(({ has_pending }) => has_pending);
+  for (const [index, pending] of streams.entries()) {
+    const shareMs = (endAt - performance.now()) / (streams.length - index);
+    const result = isStopped() ? "unfinished" : await takeTurn(pending, shareMs);
+    if (typeof result === "object") handled.failed.push(lease.supported(result));
+    if (result !== "unfinished") continue;
+    const interruption = { stream: pending.path, error: "the wake has ended early", interrupted: true, delay_ms: 0 };
+    // Otherwise the server would count an attempt, or acknowledge a close that was not handled.
+    const isReported = lease.isUpgraded && isStopped() && (!hasProgress || pending.closed);
+    (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruption));
+  }
+  return handled;
+}
+
+/** Yields the steps between the acknowledged offset and the tail. */
 async function* readPending<T>(
   transport: Transport,
-  { path, acked_offset, tail_offset, incarnation }: WakeStream,
-  { signal, onError }: Handling<T>,
-): AsyncGenerator<{ message?: Message<T>; next: string }, void> {
+  { path, acked_offset, tail_offset, incarnation, closed }: WakeStream,
+  { lease: { signal }, onClose, onError = logError }: Handling<T>,
+): AsyncGenerator<Step<T>, void> {
   const qualified = (offset: string) => (incarnation ? `${offset}~${incarnation}` : offset);
+  const call = { signal, persistent: true, interruptible: true, retryMs: transport.retryMs };
   const before = qualified(tail_offset);
-  // Offsets sort as text.
-  for (let offset = qualified(acked_offset); offset < before;) {
-    let response: Response;
-    try {
-      response = await transport.request(streamPath(path) + query({ offset, before, max_bytes: PAGE_BYTES, ...AS_MESSAGES }), { signal });
-    } catch (error) {
-      // A recreated stream comes in a wake of its own.
-      if (hasCode(error, ...DELETED)) return;
-      if (!hasCode(error, "offset_trimmed")) throw error;
-      onError(error, path);
-      offset = error.headers["stream-earliest-offset"]!;
-      yield { next: offset };
-      continue;
+  try {
+    // Offsets sort as text.
+    for (let offset = qualified(acked_offset); offset < before;) {
+      const page = query({ offset, before, max_bytes: PAGE_BYTES, ...AS_MESSAGES });
+      const { response, error } = await transport.send(streamPath(path) + page, call);
+      if (error) {
+        if (error.code !== "offset_trimmed") throw error;
+        onError(error, path);
+        offset = error.headers["stream-earliest-offset"]!;
+        yield { next: offset, isLast: offset >= before };
+        continue;
+      }
+      for (const message of (await response.json()) as Message<T>[]) {
+        yield { message, next: message.next, isLast: message.next >= before };
+      }
+      offset = response.headers.get("stream-next-offset")!;
     }
-    for (const message of (await response.json()) as Message<T>[]) yield { message, next: message.next };
-    offset = response.headers.get("stream-next-offset")!;
+    if (!closed || !onClose) return;
+    const { headers } = await transport.request(streamPath(path) + query({ offset: before }), call);
+    yield { closeReason: closeReasonOf(headers), next: before, isLast: true };
+  } catch (error) {
+    // A recreated stream comes in a wake of its own.
+    if (!hasCode(error, ...DELETED)) throw error;
   }
 }

@@ -1,9 +1,13 @@
 // Verifies and handles the requests of a webhook subscription.
 import { fromBase64 } from "./base64.js";
 import { HoldfastError } from "./error.js";
+import type { Failure } from "./job.js";
 import type { SigningKeys } from "./keys.js";
+import { Lease } from "./lease.js";
+import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
-import { type ErrorListener, type Failure, type Handler, handleWake, logError, type Wake } from "./wake.js";
+import { type Handler, handleWake, type HandlingOptions, logError, validateHandling, type Wake } from "./wake.js";
+import { onAbort } from "./waiting.js";
 
 export interface WebhookRequest {
   /** The id of the subscription that this receiver serves. One key signs for all subscriptions, including those of other clients. */
@@ -19,13 +23,12 @@ export interface Webhook extends Wake {
   subscription_id: string;
   callback_url: string;
   callback_token: string;
+  lease_ttl_ms?: number;
 }
 
-export interface WebhookOptions {
-  /** Is passed to the handler. When it aborts, no further message is handled, and the call rejects. */
+export interface WebhookOptions extends HandlingOptions {
+  /** When it aborts, so does the handler's, no further message is handled, and the call rejects. */
   signal?: AbortSignal;
-  /** Called when a handler throws, or pending messages were trimmed. Default: `console.error`. */
-  onError?: ErrorListener;
 }
 
 /** The body of a response that acknowledges all streams of the wake, except those that have failed. */
@@ -55,11 +58,24 @@ export async function verifyWebhook(keys: SigningKeys, { subscription, signature
 }
 
 export async function handleWebhook<T>(transport: Transport, webhook: Webhook, handler: Handler<T>, options: WebhookOptions): Promise<WebhookResult> {
-  const { signal = new AbortController().signal, onError = logError } = options;
-  const failed = await handleWake(transport, webhook, { handler, signal, onError });
-  // `done` would acknowledge the messages that were not handled.
-  signal.throwIfAborted();
-  return { done: true, failed };
+  const { signal, onError = logError } = options;
+  validateHandling(options);
+  const claim = { ...webhook, token: webhook.callback_token };
+  const lease = new Lease(transport, subscriptionPath(webhook.subscription_id), "callback", claim);
+  const unlink = onAbort(signal, (reason) => lease.abandon(reason));
+  try {
+    const { failed, unfinished } = await handleWake(transport, webhook, { ...options, handler, lease });
+    await lease.end(failed).catch((error: unknown) => {
+      signal?.throwIfAborted();
+      onError(error);
+      // If the wake is still in flight, the response acknowledges every stream that it does not list.
+      failed.push(...unfinished);
+    });
+    return { done: true, failed };
+  } finally {
+    unlink();
+    lease.abandon(undefined);
+  }
 }
 
 function bytesOf(body: WebhookRequest["body"]): Uint8Array<ArrayBuffer> {

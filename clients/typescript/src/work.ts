@@ -1,25 +1,25 @@
 // A pool of handlers for a pull-wake subscription.
 import { DELETED, hasCode, HoldfastError } from "./error.js";
+import { failureOf } from "./job.js";
 import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
-import { type ErrorListener, type Handler, handleWake, logError } from "./wake.js";
+import { type Handler, handleWake, type HandlingOptions, logError, validateHandling } from "./wake.js";
 import { onAbort } from "./waiting.js";
 
-export interface WorkOptions {
+export interface WorkOptions extends HandlingOptions {
   /** The most wakes that this pool handles at once. The subscription's `concurrency` limits all pools together. Default: 1. */
   concurrency?: number;
   /** The name that the subscription's status shows. Default: a random one. */
   worker?: string;
   /** Shuts the pool down: it finishes the current messages, acknowledges them, and resolves. */
   signal?: AbortSignal;
-  /** Called when a handler throws, pending messages were trimmed, or a wake cannot be acknowledged. Default: `console.error`. */
-  onError?: ErrorListener;
 }
 
 export async function work<T>(transport: Transport, subscription: string, handler: Handler<T>, options: WorkOptions): Promise<void> {
   const { concurrency = 1, worker = `worker-${Math.random().toString(36).slice(2, 10)}`, onError = logError } = options;
   if (!Number.isInteger(concurrency) || concurrency < 1) throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
+  validateHandling(options);
   const path = subscriptionPath(subscription);
   const stop = new AbortController();
   const unlink = onAbort(options.signal, () => stop.abort());
@@ -32,16 +32,14 @@ export async function work<T>(transport: Transport, subscription: string, handle
   let onSlotFree = () => {};
 
   async function serve(claim: Claim): Promise<void> {
-    const lease = new Lease(transport, path, claim);
-    // A wake that ends without progress counts as a failure, so a shutdown takes effect only after a message.
-    const onProgress = (stream: string, offset: string) => {
-      lease.advance(stream, offset);
-      return !stop.signal.aborted;
-    };
-    const handled = handleWake(transport, claim, { handler, signal: lease.signal, onError, onProgress });
-    await lease.end(await handled.catch(() => [])).catch((error: unknown) => onError(error));
-    // It rejects only if `onError` has thrown.
-    await handled;
+    const lease = new Lease(transport, path, "ack", claim);
+    const handling = { ...options, handler, lease, shutdown: stop.signal };
+    const { failed } = await handleWake(transport, claim, handling).catch((error: unknown) => {
+      fail(error);
+      // `done` acknowledges the close of any stream that has not failed.
+      return { failed: claim.streams.filter(({ closed }) => closed).map(({ path }) => failureOf(path, error)) };
+    });
+    await lease.end(failed).catch((error: unknown) => onError(error));
   }
 
   try {
@@ -65,7 +63,7 @@ export async function work<T>(transport: Transport, subscription: string, handle
 }
 
 async function wakeStreamOf(transport: Transport, path: string, signal: AbortSignal): Promise<string> {
-  const response = await transport.request(path, { retryMs: Infinity, signal });
+  const response = await transport.request(path, { persistent: true, signal });
   const { id, wake_stream } = (await response.json()) as { id: string; wake_stream?: string | null };
   if (!wake_stream) throw new TypeError(`${id} is a webhook subscription, but work() needs a pull-wake subscription`);
   return wake_stream;
@@ -74,13 +72,13 @@ async function wakeStreamOf(transport: Transport, path: string, signal: AbortSig
 /** Claims a wake. If there is none, it waits for a wake event or the end of a long-poll, and returns nothing. */
 async function claimOrWait(transport: Transport, path: string, wakeStream: string, worker: string, signal: AbortSignal): Promise<Claim | undefined> {
   const read = (parameters: Record<string, string>) =>
-    transport.request(streamPath(wakeStream) + query({ ...parameters, offsets: "qualified" }), { retryMs: Infinity, signal });
+    transport.request(streamPath(wakeStream) + query({ ...parameters, offsets: "qualified" }), { persistent: true, signal });
   // Taken before the claim, so that no later event is missed.
   const { headers } = await read({ offset: "now" });
   if (headers.has("stream-closed")) throw new HoldfastError("stream_closed", `the wake stream ${wakeStream} is closed`);
   try {
     // A claim is not aborted in flight: its streams would stay blocked until the lease expires. They also do if its response is lost.
-    const response = await transport.request(`${path}/claim`, { json: { worker }, idempotent: true, retryMs: Infinity, retrySignal: signal });
+    const response = await transport.request(`${path}/claim`, { json: { worker }, idempotent: true, persistent: true, retrySignal: signal });
     return (await response.json()) as Claim;
   } catch (error) {
     if (!hasCode(error, "NO_PENDING_WORK", "ALREADY_CLAIMED")) throw error;

@@ -1,0 +1,66 @@
+// One call of a handler: its time limit, and what its exception means for the stream.
+import { HoldfastError, messageOf } from "./error.js";
+import { onAbort, timer } from "./waiting.js";
+
+export interface Failure {
+  stream: string;
+  error: string;
+  delay_ms?: number;
+  park?: boolean;
+  /** The stream is not the cause, so this does not count as an attempt. */
+  interrupted?: boolean;
+}
+
+const DELAY_MAX_MS = 86_400_000;
+/** The server keeps no more of an error message. */
+const ERROR_BYTES = 256;
+
+/** Thrown by a handler: the message is delivered again after this delay. It counts as an attempt. */
+export class RetryLater extends Error {
+  override readonly name = "RetryLater";
+  readonly delayMs: number;
+
+  constructor(delayMs: number, message = `retry after ${delayMs} ms`) {
+    super(message);
+    if (!(delayMs >= 0 && delayMs <= DELAY_MAX_MS)) {
+      throw new RangeError(`delayMs must be from 0 to ${DELAY_MAX_MS}, not ${delayMs}`);
+    }
+    this.delayMs = Math.ceil(delayMs);
+  }
+}
+
+/** Thrown by a handler: the stream is parked at this message, without further attempts. */
+export class Park extends Error {
+  override readonly name = "Park";
+
+  constructor(message = "parked by the handler") {
+    super(message);
+  }
+}
+
+export function failureOf(stream: string, cause: unknown): Failure {
+  // Cut as bytes, because half of a surrogate pair would make the request invalid.
+  const error = new TextDecoder().decode(new TextEncoder().encode(messageOf(cause)).subarray(0, ERROR_BYTES));
+  if (cause instanceof RetryLater) return { stream, error, delay_ms: cause.delayMs };
+  return cause instanceof Park ? { stream, error, park: true } : { stream, error };
+}
+
+/** At the time limit, this aborts the job's signal and stops waiting for it. */
+export async function runJob(job: (signal: AbortSignal) => unknown, lease: AbortSignal, ms: number): Promise<unknown> {
+  if (ms === Infinity) return job(lease);
+  const controller = new AbortController();
+  const unlink = onAbort(lease, (reason) => controller.abort(reason));
+  const limit = timer(ms);
+  const expired = limit.promise.then(() => {
+    throw new HoldfastError("job_timeout", `the handler has not returned within ${ms} ms`);
+  });
+  try {
+    return await Promise.race([expired, job(controller.signal)]);
+  } catch (error) {
+    controller.abort(error);
+    throw error;
+  } finally {
+    limit.cancel();
+    unlink();
+  }
+}

@@ -1,0 +1,99 @@
+// Creates a stream, keeps it open, and closes it.
+import { hasCode, HoldfastError, unsupported } from "./error.js";
+import { type CloseReason, closeReasonOf, isBeginning } from "./message.js";
+import { query, streamPath } from "./paths.js";
+import type { Call, Transport } from "./transport.js";
+
+export interface CreateOptions {
+  /** The stream closes as `abandoned` when no writer has been alive for this long. */
+  idleTimeoutSeconds?: number | null;
+  /** The stream is deleted when it has been neither read nor written for this long. */
+  ttlSeconds?: number;
+  /** Fails with `stream_exists` if the stream has data, or another exclusive writer appends first. */
+  exclusive?: boolean;
+  /** Further headers of the `PUT`, such as `Stream-Retention-Age`. */
+  headers?: Record<string, string>;
+}
+
+export interface Ending {
+  /** That of the first close, which may be another client's. */
+  closeReason: CloseReason;
+  /** The end of the stream. */
+  offset: string;
+}
+
+const IDLE_TIMEOUT = "stream-idle-timeout";
+
+/** The incarnation of a stream that the first response names. No later request affects a successor. */
+export class Lifecycle {
+  readonly path: string;
+  incarnation: string | undefined;
+  idleTimeoutMs = Infinity;
+  readonly #transport: Transport;
+  readonly #stream: string;
+
+  constructor(transport: Transport, stream: string) {
+    this.#transport = transport;
+    this.#stream = stream;
+    this.path = streamPath(stream) + query({ offsets: "qualified" });
+  }
+
+  /** These headers, without the undefined ones, and with the incarnation. */
+  headers(fields: Record<string, string | number | null | undefined>): [string, string][] {
+    const entries = Object.entries({ ...fields, "stream-incarnation": this.incarnation });
+    return entries.flatMap(([name, value]) => (value === undefined || value === null ? [] : [[name, String(value)]]));
+  }
+
+  observe({ headers }: Response): void {
+    this.incarnation ??= headers.get("stream-incarnation") ?? undefined;
+    if (headers.has(IDLE_TIMEOUT)) this.idleTimeoutMs = Number(headers.get(IDLE_TIMEOUT)) * 1000;
+  }
+
+  async create(contentType: string, options: CreateOptions, call: Call): Promise<void> {
+    const { idleTimeoutSeconds, ttlSeconds, exclusive } = options;
+    const fields = { "content-type": contentType, "stream-ttl": ttlSeconds, [IDLE_TIMEOUT]: idleTimeoutSeconds };
+    const { status, headers } = await this.#request("PUT", { ...fields, ...options.headers }, call);
+    if (idleTimeoutSeconds && !headers.has(IDLE_TIMEOUT)) throw unsupported("idleTimeoutSeconds");
+    if (exclusive && status !== 201 && !isBeginning(headers.get("stream-next-offset")!)) throw this.taken();
+  }
+
+  /** Returns whether the cluster supports keep-alives. */
+  async keepAlive(call: Call): Promise<boolean> {
+    try {
+      await this.#request("POST", { "stream-keep-alive": "true" }, call);
+      return true;
+    } catch (error) {
+      if (hasCode(error, "empty_body", "upgrade_unfinished")) return false;
+      throw error;
+    }
+  }
+
+  async close(reason: CloseReason, call: Call): Promise<Ending> {
+    try {
+      // This obtains the incarnation without the permission to read.
+      const isOutdated = !this.incarnation && !(await this.keepAlive(call));
+      if (isOutdated && reason !== "complete") throw unsupported(`the close reason ${reason}`);
+      const fields = { "stream-closed": "true", "stream-close-reason": reason === "complete" ? undefined : reason };
+      return endingOf((await this.#request("POST", fields, call)).headers);
+    } catch (error) {
+      if (!hasCode(error, "stream_closed")) throw error;
+      return endingOf(new Headers(error.headers));
+    }
+  }
+
+  taken(): HoldfastError {
+    return new HoldfastError("stream_exists", `another writer has appended to ${this.#stream}`, { status: 409 });
+  }
+
+  async #request(method: string, fields: Parameters<Lifecycle["headers"]>[0], call: Call): Promise<Response> {
+    const init = { method, headers: this.headers(fields) };
+    const always = { idempotent: true, needsUpgrade: true, persistent: true };
+    const response = await this.#transport.request(this.path, { ...call, ...always, init });
+    this.observe(response);
+    return response;
+  }
+}
+
+export function endingOf(headers: Headers): Ending {
+  return { closeReason: closeReasonOf(headers), offset: headers.get("stream-next-offset")! };
+}
