@@ -141,6 +141,10 @@ async function aiAnswer(node) {
   assert(answers[0].startsWith(begun));
   assert.equal(answers[0], answers[1]);
   assert.equal(answers[0], await node.stream(`answers/${mine.url().split("#")[1]}`));
+  rmSync(resume);
+  await mine.click("form button");
+  await mine.click("#stop");
+  await shows(mine, "#state", /^Stopped/);
   await server.kill();
 }
 

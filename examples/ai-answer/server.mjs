@@ -5,42 +5,38 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { createFetchWithBackoff, DurableStream, IdempotentProducer } from "@durable-streams/client";
+import { Holdfast } from "@holdfast/client";
 
 const { HOLDFAST_URL = "http://127.0.0.1:4437", HOLDFAST_TOKEN, PAGE_TOKEN, PORT = 8080 } = process.env;
-const answers = `${HOLDFAST_URL}/v1/stream/answers`;
-const authorization = (token) => (token ? { authorization: `Bearer ${token}` } : {});
+/** The modules of the page's two packages. */
+const SCRIPT = /^\/node_modules\/@[\w-]+\/client\/dist\/\w+\.js$/;
+const STOP = /^\/(answers\/[\w-]+)\/stop$/;
+
+const holdfast = new Holdfast({ urls: HOLDFAST_URL, token: HOLDFAST_TOKEN });
+const file = (path) => readFile(new URL(`.${path}`, import.meta.url));
 
 /** Put your model here: anything that yields text. */
-async function* model(question) {
+async function* model(question, signal) {
   const answer = `You asked: “${question}” This server appends each word to a stream as soon as it has it. ` +
     "The page reads the stream, not this server. " +
     "So you can reload the page in the middle of a sentence, or open it in a second window, and miss nothing.";
   for (const word of answer.split(/(?<= )/)) {
-    await sleep(150);
+    await sleep(150, undefined, { signal });
     yield word;
   }
 }
 
-async function answer(question) {
-  const url = `${answers}/${randomUUID()}`;
-  const stream = await DurableStream.create({ url, headers: authorization(HOLDFAST_TOKEN), contentType: "text/plain", ttlSeconds: 86400 });
-  // Words are sent again if the connection breaks, and stored once. One request at a time keeps them in order.
-  const producer = new IdempotentProducer(stream, "model", {
-    fetch: createFetchWithBackoff(fetch), maxInFlight: 1, onError: (error) => console.error(`${url}: ${error.message}`),
+/** Resolves with the id of the answer once its stream exists. The model continues in the background. */
+function answer(question) {
+  const id = randomUUID();
+  return new Promise((resolve, reject) => {
+    const options = { idleTimeoutSeconds: 10, ttlSeconds: 86400, onCreated: () => resolve(id) };
+    holdfast.respond(`answers/${id}`, (signal) => model(question, signal), options).catch((error) => {
+      console.error(`${id}: ${error.message}`);
+      reject(error);
+    });
   });
-  const write = async () => {
-    for await (const word of model(question)) producer.append(word);
-    await producer.close();
-  };
-  write().catch((error) => console.error(`${url}: ${error.message}`));
-  return url;
 }
-
-const files = {
-  "/": ["text/html", new URL("index.html", import.meta.url)],
-  "/client.js": ["text/javascript", new URL("node_modules/@durable-streams/client/dist/index.js", import.meta.url)],
-};
 
 await fetch(`${HOLDFAST_URL}/healthz`).catch(() => {
   console.error(`No node answers at ${HOLDFAST_URL}. Start one: holdfast serve`);
@@ -51,13 +47,17 @@ createServer(async (request, response) => {
   const send = (status, type, body) => response.writeHead(status, { "content-type": type }).end(body);
   try {
     if (request.method === "POST" && request.url === "/answers") {
-      const url = await answer(await text(request));
-      send(201, "text/plain", url.slice(answers.length + 1));
+      send(201, "text/plain", await answer(await text(request)));
+    } else if (request.method === "POST" && STOP.test(request.url)) {
+      // Any instance of this server can stop an answer, not only the one that writes it.
+      const { closeReason } = await holdfast.cancel(STOP.exec(request.url)[1]);
+      send(200, "text/plain", closeReason);
     } else if (request.url === "/settings") {
-      send(200, "application/json", JSON.stringify({ answers, headers: authorization(PAGE_TOKEN) }));
-    } else if (files[request.url]) {
-      const [type, file] = files[request.url];
-      send(200, type, await readFile(file));
+      send(200, "application/json", JSON.stringify({ urls: HOLDFAST_URL, token: PAGE_TOKEN }));
+    } else if (request.url === "/") {
+      send(200, "text/html", await file("/index.html"));
+    } else if (SCRIPT.test(request.url)) {
+      send(200, "text/javascript", await file(request.url));
     } else {
       send(404, "text/plain", "not found");
     }

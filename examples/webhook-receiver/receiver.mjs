@@ -20,8 +20,8 @@ async function respond(request) {
 createServer(async (request, response) => {
   const [status, body] = await respond(request).catch((error) => {
     console.error(error.message);
-    // The cluster retries with backoff.
-    return error.code === "invalid_webhook" ? [401, { error: "invalid webhook" }] : [500, { error: "internal error" }];
+    // The cluster retries with backoff, and does not count 503 as an attempt.
+    return error.code === "invalid_webhook" ? [401, { error: "invalid webhook" }] : [503, { error: "unavailable" }];
   });
   response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
 }).listen(PORT, "127.0.0.1", () => console.log(`Listening on http://127.0.0.1:${PORT}/`));
