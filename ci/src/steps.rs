@@ -26,6 +26,7 @@ pub const STEPS: &[Step] = &[
     Step::new("format", "Rust code is formatted", |shell| shell.run(&["cargo", "fmt", "--all", "--check"])),
     Step::new("tidy", "dependency rules, documents, licences and features", tidy),
     Step::new("advisories", "known vulnerabilities of dependencies", advisories),
+    Step::new("workflows", "actionlint accepts the GitHub Actions workflows", workflows),
     Step::new("patches", "every seeded bug still applies", planted::check),
     Step::new("tools", "RocksDB and the downloads of the selected steps", tools).in_background(),
     Step::new("build", "the README's test command compiles without warnings or lints", builds::tests),
@@ -66,7 +67,9 @@ pub const STEPS: &[Step] = &[
     Step::new("console", "the console, in a browser", |shell| script(shell, "ci/console/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/console/run install"]),
     Step::new("packages", "packages under systemd, and containers", |shell| script(shell, "ci/packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
-        .only_in_full(&["ci/package", "packaging/", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
+        .only_in_full(&["ci/package", "packaging/", "Dockerfile", "docs/sizing.md", "docs/tls.md"]).installs(&["ci/prepare packages", "ci/package install", "ci/packages/debian"]),
+    Step::new("server-packages", "the wheel and the npm package of the server, and their test helpers", |shell| script(shell, "ci/server-packages/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
+        .installs(&["ci/server-packages/build install"]),
     Step::new("monitoring", "alert rules and dashboard, with Prometheus", |shell| script(shell, "ci/monitoring/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/monitoring/run install"]),
     Step::new("examples", "examples, clients and guides", |shell| script(shell, "ci/examples/run")).needs(SERVER).after(&["console"]).in_background()
@@ -124,6 +127,12 @@ fn advisories(shell: &Shell) -> Result<()> {
         ensure!(shell.capture(&["sh", "-c", prerequisite])?.0.success(), Skipped(reason));
     }
     shell.run(&["cargo", "deny", "check", "advisories", "sources"])
+}
+
+fn workflows(shell: &Shell) -> Result<()> {
+    let (status, _) = shell.capture(&["sh", "-c", "command -v actionlint || command -v micromamba"])?;
+    ensure!(status.success(), Skipped("needs actionlint or micromamba"));
+    shell.run(&["ci/lint/workflows"])
 }
 
 /// Alone, it installs what all steps need.

@@ -109,6 +109,12 @@ fn the_documented_routes_are_those_of_the_openapi_description() {
 }
 
 #[test]
+fn both_container_images_run_the_server_in_the_same_way() {
+    let runtime = |path: &str| text(path).split_once("\nUSER ").expect("a user").1.to_owned();
+    assert_eq!(runtime("Dockerfile"), runtime("packaging/Containerfile"));
+}
+
+#[test]
 fn all_packages_and_the_changelog_have_the_version_of_the_server() {
     for (path, line) in [
         ("CHANGELOG.md", "\n## VERSION\n"),
@@ -118,6 +124,8 @@ fn all_packages_and_the_changelog_have_the_version_of_the_server() {
         ("packaging/helm/holdfast/Chart.yaml", "\nversion: VERSION\n"),
         ("packaging/helm/holdfast/Chart.yaml", r#"appVersion: "VERSION""#),
         ("packaging/kubernetes.yaml", "holdfast:VERSION\n"),
+        ("packaging/npm/package.json", r#""version": "VERSION""#),
+        ("packaging/python/pyproject.toml", r#"version = "VERSION""#),
     ] {
         let line = line.replace("VERSION", env!("CARGO_PKG_VERSION"));
         assert!(text(path).contains(&line), "{path} lacks {line:?}");

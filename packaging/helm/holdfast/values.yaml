@@ -1,6 +1,6 @@
 # Keep your values in a file, and pass it to every `helm upgrade`: with --set alone, all other values return to these defaults.
 image:
-  # Build the image as packaging/Containerfile says, and push it to your registry.
+  # Build the image as docs/install.md says, and push it to your registry.
   repository: registry.example.org/holdfast
   # Default: the chart's appVersion.
   tag: ""

@@ -1,0 +1,57 @@
+# Builds the packages of a tag, and keeps them as artifacts of the run. It publishes nothing.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  server:
+    strategy:
+      fail-fast: false
+      matrix:
+        # On Linux, the container determines the oldest glibc on which the packages run.
+        include:
+          - { platform: linux-x86_64, runner: ubuntu-24.04, container: "rust:1.95-bookworm" }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm, container: "rust:1.95-bookworm" }
+          - { platform: macos-x86_64, runner: macos-15-intel }
+          - { platform: macos-arm64, runner: macos-15 }
+    runs-on: ${{ matrix.runner }}
+    container: ${{ matrix.container }}
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - if: runner.os == 'macOS'
+        run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: ci/package
+      - run: ci/server-packages/run target/package
+      - uses: actions/upload-artifact@v5
+        with:
+          name: holdfast-${{ matrix.platform }}
+          path: target/package
+          if-no-files-found: error
+
+  clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: ci/python/build "$PWD/target/package"
+      - run: ci/typescript/build target/client && npm pack --ignore-scripts --pack-destination target/package ./target/client
+      - uses: actions/upload-artifact@v5
+        with:
+          name: holdfast-clients
+          path: target/package
+          if-no-files-found: error
