@@ -1,5 +1,5 @@
 // One HTTP request to one node, with a limit on each wait for it.
-import { onAbort, timer } from "./waiting.js";
+import { abortable, onAbort, throwIfAborted, timer } from "./waiting.js";
 
 function timeoutError(ms: number): Error {
   return Object.assign(new Error(`no response within ${ms} ms`), { name: "TimeoutError" });
@@ -29,12 +29,16 @@ export class Attempt {
     return this.#controller.signal;
   }
 
-  /** Waits for a promise that `signal` rejects. The attempt is over if it fails or takes longer than this. */
+  /** Waits for a promise until `signal` aborts. The attempt is over if it fails or takes longer than this. */
   async within<T>(ms: number, promise: Promise<T>): Promise<T> {
     const limit = timer(ms);
     void limit.promise.then(() => this.#controller.abort(timeoutError(ms)));
     try {
-      return await promise;
+      // In Node.js 20, an abort does not always reject a read of the body.
+      const result = await abortable(promise, this.signal);
+      // A cancelled read looks like the end of the body.
+      throwIfAborted(this.signal);
+      return result;
     } catch (error) {
       this.#unlink();
       throw error;
@@ -47,7 +51,7 @@ export class Attempt {
   async buffer(response: Response, idleMs: number): Promise<Response> {
     if (!response.body?.getReader) return this.#bufferAtOnce(response, idleMs);
     const chunks: BlobPart[] = [];
-    const reader = response.body.getReader();
+    const reader = this.#readerOf(response);
     for (;;) {
       const { done, value } = await this.within(idleMs, reader.read());
       if (done) break;
@@ -56,6 +60,12 @@ export class Attempt {
     this.#unlink();
     // A response with status 204 or 304 must not have a body, not even an empty one.
     return new Response(chunks.length > 0 ? new Blob(chunks) : null, response);
+  }
+
+  #readerOf({ body }: Response): ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>> {
+    const reader = body!.getReader();
+    onAbort(this.signal, (reason) => void reader.cancel(reason).catch(() => {}));
+    return reader;
   }
 
   /** For a `fetch` without streams. In React Native, a `Response` that is made of bytes does not decode UTF-8. */
@@ -72,7 +82,7 @@ export class Attempt {
 
   /** Passes a body on as its consumer reads it. Only the time for which the consumer waits counts as idle. */
   stream(response: Response, idleMs: number, onFailure: () => void): Response {
-    const reader = response.body!.getReader();
+    const reader = this.#readerOf(response);
     const source: UnderlyingDefaultSource<Uint8Array> = {
       pull: async (controller) => {
         const { done, value } = await this.within(idleMs, reader.read()).catch((error: unknown) => {

@@ -1,6 +1,6 @@
 // Appends with the headers of a short-lived producer, which make a repetition harmless.
 import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
-import { isProxyPage, outcomeOf } from "./retry.js";
+import { isFromCluster, isProxyPage, outcomeOf } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
 
 const TRANSIENT = "producer-transient";
@@ -72,6 +72,10 @@ export class Producers {
     const { id, epoch } = this.#idle.pop() ?? { id: producerId(), epoch: -1 };
     const append = { id, epoch: epoch + 1, seq: 0 };
     const result = await this.send(path, append, call).finally(() => this.#idle.push(append));
+    const isPage = !result.error && result.response.headers.get("content-type")?.startsWith("text/html");
+    if (isPage && !isFromCluster(path, result.response)) {
+      return { error: unknownOutcome(`POST ${path}`, "a proxy has responded with a page") };
+    }
     return hasCode(result.error, "too_many_producers") ? this.#transport.send(path, call) : result;
   }
 }

@@ -10,6 +10,8 @@ import { Condition, onAbort } from "./waiting.js";
 export interface WriterOptions {
   /** Default: `application/json`. */
   contentType?: string;
+  /** With a content type that ends in `+json`: the stream has `Stream-Mode: json`. */
+  json?: boolean;
   /** Creates the stream if it does not exist. */
   create?: boolean | CreateOptions;
   /** `append()` fails with `buffer_full` while this much is unacknowledged. Default: 16 MiB. */
@@ -80,7 +82,7 @@ export class Writer<T = unknown> {
     this.#stream = new Lifecycle(transport, stream);
     this.#call = { persistent: true, interruptible: true, session: transport.session, signal };
     this.#contentType = contentType;
-    this.#isJson = isJson(contentType);
+    this.#isJson = options.json || isJson(contentType);
     this.#unlink = onAbort(signal, (reason) => this.#fail(reason, unknownOutcome(`an append to ${stream}`, reason)));
     if (create) void this.#create(create === true ? {} : create);
     else this.#scheduleKeepAlive();
@@ -171,7 +173,8 @@ export class Writer<T = unknown> {
     // The idle timeout runs while a lost response is awaited.
     const timeoutMs = this.#timeoutMs((options.idleTimeoutSeconds ?? Infinity) * 1000);
     const call = { ...this.#call, timeoutMs };
-    await this.#stream.create(this.#contentType, options, call).catch((error: unknown) => this.#fail(error));
+    const headers = { ...options.headers, ...(this.#isJson && !isJson(this.#contentType) && { "stream-mode": "json" }) };
+    await this.#stream.create(this.#contentType, { ...options, headers }, call).catch((error) => this.#fail(error));
     this.#isCreating = false;
     this.#advance();
   }
