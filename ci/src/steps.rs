@@ -78,8 +78,12 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/typescript/run install"]),
     Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/ecosystem/run install"]),
+    Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/python/run")).needs(SERVER).after(&["ecosystem"]).in_background()
+        .installs(&["ci/python/run install"]),
+    Step::new("python-faults", "both APIs of the Python client and its README in the black-box suite", |shell| with_server(shell)?.run(&["ci/python/run", "faults"])).needs(SERVER).after(&["python"]).in_background()
+        .only_in_full(&["clients/python/", "ci/python/", "ci/clients/"]).installs(&["ci/python/run install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples", "typescript", "ecosystem"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),

@@ -118,6 +118,7 @@ fn both_container_images_run_the_server_in_the_same_way() {
 fn all_packages_and_the_changelog_have_the_version_of_the_server() {
     for (path, line) in [
         ("CHANGELOG.md", "\n## VERSION\n"),
+        ("clients/python/pyproject.toml", r#"version = "VERSION""#),
         ("clients/typescript/README.md", "holdfast-client-VERSION.tgz"),
         ("clients/typescript/package.json", r#""version": "VERSION""#),
         ("node/api/src/http/openapi.json", r#""version": "VERSION""#),

@@ -1,38 +1,26 @@
 """Takes orders from a stream into a database, each exactly once. Kill it at any moment and start it again."""
+
+import json
 import os
 import sqlite3
-import time
 
-import httpx
-from durable_streams import DurableStreamError, stream
+from holdfast import Holdfast
 
-STREAM = os.environ.get("HOLDFAST_URL", "http://127.0.0.1:4437") + "/v1/stream/orders/python"
-TOKEN = os.environ.get("HOLDFAST_TOKEN")
+URL = os.environ.get("HOLDFAST_URL", "http://127.0.0.1:4437")
 
 database = sqlite3.connect("orders.db")
 database.execute("CREATE TABLE IF NOT EXISTS orders (number INTEGER PRIMARY KEY, cents INTEGER)")
-database.execute("CREATE TABLE IF NOT EXISTS progress (offset TEXT)")
+database.execute("CREATE TABLE IF NOT EXISTS progress (position TEXT)")
+saved = database.execute("SELECT position FROM progress").fetchone()
 
-
-def follow(offset: str) -> None:
-    headers = {"Authorization": f"Bearer {TOKEN}"} if TOKEN else {}
-    with stream(STREAM, offset=offset, live="long-poll", headers=headers) as response:
-        for event in response.iter_events(mode="json_batches"):
-            # Orders and offset in one transaction: both are stored, or neither.
-            with database:
-                database.executemany("INSERT INTO orders VALUES (:number, :cents)", event.data)
-                database.execute("DELETE FROM progress")
-                database.execute("INSERT INTO progress VALUES (?)", (event.next_offset,))
-            print(f"{len(event.data)} orders", flush=True)
-
-
-while True:
-    row = database.execute("SELECT offset FROM progress").fetchone()
-    try:
-        follow(row[0] if row else "-1")
-    except (DurableStreamError, httpx.TransportError) as error:
-        # These don't pass by themselves. A stream that isn't there yet does.
-        if getattr(error, "status", None) in (400, 401, 403, 410):
-            raise
-        print(f"{error}, trying again", flush=True)
-        time.sleep(1)
+with Holdfast(URL, token=os.environ.get("HOLDFAST_TOKEN")) as holdfast:
+    history = holdfast.history("orders/python", position=saved and json.loads(saved[0]))
+    for update in history:
+        if update.type != "messages":
+            raise SystemExit(f"the stream was {update.type}, so orders may be missing")
+        # Orders and position in one transaction: both are stored, or neither.
+        with database:
+            database.executemany("INSERT INTO orders VALUES (:number, :cents)", update.values)
+            database.execute("DELETE FROM progress")
+            database.execute("INSERT INTO progress VALUES (?)", (json.dumps(history.position),))
+        print(f"{len(update.messages)} orders", flush=True)

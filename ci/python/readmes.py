@@ -1,0 +1,64 @@
+"""Runs the Python blocks of both READMEs against TEST_SERVER_URLS, and checks their effects."""
+
+import ast
+import asyncio
+import inspect
+import os
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from holdfast import AsyncHoldfast
+
+ROOT = Path(__file__).parents[2]
+URLS = os.environ["TEST_SERVER_URLS"].split()
+WORDS = [f"{number} " for number in range(100)]
+
+
+async def model() -> AsyncIterator[str]:
+    for word in WORDS:
+        await asyncio.sleep(0.2)
+        yield word
+
+
+async def run(page: str, **names: Any) -> dict[str, Any]:
+    for block in re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE):
+        # The faults may begin before the first request, which must not be taken for a wrong URL.
+        block = re.sub(r"Holdfast\(.*?\)", f"Holdfast({URLS}, wait_for_cluster=True)", block)
+        if inspect.iscoroutine(result := eval(compile(block, page, "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), names)):
+            await result
+    return names
+
+
+async def main() -> None:
+    shutdown = asyncio.Event()
+    mails: dict[str, object] = {}
+    shown: dict[str, list[object]] = {}
+    orders = [{"number": number} for number in range(1000)]
+
+    async def send_mail(value: object, idempotency_key: str) -> None:
+        mails[idempotency_key] = value
+        if value == orders[-1]:
+            shutdown.set()
+
+    def show(stream: str, values: list[object]) -> None:
+        shown.setdefault(stream, []).extend(values)
+
+    given = {"saved": None, "show": show, "send_mail": send_mail, "shutdown": shutdown}
+    pages = await asyncio.gather(
+        run("clients/python/README.md", model_output=model(), **given), run("README.md", model_output=model())
+    )
+    assert shown == {"rooms/lobby": [{"text": "hello"}], "orders/1": orders[-20:]}, shown
+    assert list(mails.values()) == orders
+    async with AsyncHoldfast(URLS, wait_for_cluster=True) as client:
+        for stream in map(client.stream, ["answers/7", "answers/42"]):
+            assert "".join(await stream.read()) == "".join(WORDS)
+            assert (await stream.info()).close_reason == "complete"
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(pages[0]["app"])) as receiver:
+        assert (await receiver.post("http://receiver/shipping", json={})).status_code == 401
+
+
+asyncio.run(main())

@@ -1,0 +1,113 @@
+"""The exception hierarchy."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import httpx
+
+
+class HoldfastError(Exception):
+    """The base of all errors. `status`, `headers` and `details` are those of the error response, if there was one."""
+
+    def __init__(self, code: str, message: str) -> None:
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+        self.status: int | None = None
+        self.headers: Mapping[str, str] = {}
+        self.details: Mapping[str, Any] = {}
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+class InvalidRequest(HoldfastError, ValueError):
+    """The client or the server has rejected an argument."""
+
+
+class AccessDenied(HoldfastError):
+    """The access token is missing or invalid, or lacks a permission."""
+
+
+class NotFound(HoldfastError):
+    """The stream or subscription does not exist, or the data was trimmed."""
+
+
+class Conflict(HoldfastError):
+    """The request contradicts the state of the stream or subscription."""
+
+
+class StreamClosed(Conflict):
+    """The stream is closed, and the append was not stored."""
+
+    @property
+    def close_reason(self) -> str:
+        return close_reason_of(self.headers)
+
+
+class Unavailable(HoldfastError):
+    """The cluster is unreachable, overloaded or full."""
+
+
+class OutcomeUnknown(HoldfastError):
+    """A write may or may not have been executed."""
+
+
+class InvalidWebhook(HoldfastError):
+    """The signature, timestamp or subscription of a webhook is wrong."""
+
+
+class RetryLater(HoldfastError):
+    """A handler raises this to get the message again after `delay` seconds. It counts as a failed attempt."""
+
+    def __init__(self, delay: float, message: str = "requested by the handler") -> None:
+        require(0 <= delay <= 86_400, f"delay must be 0 to 86400 seconds, not {delay}")
+        super().__init__("retry_later", message)
+        self.args = (delay, message)
+        self.delay = delay
+
+
+class Park(HoldfastError):
+    """A handler raises this to park its stream at the current message."""
+
+    def __init__(self, message: str = "requested by the handler") -> None:
+        super().__init__("parked", message)
+        self.args = (message,)
+
+
+# The codes with which a request reports that its incarnation of a stream no longer exists.
+DELETED = ("stream_not_found", "stream_gone", "incarnation_mismatch")
+UNEXPECTED_RESPONSE = "unexpected_response"
+
+_BY_STATUS = {401: AccessDenied, 403: AccessDenied, 404: NotFound, 409: Conflict, 410: NotFound, 412: Conflict}
+_BY_CODE = {"stream_closed": StreamClosed, UNEXPECTED_RESPONSE: Unavailable}
+
+
+def error_of(response: httpx.Response, body: Any) -> HoldfastError:
+    """Converts an error response, or one that is not Holdfast's. `body` is its parsed JSON, if any."""
+    status = response.status_code
+    match body:
+        case {"error": {"code": str(code), "message": str(message)} as details}:
+            pass
+        case _:
+            code, details = UNEXPECTED_RESPONSE, {}
+            content_type = response.headers.get("content-type", "no content type")
+            message = f"the response of {response.url} ({status}, {content_type}) is not Holdfast's; check the URL"
+    default = InvalidRequest if 400 <= status < 429 else Unavailable
+    error = (_BY_CODE.get(code) or _BY_STATUS.get(status) or default)(code, message)
+    error.status, error.headers, error.details = status, dict(response.headers), details
+    return error
+
+
+def close_reason_of(headers: Mapping[str, str]) -> str:
+    """How a closed stream ended."""
+    return headers.get("stream-close-reason", "complete")
+
+
+def invalid(message: str) -> InvalidRequest:
+    return InvalidRequest("invalid_argument", message)
+
+
+def require(condition: object, message: str) -> None:
+    if not condition:
+        raise invalid(message)

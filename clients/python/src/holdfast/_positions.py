@@ -1,0 +1,131 @@
+"""A reader's position in each stream: what it requests, and what the items of a response mean. No I/O."""
+
+import base64
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Literal, TypedDict
+
+from ._errors import require
+from ._wire import Message, byte_offset, incarnation_of, messages_of, stream_path
+
+# An item of an event of `POST /v1/follow`.
+Item = dict[str, Any]
+
+
+class Position(TypedDict, total=False):
+    """The part of a stream that has been delivered. It can be stored as JSON."""
+
+    next: str
+    oldest: str | None
+    closed: bool
+
+
+@dataclass(frozen=True)
+class Update:
+    type: Literal["messages", "snapshot", "trimmed", "deleted", "forbidden"]
+    stream: str
+    messages: list[Message] = field(default_factory=list)
+    up_to_date: bool = False
+    closed: bool = False
+    close_reason: str | None = None
+    """With `closed`: `complete`, `failed`, `cancelled` or `abandoned`."""
+
+    @property
+    def values(self) -> list[Any]:
+        return [message.value for message in self.messages]
+
+
+# A stream that is read from its beginning once it exists.
+_BEGINNING: Position = {"next": "-1"}
+
+
+class Positions:
+    def __init__(
+        self, streams: Iterable[str], prefix: str | None, saved: Mapping[str, Position] | None, start: dict[str, Any]
+    ) -> None:
+        self.prefix = prefix
+        self.of: dict[str, Position] = {}
+        """A position is empty until the server has chosen the start. It is replaced, never modified."""
+        self.forbidden: set[str] = set()
+        self.has_started = saved is not None
+        self._start = start
+        self._skips_history = bool(start) and start.get("offset") != "snapshot"
+        self._up_to_date: dict[str, bool] = {}
+        saved = saved or {}
+        for name in streams if prefix is None else [name for name in saved if name.startswith(prefix)]:
+            self.add(name, saved.get(name))
+
+    def add(self, stream: str, position: Position | None) -> None:
+        stream_path(stream)
+        is_valid = position is None or (isinstance(position, dict) and isinstance(position.get("next"), str))
+        require(is_valid, f"{position!r} is not a position that a reader has returned")
+        self.of.setdefault(stream, position or {})
+        self.forbidden.clear()
+
+    def remove(self, stream: str) -> None:
+        self.of.pop(stream, None)
+        self._up_to_date.pop(stream, None)
+
+    def query(self) -> dict[str, Any]:
+        # Under a prefix, a stream without a position was created after the start.
+        return {} if self.prefix is not None and self.has_started and self._skips_history else self._start
+
+    def body(self, is_long_poll: bool) -> dict[str, Any]:
+        body: dict[str, Any] = {"streams": {}} if self.prefix is None else {"streams": {}, "prefix": self.prefix}
+        for name, position in self.of.items():
+            if name in self.forbidden:
+                continue
+            # A closed stream among `streams` would end every long-poll at once.
+            if position.get("closed") and (is_long_poll or self.prefix is not None):
+                body.setdefault("closed", {})[name] = incarnation_of(position["next"])
+            else:
+                body["streams"][name] = position.get("next")
+        return body
+
+    def begin(self, items: list[Item]) -> None:
+        """Records the start of every stream from the first event of a response, so that it is chosen only once."""
+        if self._skips_history and self.query():
+            for item in items:
+                if "error" not in item and not self.of.get(item["stream"]):
+                    offset = item["offset"]
+                    self.of[item["stream"]] = {"next": offset, "oldest": offset if byte_offset(offset) else None}
+        self.of |= {name: _BEGINNING for name, at in self.of.items() if not at and name not in self.forbidden}
+        self.has_started = True
+
+    def gap_before(self, item: Item) -> Update | None:
+        """Reports that a stream which is read from its beginning no longer has it."""
+        if "data" in item and self.of.get(item["stream"], _BEGINNING) == _BEGINNING and byte_offset(item["offset"]):
+            self.of[item["stream"]] = {"next": item["offset"]}
+            return Update("trimmed", item["stream"])
+        return None
+
+    def advance(self, item: Item) -> Update | None:
+        """Moves past an item. Returns an update, unless the item has nothing new."""
+        stream, error = item["stream"], item.get("error")
+        if error == "forbidden":
+            self.forbidden.add(stream)
+            return Update("forbidden", stream)
+        if error == "stream_deleted":
+            self.remove(stream)
+            if self.prefix is None:
+                self.of[stream] = _BEGINNING
+            return Update("deleted", stream)
+        up_to_date, closed = item.get("upToDate", False), item.get("streamClosed", False)
+        close_reason = item.get("closeReason", "complete") if closed else None
+        kind: Any = "trimmed" if error else "snapshot" if "state" in item else "messages"
+        update = Update(kind, stream, _messages(item), up_to_date, closed, close_reason)
+        before = self.of.get(stream, {})
+        has_changed = (up_to_date, closed) != (self._up_to_date.get(stream), before.get("closed", False))
+        oldest = before.get("oldest") if kind == "messages" else None
+        self.of[stream] = {"next": item["streamNextOffset"], "oldest": oldest, "closed": closed}
+        self._up_to_date[stream] = up_to_date
+        return update if has_changed or update.messages or kind != "messages" else None
+
+
+def _messages(item: Item) -> list[Message]:
+    data, end = item.get("data") or [], item["streamNextOffset"]
+    if "state" in item:
+        return [Message(value, end, end) for value in item["state"]]
+    if isinstance(data, list):
+        return messages_of(data)
+    return [Message(base64.b64decode(data) if item.get("encoding") == "base64" else data, item["offset"], end)]

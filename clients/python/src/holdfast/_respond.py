@@ -1,0 +1,107 @@
+"""Streams a response: creates its stream, copies a source into it, and closes it."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping
+from contextlib import suppress
+
+from ._errors import Conflict, HoldfastError, StreamClosed, require
+from ._runtime import Interrupted, application_loop, call_back, until
+from ._transport import FOREVER
+from ._wire import byte_offset, is_json
+from ._writer import Pipeline
+from ._writes import Ending, Target
+
+Source = Iterable[object] | AsyncIterable[object]
+
+# While the source is silent, only a keep-alive reveals a close.
+_KEEP_ALIVE_INTERVAL = 1
+
+
+async def respond(
+    target: Target,
+    source: Source,
+    ttl: int | None,
+    idle_timeout: int | None,
+    headers: Mapping[str, str] | None,
+    on_created: Callable[[], object] | None,
+) -> Ending:
+    require(isinstance(source, Iterable | AsyncIterable), f"source must be iterable, but is {type(source).__name__}")
+    exists = Conflict("stream_exists", f"{target.path} already holds a response")
+    try:
+        created = await target.create(ttl, idle_timeout, headers)
+        if byte_offset(created.headers["stream-next-offset"]) > 0:
+            raise exists
+    except (HoldfastError, asyncio.CancelledError):
+        await call_back(_close, source)
+        raise
+    # Of two calls that both find the stream empty, Stream-Seq admits only one.
+    pipeline = Pipeline(target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq="0")
+
+    async def end(intended: str) -> Ending:
+        with suppress(HoldfastError):
+            await pipeline.flush()
+        match pipeline.error:
+            case None:
+                return await target.close(intended, FOREVER)
+            case StreamClosed(close_reason=reason, headers=fields):
+                return Ending(reason if reason == "abandoned" else "cancelled", fields["stream-next-offset"])
+            case HoldfastError(code="stream_seq_conflict"):
+                raise exists
+            case error:
+                with suppress(HoldfastError):
+                    await target.close("failed")
+                raise error
+
+    try:
+        try:
+            if on_created:
+                await call_back(on_created)
+            # Model APIs yield empty deltas.
+            skipped = () if is_json(target.content_type) else ("", b"", None)
+            chunks = [source] if isinstance(source, str | bytes) else source
+            copy = _copy if isinstance(source, AsyncIterable) else _copy_blocking
+            await until(call_back(copy, chunks, skipped, pipeline, on_cancel=pipeline.seal), pipeline.ended)
+        except Exception as error:
+            if error is not pipeline.error and not isinstance(error, Interrupted):
+                with suppress(HoldfastError):
+                    await end("failed")
+                raise
+        ending = await end("complete")
+    except asyncio.CancelledError:
+        with suppress(HoldfastError, Interrupted):
+            await until(end("cancelled"), timeout=target.transport.timeout)
+        raise
+    finally:
+        await pipeline.close(flush=False)
+    if ending.close_reason == "abandoned":
+        abandoned = StreamClosed("stream_closed", f"{target.path} was closed as abandoned before the response ended")
+        abandoned.headers = {"stream-close-reason": ending.close_reason}
+        raise abandoned
+    return ending
+
+
+async def _copy(source: AsyncIterable[object], skipped: tuple[object, ...], pipeline: Pipeline) -> None:
+    try:
+        async for chunk in source:
+            if chunk not in skipped:
+                await pipeline.append(chunk)
+    finally:
+        if inspect.isawaitable(closing := _close(source)):
+            await closing
+
+
+def _copy_blocking(source: Iterable[object], skipped: tuple[object, ...], pipeline: Pipeline) -> None:
+    try:
+        for chunk in source:
+            if chunk not in skipped:
+                pipeline.append_blocking(chunk)
+            elif pipeline.error:
+                break
+    finally:
+        _close(source)
+
+
+def _close(source: Source) -> object:
+    close = getattr(source, "aclose", None) or getattr(source, "close", None)
+    return close and close()

@@ -1,0 +1,216 @@
+"""The I/O thread, and calls between it and the application.
+
+The protocol runs on one private event loop per process, for both APIs. Handlers, sources and token functions never
+run there, so they cannot delay a lease renewal or a keep-alive, even if they block their own event loop.
+"""
+
+import asyncio
+import contextvars
+import inspect
+import logging
+import os
+import queue
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any, Generic, TypeVar
+
+T = TypeVar("T")
+Coro = Coroutine[Any, Any, T]
+
+log = logging.getLogger("holdfast")
+
+# How long a cancelled callback is awaited, so that its cleanup precedes the release of a lease.
+_GRACE = 1.0
+application_loop = contextvars.ContextVar[asyncio.AbstractEventLoop | None]("application_loop", default=None)
+# An event loop has only weak references to its tasks.
+_tasks: set[asyncio.Task[Any]] = set()
+
+
+class _DaemonThreads(ThreadPoolExecutor):
+    """Unlike its base class, it works after the main thread has ended, and a hung call does not prevent the exit."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._calls = queue.SimpleQueue[tuple[Future[Any], Callable[[], Any]]]()
+        self._idle = threading.Semaphore(0)
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        future = Promise[T]()
+        if not self._idle.acquire(blocking=False):
+            threading.Thread(target=self._serve, name="holdfast-callback", daemon=True).start()
+        self._calls.put((future, lambda: fn(*args, **kwargs)))
+        return future
+
+    def _serve(self) -> None:
+        while True:
+            self._call(*self._calls.get())
+
+    def _call(self, future: Future[T], function: Callable[[], T]) -> None:
+        try:
+            result = function()
+        except BaseException as error:  # noqa: BLE001
+            self._idle.release()
+            future.set_exception(_ordinary(error))
+        else:
+            self._idle.release()
+            future.set_result(result)
+
+
+class Promise(Future[T]):
+    """A future that a waiter cannot cancel."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.set_running_or_notify_cancel()
+
+
+_loops: dict[int, asyncio.AbstractEventLoop] = {}
+
+
+def io_loop() -> asyncio.AbstractEventLoop:
+    """Starts the I/O thread on first use, and again in a forked process."""
+    if (pid := os.getpid()) not in _loops:
+        loop = asyncio.new_event_loop()
+        loop.set_default_executor(_DaemonThreads())
+        if _loops.setdefault(pid, loop) is loop:
+            threading.Thread(target=loop.run_forever, name="holdfast-io", daemon=True).start()
+        else:
+            loop.close()
+    return _loops[pid]
+
+
+def running_loop() -> asyncio.AbstractEventLoop | None:
+    with suppress(RuntimeError):
+        return asyncio.get_running_loop()
+    return None
+
+
+class Remote(Generic[T]):
+    """A task on the event loop of another thread. Its asynchronous callbacks run on the loop `application`."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, coroutine: Coro[T], application: asyncio.AbstractEventLoop | None
+    ) -> None:
+        self.finished = Promise[asyncio.Task[T]]()
+        self._loop = loop
+        loop.call_soon_threadsafe(self._start, coroutine, application)
+
+    def _start(self, coroutine: Coro[T], application: asyncio.AbstractEventLoop | None) -> None:
+        application_loop.set(application)
+        self._task = spawn(coroutine)
+        self._task.add_done_callback(self.finished.set_result)
+
+    def cancel(self) -> None:
+        with suppress(RuntimeError):  # The loop is closed.
+            self._loop.call_soon_threadsafe(lambda: self._task.cancel())
+
+
+def spawn(coroutine: Coro[T]) -> asyncio.Task[T]:
+    """Starts a task whose exception need not be retrieved."""
+    task = asyncio.create_task(coroutine)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())
+    return task
+
+
+async def run_async(coroutine: Coro[T]) -> T:
+    """Runs a coroutine on the I/O thread. A cancellation waits for its cleanup."""
+    remote = Remote(io_loop(), coroutine, running_loop())
+    try:
+        task = await asyncio.wrap_future(remote.finished)
+    except asyncio.CancelledError:
+        remote.cancel()
+        await asyncio.wrap_future(remote.finished)
+        raise
+    return task.result()
+
+
+def run_blocking(coroutine: Coro[T]) -> T:
+    """Runs a coroutine on the I/O thread. An exception from a signal handler cancels it, and waits for its cleanup."""
+    if running_loop() is io_loop():
+        coroutine.close()
+        raise RuntimeError("a log handler or finalizer has made a blocking call on the I/O thread")
+    remote = Remote(io_loop(), coroutine, None)
+    try:
+        task = remote.finished.result()
+    except BaseException:
+        remote.cancel()
+        remote.finished.result()
+        raise
+    return task.result()
+
+
+async def call_back(function: Callable[..., Any], *args: Any, on_cancel: Callable[[], None] = lambda: None) -> Any:
+    """Calls the application from the I/O thread: a coroutine function on its event loop, any other in a thread."""
+    if inspect.iscoroutinefunction(function):
+        result = function(*args)
+    else:
+        result = await _wait(spawn(asyncio.to_thread(function, *args)), on_cancel)
+    if not inspect.isawaitable(result):
+        return result
+    coroutine = result if inspect.iscoroutine(result) else _await(result)
+    loop = application_loop.get()
+    if loop is None or loop.is_closed():
+        return await call_back(asyncio.run, coroutine, on_cancel=on_cancel)
+    remote = Remote(loop, coroutine, loop)
+    task = await _wait(asyncio.wrap_future(remote.finished), on_cancel, remote.cancel)
+    if task.cancelled():
+        # A loop that shuts down cancels all its tasks. That is no failure, and our own cancellation follows.
+        await asyncio.sleep(_GRACE)
+        raise RuntimeError("the callback was cancelled")
+    if error := task.exception():
+        raise _ordinary(error)
+    return task.result()
+
+
+async def _await(awaitable: Awaitable[T]) -> T:
+    return await awaitable
+
+
+async def _wait(future: asyncio.Future[T], *on_cancel: Callable[[], None]) -> T:
+    try:
+        await asyncio.wait([future])
+    except asyncio.CancelledError:
+        for notify in on_cancel:
+            notify()
+        await asyncio.wait([future], timeout=_GRACE)
+        raise
+    return future.result()
+
+
+def _ordinary(error: BaseException) -> Exception:
+    """Wraps exceptions that would stop the I/O loop, or that a future cannot carry."""
+    if isinstance(error, Exception) and not isinstance(error, StopIteration):
+        return error
+    wrapper = RuntimeError(f"the callback raised {error!r}")
+    wrapper.__cause__ = error
+    return wrapper
+
+
+class Interrupted(Exception):
+    """`until` has cancelled its coroutine."""
+
+
+async def until(coroutine: Coro[T], *events: asyncio.Event, timeout: float | None = None) -> T:
+    """Runs a coroutine, unless one of the events or the timeout comes first."""
+    task = spawn(coroutine)
+    waiters = [asyncio.create_task(event.wait()) for event in events]
+    try:
+        if not any(event.is_set() for event in events):
+            await asyncio.wait([task, *waiters], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+        if not task.done():
+            raise Interrupted
+        return task.result()
+    finally:
+        for waiter in waiters:
+            waiter.cancel()
+        await cancel(task)
+
+
+async def cancel(*tasks: asyncio.Task[Any]) -> None:
+    """Cancels tasks, and waits for their cleanup."""
+    if running := [task for task in tasks if task.cancel()]:
+        await asyncio.wait(running)

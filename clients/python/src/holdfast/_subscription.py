@@ -1,0 +1,95 @@
+"""Creates and manages a subscription."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, Literal
+
+from ._errors import AccessDenied, Conflict, Unavailable, require
+from ._transport import Call, Transport, operation
+from ._wire import JSON, present, stream_path, subscription_path
+from ._writes import Target
+
+
+class AsyncSubscription:
+    def __init__(self, transport: Transport, name: str) -> None:
+        self.name = name
+        self._transport = transport
+        self._path = subscription_path(name)
+
+    @operation
+    async def create(
+        self,
+        *,
+        pattern: str | None = None,
+        streams: Sequence[str] | None = None,
+        wake_stream: str | None = None,
+        webhook: str | None = None,
+        lease: float | None = None,
+        concurrency: int | None = None,
+        max_streams: int | None = None,
+        max_attempts: int | None = None,
+        start: Literal["now", "earliest"] = "now",
+        wake_on_close: bool = False,
+        description: str | None = None,
+    ) -> None:
+        """Creates the subscription and its wake stream, unless they exist. `webhook` is the URL of a receiver."""
+        require((wake_stream is None) != (webhook is None), "a subscription needs either wake_stream or webhook")
+        if wake_stream:
+            # Another client may have created it.
+            with suppress(AccessDenied, Conflict):
+                await Target(self._transport, stream_path(wake_stream), JSON).create(None, None, None)
+        recent = present({"start": None if start == "now" else start, "wake_on_close": wake_on_close or None})
+        fields = {
+            "type": "webhook" if webhook else "pull-wake",
+            "pattern": pattern,
+            "streams": streams,
+            "wake_stream": wake_stream,
+            "webhook": webhook and {"url": webhook},
+            "lease_ttl_ms": lease and round(lease * 1000),
+            "concurrency": concurrency,
+            "max_streams": max_streams,
+            "max_attempts": max_attempts,
+            "description": description,
+        }
+        if ignored := recent.keys() - await self._write("PUT", "", present(fields) | recent):
+            raise Unavailable("upgrade_unfinished", f"the node has ignored {min(ignored)}, which needs version 0.4.0")
+
+    @operation
+    async def update(self, /, *, webhook: str | None = None, lease: float | None = None, **fields: object) -> None:
+        """Also changes `concurrency`, `max_streams`, `max_attempts` or `description`, which `None` resets."""
+        converted = {"webhook": webhook and {"url": webhook}, "lease_ttl_ms": lease and round(lease * 1000)}
+        await self._write("PATCH", "", present(converted) | fields)
+
+    @operation
+    async def status(self) -> dict[str, Any]:
+        """The backlog, the wakes and the failing streams, as the HTTP API reports them."""
+        return dict((await self._transport.send(Call("GET", f"{self._path}/status"))).json())
+
+    @operation
+    async def pause(self) -> None:
+        """Starts no further wakes. Those in flight continue."""
+        await self._write("POST", "/pause")
+
+    @operation
+    async def resume(self) -> None:
+        await self._write("POST", "/resume")
+
+    @operation
+    async def retry(self, streams: Sequence[str] | None = None) -> None:
+        """Retries these, or all, parked and delayed streams now."""
+        await self._write("POST", "/retry", present({"streams": streams}))
+
+    @operation
+    async def seek(self, stream: str, offset: str) -> None:
+        """Sets the acknowledged offset of a stream. The `next` of a message skips that message."""
+        # A repetition could skip newer messages, or undo the progress since.
+        await self._write("POST", "/seek", {"stream": stream, "offset": offset}, is_idempotent=False)
+
+    @operation
+    async def delete(self) -> None:
+        await self._write("DELETE", "")
+
+    async def _write(self, method: str, route: str, body: Any = b"", is_idempotent: bool = True) -> Any:
+        call = Call(method, self._path + route, body=body, author=self._transport.author(), is_idempotent=is_idempotent)
+        response = await self._transport.send(call)
+        return response.json() if response.content else None

@@ -1,0 +1,212 @@
+"""Handles one wake: passes its messages to a handler, renews its lease, and acknowledges the progress."""
+
+import asyncio
+import inspect
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._errors import DELETED, HoldfastError, InvalidRequest, Park, RetryLater, close_reason_of, require
+from ._runtime import Interrupted, call_back, cancel, log, spawn, until
+from ._tokens import Token
+from ._transport import FOREVER, Call, Transport
+from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, messages_of, stream_path
+
+_PAGE_BYTES = 256 << 10
+# The server keeps no more of an error message.
+_ERROR_BYTES = 256
+# Leaves time to try another node when one does not respond.
+_RENEWALS_PER_LEASE = 3
+
+
+@dataclass(frozen=True)
+class Job:
+    """The context of one call of a handler."""
+
+    stream: str
+    generation: int
+    """Higher in each later wake: a fencing token for the handler's effects on this stream."""
+    attempt: int
+    """1, plus the failures of this message."""
+    cancelled: threading.Event = field(default_factory=threading.Event)
+    """Is set when the handler must stop, because another worker may get the message."""
+
+
+Handler = Callable[[Message, Job], object]
+CloseHandler = Callable[[str, Job], object]
+
+
+@dataclass(frozen=True)
+class Handling:
+    handler: Handler
+    on_close: CloseHandler | None
+    timeout: float | None
+    turn: float
+    is_stopping: Callable[[], bool] = lambda: False
+
+    def __post_init__(self) -> None:
+        is_generator = inspect.isgeneratorfunction(self.handler) or inspect.isasyncgenfunction(self.handler)
+        require(callable(self.handler) and not is_generator, "handler must be a function that does not yield")
+        require(self.timeout is None or self.timeout > 0, f"timeout must be positive, not {self.timeout}")
+
+
+class Wake:
+    def __init__(self, transport: Transport, subscription_path: str, wake: dict[str, Any], handling: Handling) -> None:
+        self._transport, self._wake, self._handling = transport, wake, handling
+        self._is_webhook = "callback_token" in wake
+        self._path = f"{subscription_path}/{'callback' if self._is_webhook else 'ack'}"
+        # The webhooks of 0.3.0 do not state their lease, so assume the shortest.
+        self._lease: float = wake.get("lease_ttl_ms", 1000) / 1000
+        self._unfinished = {stream["path"]: stream for stream in wake["streams"] if stream["has_pending"]}
+        # A cluster that is not fully upgraded rejects `access_token`, `park` and `interrupted`.
+        self._is_upgraded = any("attempt" in stream for stream in wake["streams"])
+        self._progress: dict[str, str] = {}
+        self._acknowledged: dict[str, str] = {}
+        self._failures: dict[str, dict[str, Any]] = {}
+        self._lost = asyncio.Event()
+
+    async def run(self) -> None:
+        """Ends the wake also if it is cancelled."""
+        renewal = spawn(self._renew())
+        try:
+            with suppress(Interrupted):
+                await until(self._handle_streams(), self._lost)
+            await cancel(renewal)
+            await self._end()
+        except asyncio.CancelledError:
+            with suppress(Interrupted):
+                await until(self._end(), timeout=self._transport.timeout)
+            raise
+        finally:
+            renewal.cancel()
+
+    def response(self) -> dict[str, Any]:
+        """For a webhook. If the last callback did not arrive, `done` acknowledges every stream that is not listed."""
+        return {"done": True, "failed": [self._failure(name) for name in self._unfinished]}
+
+    async def _handle_streams(self) -> None:
+        streams = list(self._unfinished.values())
+        for stream in streams:
+            name = stream["path"]
+            try:
+                if await self._handle(stream, self._handling.turn / len(streams)):
+                    del self._unfinished[name]
+            except HoldfastError as error:
+                if error.code in DELETED:
+                    # A recreated stream comes in a wake of its own.
+                    del self._unfinished[name]
+                elif isinstance(error, InvalidRequest):
+                    self._fail(name, error)
+                else:
+                    self._fail(name, error, **self._flag("interrupted"))
+            except (ValueError, RecursionError) as error:
+                # Valid JSON can exceed the limits of Python's parser.
+                self._fail(name, error)
+
+    async def _handle(self, stream: dict[str, Any], share: float) -> bool:
+        """Handles at least one message, and more for `share` seconds. Returns whether the stream is finished."""
+        name, attempt, deadline = stream["path"], stream.get("attempt", 1), time.monotonic() + share
+        path, headers = stream_path(name), {"stream-incarnation": stream.get("incarnation")}
+        offset, tail = stream["acked_offset"], stream["tail_offset"]
+        while byte_offset(offset) < byte_offset(tail):
+            if self._handling.is_stopping():
+                return False
+            query = {"offset": offset, "before": tail, "max_bytes": _PAGE_BYTES, **AS_MESSAGES}
+            try:
+                page = await self._transport.send(Call("GET", path, query, headers))
+            except HoldfastError as error:
+                if error.code != "offset_trimmed":
+                    raise
+                log.warning("messages of %r were trimmed before they were handled", name)
+                offset = self._progress[name] = error.headers["stream-earliest-offset"]
+                continue
+            for message in messages_of(page.json()):
+                is_turn_over = name in self._progress and time.monotonic() >= deadline
+                if is_turn_over or not await self._call(self._handling.handler, message, name, attempt):
+                    return False
+                self._progress[name], attempt = message.next, 1
+            offset = page.headers["stream-next-offset"]
+        if stream.get("closed") and self._handling.on_close:
+            end = await self._transport.send(Call("GET", path, {"offset": "now", **QUALIFIED}, headers))
+            return await self._call(self._handling.on_close, close_reason_of(end.headers), name, attempt)
+        return True
+
+    async def _call(self, handler: Callable[[Any, Job], object], argument: object, stream: str, attempt: int) -> bool:
+        if self._handling.is_stopping():
+            return False
+        job, timeout = Job(stream, self._wake["generation"], attempt), self._handling.timeout
+        try:
+            await until(call_back(handler, argument, job, on_cancel=job.cancelled.set), timeout=timeout)
+        except Interrupted:
+            self._fail(stream, HoldfastError("job_timeout", f"the handler did not return within {timeout} s"))
+        except RetryLater as error:
+            self._fail(stream, error, delay_ms=round(error.delay * 1000))
+        except Park as error:
+            self._fail(stream, error, **self._flag("park"))
+        except Exception as error:  # noqa: BLE001
+            self._fail(stream, error)
+        return stream not in self._failures
+
+    def _flag(self, name: str) -> dict[str, bool]:
+        return {name: True} if self._is_upgraded else {}
+
+    def _fail(self, stream: str, error: Exception, **fields: object) -> None:
+        text = str(error) if isinstance(error, HoldfastError) else f"{type(error).__name__}: {error}"
+        text = text.encode(errors="replace")[:_ERROR_BYTES].decode(errors="ignore")
+        self._failures[stream] = {"stream": stream, "error": text, **fields}
+        report = log.info if isinstance(error, RetryLater) else log.error
+        report("a job of %r failed", stream, exc_info=error)
+
+    def _failure(self, stream: str) -> dict[str, Any]:
+        return self._failures.get(stream) or {"stream": stream, "delay_ms": 0, **self._flag("interrupted")}
+
+    async def _renew(self) -> None:
+        renewed_at = time.monotonic()
+        try:
+            while True:
+                await asyncio.sleep(renewed_at + self._lease / _RENEWALS_PER_LEASE - time.monotonic())
+                call, progress = self._acknowledgement({}, FOREVER), dict(self._progress)
+                await until(self._transport.send(call), timeout=renewed_at + self._lease - time.monotonic())
+                renewed_at, self._acknowledged = call.sent_at, progress
+        except (HoldfastError, Interrupted) as error:
+            log.warning("wake %d has lost its lease: %s", self._wake["generation"], str(error) or "it has expired")
+            self._lost.set()
+
+    async def _end(self) -> None:
+        def has_had_its_turn(name: str) -> bool:
+            # At the tail, only the close is left, which `done` would acknowledge.
+            tail = self._unfinished[name]["tail_offset"]
+            return byte_offset(self._progress.get(name, tail)) < byte_offset(tail)
+
+        interrupted = [name for name in self._unfinished if self._is_upgraded and not has_had_its_turn(name)]
+        failed = [self._failure(name) for name in {*self._failures, *interrupted}]
+        # A lease that has expired by the local clock may have been renewed by a request whose response was lost.
+        call = self._acknowledgement({"done": True, "failed": failed}, self._lease)
+        try:
+            await self._transport.send(call)
+        except HoldfastError as error:
+            if not self._lost.is_set() and not (error.code == "FENCED" and call.may_be_executed):
+                log.warning("wake %d was not acknowledged: %s", self._wake["generation"], error)
+
+    def _acknowledgement(self, fields: dict[str, Any], retry_time: float) -> Call:
+        acks = [{"stream": name, "offset": at} for name, at in self._progress.items() - self._acknowledged.items()]
+        body = {"wake_id": self._wake["wake_id"], "generation": self._wake["generation"], "acks": acks, **fields}
+
+        def prepare(token: Token) -> None:
+            if token.value:
+                body["access_token"] = token.value
+
+        return Call(
+            "POST",
+            self._path,
+            headers={"authorization": f"Bearer {self._wake['callback_token' if self._is_webhook else 'token']}"},
+            body=body,
+            timeout=min(self._lease / _RENEWALS_PER_LEASE, self._transport.timeout),
+            retry_time=retry_time,
+            max_backoff=self._lease / 10,
+            is_anonymous=self._is_webhook or not self._is_upgraded,
+            prepare=prepare,
+        )

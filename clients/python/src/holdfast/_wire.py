@@ -1,0 +1,121 @@
+"""Paths, messages and server-sent events. Nothing here performs I/O."""
+
+import base64
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+from urllib.parse import quote
+
+from ._errors import invalid, require
+
+JSON = "application/json"
+EVENT_STREAM = "text/event-stream"
+QUALIFIED = {"offsets": "qualified"}
+AS_MESSAGES = {"envelope": "true", **QUALIFIED}
+
+_encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A message of a JSON stream. In other streams, it is a run of data: `str` for `text/*`, otherwise `bytes`."""
+
+    value: Any
+    offset: str
+    """The qualified offset at which the message starts. It identifies the message within its stream."""
+    next: str
+    time: datetime | None = None
+    """The commit time, in a JSON stream."""
+
+
+def messages_of(envelopes: list[dict[str, Any]]) -> list[Message]:
+    # Python 3.10 does not parse the suffix Z.
+    return [
+        Message(e["value"], e["offset"], e["next"], e["time"] and datetime.fromisoformat(e["time"][:-1] + "+00:00"))
+        for e in envelopes
+    ]
+
+
+def media_type(content_type: str) -> str:
+    return content_type.partition(";")[0].strip().lower()
+
+
+def is_json(content_type: str) -> bool:
+    return media_type(content_type) == JSON or media_type(content_type).endswith("+json")
+
+
+def encode(value: object, as_json: bool) -> bytes:
+    try:
+        if as_json:
+            return _encode_json(value).encode()
+        if isinstance(value, str):
+            return value.encode()
+    except (TypeError, ValueError, RecursionError) as error:
+        raise invalid(f"the value cannot be encoded as {JSON if as_json else 'UTF-8'}: {error}") from error
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    raise invalid(f"a value must be str or bytes, not {type(value).__name__}, unless content_type is {JSON}")
+
+
+def join(values: list[bytes], as_json: bool) -> bytes:
+    """The body of an append. The server flattens one level, so a value that is a list stays one message."""
+    return b"[%b]" % b",".join(values) if as_json else b"".join(values)
+
+
+def segment(text: str) -> str:
+    require(text not in ("", ".", ".."), f"{text!r} is not a valid segment of a name")
+    return quote(encode(text, as_json=False), safe="")
+
+
+def stream_path(name: str) -> str:
+    is_valid = isinstance(name, str) and "" not in name.split("/") and not name.startswith("__ds/")
+    require(is_valid, f"{name!r} is not a stream name such as 'rooms/lobby'")
+    return "/v1/stream/" + "/".join(map(segment, name.split("/")))
+
+
+def subscription_path(name: str) -> str:
+    return f"/v1/stream/__ds/subscriptions/{segment(name)}"
+
+
+def byte_offset(offset: str) -> int:
+    return int(offset.partition("~")[0])
+
+
+def incarnation_of(offset: str) -> str:
+    return offset.partition("~")[2]
+
+
+def from_base64url(text: str) -> bytes:
+    return base64.urlsafe_b64decode(text + "==")
+
+
+def present(fields: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+class EventParser:
+    """Splits server-sent events. The line iterator of httpx would also split at U+2028, which JSON may contain."""
+
+    def __init__(self) -> None:
+        self._line = bytearray()
+        self._type = b""
+        self._data: list[bytes] = []
+
+    def feed(self, chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yields the type and the data of each event that the chunk completes."""
+        *ends, rest = chunk.split(b"\n")
+        for end in ends:
+            line = b"".join((self._line, end)).removesuffix(b"\r")
+            self._line.clear()
+            name, _, value = line.partition(b":")
+            if name == b"event":
+                self._type = value.strip()
+            elif name == b"data":
+                self._data.append(value.removeprefix(b" "))
+            elif not line:
+                if self._data:
+                    yield self._type, b"\n".join(self._data)
+                self._type, self._data = b"", []
+        self._line += rest

@@ -1,0 +1,173 @@
+import asyncio
+import json
+import os
+import signal
+import threading
+import time
+
+import pytest
+from support import Proxy, compact, sign, until
+
+from holdfast import Holdfast, InvalidWebhook, NotFound, Park, RetryLater
+
+
+def subscribe(client, name, streams, **options):
+    """Creates streams with values, and a subscription to them."""
+    for suffix, values in streams.items():
+        client.respond(f"{name}/{suffix}", values, content_type="application/json")
+    subscription = client.subscription(name)
+    wake_stream = None if "webhook" in options else f"wake/{name}"
+    subscription.create(pattern=f"{name}/*", wake_stream=wake_stream, start="earliest", **options)
+    return subscription
+
+
+def when(condition):
+    """An event that is set once the condition holds."""
+    event = threading.Event()
+    threading.Thread(target=lambda: until(condition) and event.set(), daemon=True).start()
+    return event
+
+
+async def test_handler_that_blocks_its_event_loop_keeps_the_lease(aclient, client, name):
+    subscription, stop = subscribe(client, name, {"a": [1]}, lease=3), asyncio.Event()
+
+    async def handle(message, job):
+        time.sleep(4)  # noqa: ASYNC251
+        stop.set()
+
+    await aclient.work(name, handle, stop=stop)
+    assert subscription.status()["pending_streams"] == 0
+
+
+def test_blocking_job_outlasts_its_lease_and_access_token(secured, name):
+    with Holdfast(secured, token=lambda: sign("worker", seconds=2)) as client:
+        subscription, stop = subscribe(client, name, {"a": [1]}, lease=3), threading.Event()
+        client.work(name, lambda *_: (time.sleep(4), stop.set()), stop=stop)
+        assert subscription.status()["pending_streams"] == 0
+
+
+def test_failures_are_counted_and_park_only_their_stream(client, name):
+    errors = {"later": RetryLater(0), "park": Park("no"), "exit": SystemExit(), "text": ValueError("\ud800é" * 200)}
+    kinds = [*errors, "hang", "fine"]
+    subscription = subscribe(client, name, {kind: [kind] for kind in kinds}, max_attempts=2, concurrency=8)
+    attempts = {kind: [] for kind in kinds}
+
+    def handle(message, job):
+        attempts[message.value].append(job.attempt)
+        if message.value in errors:
+            raise errors[message.value]
+        if message.value == "hang":
+            job.cancelled.wait()
+
+    stop = when(lambda: subscription.status()["parked_streams"] == 5 and attempts["fine"])
+    client.work(name, handle, concurrency=8, timeout=1, stop=stop)
+    assert attempts == {kind: [1, 2] for kind in kinds} | {"park": [1], "fine": [1]}
+    assert "job_timeout" in json.dumps(subscription.status())
+    subscription.pause()
+    subscription.update(lease=5, max_attempts=None)
+    subscription.seek(f"{name}/hang", "now")
+    subscription.retry()
+    expected = {"status": "paused", "lease_ttl_ms": 5000, "parked_streams": 0, "pending_streams": 4}
+    assert expected.items() <= subscription.status().items()
+    subscription.resume()
+    assert subscription.status()["status"] != "paused"
+    subscription.delete()
+    pytest.raises(NotFound, client.work, name, handle)
+
+
+def test_backlogs_take_turns_and_closes_are_delivered(client, url, name):
+    subscription = subscribe(client, name, {"a": range(5), "b": range(5), "c": []}, concurrency=2, wake_on_close=True)
+    compact(url, f"{name}/b", 2, [])
+    until(lambda: subscription.status()["pending_streams"] == 3)
+    seen = []
+
+    def record(value, job):
+        seen.append((job.stream[-1], getattr(value, "value", value)))
+
+    client.work(name, record, on_close=record, turn=0, stop=when(lambda: not subscription.status()["pending_streams"]))
+    for stream, values in {"a": range(5), "b": range(1, 5), "c": []}.items():
+        assert [value for key, value in seen if key == stream] == [*values, "complete"]
+    assert {key for key, _ in seen[:4]} == set("abc")
+
+
+def assert_released_after_one_message(subscription):
+    status = subscription.status()
+    [stream] = status["oldest_streams"]
+    assert (status["wakes"], int(stream["acked_offset"]), stream["failed_attempts"]) == ([], 2, 0)
+
+
+def test_end_of_the_event_loop_releases_the_lease(aclient, client, name):
+    subscription, running = subscribe(client, name, {"a": [0, 1]}, lease=600), asyncio.Event()
+
+    async def handle(message, job):
+        if message.value:
+            running.set()
+            await asyncio.Event().wait()
+
+    async def main():
+        worker = asyncio.create_task(aclient.work(name, handle))
+        await running.wait()
+        return worker
+
+    assert asyncio.run(main()).cancelled()
+    assert_released_after_one_message(subscription)
+
+
+def test_keyboard_interrupt_releases_the_lease(client, name):
+    subscription = subscribe(client, name, {"a": [0, 1]}, lease=600)
+    # A background process inherits SIGINT as ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+
+    def handle(message, job):
+        if message.value:
+            os.kill(os.getpid(), signal.SIGINT)
+            job.cancelled.wait()
+
+    pytest.raises(KeyboardInterrupt, client.work, name, handle)
+    assert_released_after_one_message(subscription)
+
+
+def test_lost_lease_cancels_the_handler(proxy, proxied, name):
+    subscription, stop = subscribe(proxied, name, {"a": [1]}, lease=1), threading.Event()
+
+    def handle(message, job):
+        proxy.handle = lambda request: request.reply(502)
+        job.cancelled.wait()
+        stop.set()
+        proxy.script()
+
+    proxied.work(name, handle, stop=stop)
+    until(lambda: subscription.status()["pending_streams"] == 1)
+
+
+def test_failed_read_is_not_the_failure_of_the_stream(proxy, proxied, name):
+    subscribe(proxied, name, {"a": [1]}, max_attempts=1)
+    proxy.script(lambda request: request.reject(401, "unauthorized"), when=lambda request: "before=" in request.path)
+    attempts = []
+    proxied.work(name, lambda _, job: attempts.append(job.attempt), stop=when(lambda: attempts))
+    assert attempts == [1]
+
+
+def test_webhooks_are_verified_and_drain_a_backlog(client, name):
+    seen = []
+
+    def receive(request):
+        webhook = client.verify_webhook(name, request.headers["webhook-signature"], request.body)
+        result = client.handle_webhook(webhook, lambda message, _: seen.append(message.value), turn=0)
+        request.reply(200, json.dumps(result).encode(), [("content-type", "application/json")])
+
+    with Proxy(None) as receiver:
+        receiver.handle = receive
+        subscription = subscribe(client, name, {"a": range(5)}, webhook=receiver.url, max_attempts=1)
+        until(lambda: seen and not subscription.status()["pending_streams"])
+    assert (seen, len(receiver.requests)) == (list(range(5)), 5)
+    signature, body = receiver.requests[0].headers["webhook-signature"], receiver.requests[0].body
+    for cause, arguments in {
+        "another subscription": ("other", signature, body),
+        "missing": (name, None, body),
+        "timestamp": (name, signature.replace("t=", "t=1", 1), body),
+        "key is unknown": (name, signature.replace("kid=", "kid=x"), body),
+        "does not match": (name, signature, body + b" "),
+    }.items():
+        with pytest.raises(InvalidWebhook, match=cause):
+            client.verify_webhook(*arguments)
