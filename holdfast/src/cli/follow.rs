@@ -76,6 +76,8 @@ impl FollowArgs {
 struct Item {
     stream: Option<String>,
     error: Option<String>,
+    #[serde(rename = "closeReason")]
+    close_reason: Option<String>,
 }
 
 /// Prints until a failure is permanent.
@@ -144,7 +146,11 @@ fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), 
         printer.print(item)?;
         return printer.print(b"\n");
     }
-    let Item { stream, error } = serde_json::from_slice(item).map_err(|_| invalid_event())?;
+    let Item {
+        stream,
+        error,
+        close_reason,
+    } = serde_json::from_slice(item).map_err(|_| invalid_event())?;
     let name = stream.as_deref().unwrap_or("a stream").escape_debug();
     if let Some(error) = error {
         let what = match error.as_str() {
@@ -155,6 +161,7 @@ fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), 
         // The command does not depend on standard error.
         let _ = writeln!(printer.io.stderr, "holdfast: {name} {what}");
     }
+    printer.report_close(&name, close_reason.as_deref());
     let label = format!("{name} ");
     match json_member(item, "data") {
         None => Ok(()),

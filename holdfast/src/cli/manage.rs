@@ -14,11 +14,13 @@ use super::{
 };
 
 /// The properties of a stream: header, label, key in JSON.
-const PROPERTIES: [(&str, &str, &str); 14] = [
+const PROPERTIES: [(&str, &str, &str); 16] = [
     ("content-type", "content type", "content_type"),
     ("stream-mode", "mode", "mode"),
     ("stream-next-offset", "tail", "next_offset"),
     ("stream-closed", "closed", "closed"),
+    ("stream-close-reason", "close reason", "close_reason"),
+    ("stream-idle-timeout", "idle timeout", "idle_timeout_seconds"),
     ("stream-ttl", "ttl", "ttl_seconds"),
     ("stream-expires-at", "expires", "expires_at"),
     ("stream-retention-age", "retention age", "retention_seconds"),
@@ -113,12 +115,13 @@ pub(super) async fn create(
     Done::of_put(response.status()).report(server, target, response.headers(), io)
 }
 
-pub(super) async fn close(server: &Server, target: &Uri, io: &mut IoStreams) -> Result<(), Failure> {
+pub(super) async fn close(server: &Server, target: &Uri, reason: &str, io: &mut IoStreams) -> Result<(), Failure> {
     let before = peek(server, Request::head(target)).await?;
     let was_closed = before.is_ok_and(|head| is_true(head.headers(), "stream-closed"));
     let request = || {
         Request::post(target)
             .header("stream-closed", "true")
+            .header("stream-close-reason", reason)
             .header("content-length", 0)
     };
     let response = retry::call(server, request, io).await.map_err(Failure::of_existing)?;
@@ -139,9 +142,12 @@ fn json_object<const N: usize>(first: [(&str, &str); N], headers: &HeaderMap) ->
         let value = header(headers, name)?;
         let value = match *key {
             "closed" => json!(value == "true"),
-            "ttl_seconds" | "retention_seconds" | "retention_bytes" | "producer_epoch" | "producer_seq" => {
-                value.parse::<u64>().map_or_else(|_| json!(value), Value::from)
-            }
+            "ttl_seconds"
+            | "idle_timeout_seconds"
+            | "retention_seconds"
+            | "retention_bytes"
+            | "producer_epoch"
+            | "producer_seq" => value.parse::<u64>().map_or_else(|_| json!(value), Value::from),
             _ => json!(value),
         };
         Some((*key, value))

@@ -187,6 +187,9 @@ enum StreamCommand {
     Close {
         #[arg(help = STREAM_HELP)]
         stream: String,
+        /// Why the stream ends, as its readers will see it.
+        #[arg(long, default_value = "complete", value_parser = ["complete", "failed", "cancelled"])]
+        reason: String,
     },
     /// Delete a stream.
     #[command(visible_alias = "delete")]
@@ -217,6 +220,9 @@ struct CreateArgs {
     /// Delete the stream at this time (RFC 3339), such as 2026-07-01T12:00:00Z.
     #[arg(long, value_name = "TIME")]
     expires_at: Option<String>,
+    /// Close the stream as abandoned when it has not been written for this long: seconds, or 15m, 1h, 7d.
+    #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
+    idle_timeout: Option<u64>,
     #[command(flatten)]
     retention: RetentionArgs,
     /// Create the stream in the closed state.
@@ -253,6 +259,9 @@ impl CreateArgs {
         }
         if let Some(time) = &self.expires_at {
             request = request.header("stream-expires-at", time);
+        }
+        if let Some(seconds) = self.idle_timeout {
+            request = request.header("stream-idle-timeout", seconds);
         }
         if self.closed {
             request = request.header("stream-closed", "true");
@@ -401,7 +410,7 @@ impl StreamCommand {
         match self {
             Self::Append(AppendArgs { stream, .. })
             | Self::Update { stream, .. }
-            | Self::Close { stream }
+            | Self::Close { stream, .. }
             | Self::Rm { stream } => Some(stream),
             Self::Read { source, .. } | Self::Tail { source, .. } | Self::Info(source) => Some(&source.stream),
             _ => None,
@@ -434,7 +443,7 @@ impl StreamCommand {
             Self::Follow(args) => follow::follow(&server, args, io).await,
             Self::Update { stream, retention } => retention.send(&server, &target(&stream)?, io).await,
             Self::Compact(args) => compact::compact(&server, args, io).await,
-            Self::Close { stream } => manage::close(&server, &target(&stream)?, io).await,
+            Self::Close { stream, reason } => manage::close(&server, &target(&stream)?, &reason, io).await,
             Self::Rm { stream } => manage::delete(&server, &target(&stream)?, io).await,
             Self::Ls(args) => listing::streams(&server, args, io).await,
             Self::Info(source) => manage::info(&server, &source.url(&server)?, io).await,

@@ -74,6 +74,14 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
+    /// Warns if a stream was closed with a reason, because its data alone looks complete.
+    pub(super) fn report_close(&mut self, name: impl std::fmt::Display, reason: Option<&str>) {
+        if let Some(reason) = reason.map(str::escape_debug) {
+            self.io
+                .warn(format_args!("{name} is incomplete: it was closed as {reason}"));
+        }
+    }
+
     /// Prints a whole body: JSON messages one per line, other bytes as they are.
     pub(super) fn print_body(&mut self, json: bool, body: &[u8]) -> Result<(), Failure> {
         if json {

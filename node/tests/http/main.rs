@@ -9,7 +9,7 @@
 //! | `follow` | several streams on one connection |
 //! | `state_offsets`, `roots` | State Protocol events with offsets; further prefixes of stream URLs |
 //! | `identity` | readers of a stream that is recreated |
-//! | `write_options` | incarnations as preconditions, JSON mode, creation on append, changes of retention |
+//! | `write_options` | incarnations as preconditions, JSON mode, creation on append, idle timeouts, changes of retention |
 //! | `stalled_readers` | readers that stop reading |
 //! | `framing`, `content_encoding` | how request bodies are sent |
 //! | `connections` | slow, half-closed and disconnected clients |

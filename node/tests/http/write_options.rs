@@ -1,8 +1,10 @@
-//! Options of writes: `Stream-Incarnation`, `Stream-Mode` and `Stream-Create`; and `PATCH` of the retention.
+//! Options of writes: `Stream-Incarnation`, `Stream-Mode`, `Stream-Create`, idle timeouts and close reasons;
+//! and `PATCH` of the retention.
 
 mod creation;
 mod incarnation;
 mod json_mode;
+mod lifecycle;
 mod retention;
 
 use bytes::Bytes;

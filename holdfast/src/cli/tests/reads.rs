@@ -63,6 +63,28 @@ fn a_stream_in_json_mode_is_printed_as_messages() {
 }
 
 #[test]
+fn readers_warn_of_an_incomplete_stream() {
+    with_server(async |server| {
+        server.succeed("create idle -t text --idle-timeout 1", b"").await;
+        server.succeed("create failed -t text", b"").await;
+        server.succeed("close failed --reason failed", b"").await;
+        for (line, reason) in [("tail idle", "abandoned"), ("read failed", "failed")] {
+            let ended = server.run(line, b"").await;
+            assert!(
+                ended.code == 0 && ended.err.contains(&format!("closed as {reason}")),
+                "{line}: {}",
+                ended.err
+            );
+        }
+        let info: Value = serde_json::from_str(&text(server, "info idle --json").await).unwrap();
+        assert!(
+            info["close_reason"] == "abandoned" && info["idle_timeout_seconds"] == 1,
+            "{info}"
+        );
+    });
+}
+
+#[test]
 fn tail_prints_nothing_of_a_recreated_stream() {
     with_server(async |server| {
         server.succeed("create t -t text", b"").await;

@@ -19,7 +19,8 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, PAT
 const ALLOWED_HEADERS: HeaderValue = HeaderValue::from_static(
     "content-type, authorization, if-match, if-none-match, stream-seq, stream-ttl, stream-expires-at, stream-closed, \
      stream-retention-age, stream-retention-bytes, stream-forked-from, stream-fork-offset, stream-fork-sub-offset, \
-     stream-incarnation, stream-mode, stream-create, producer-id, producer-epoch, producer-seq, last-event-id",
+     stream-incarnation, stream-mode, stream-create, producer-id, producer-epoch, producer-seq, last-event-id, \
+     stream-idle-timeout, stream-keep-alive, stream-close-reason, producer-transient, producer-retry-age",
 );
 /// Most bytes of header names in the answer to a preflight. Browsers do not let pages send the headers beyond.
 const ALLOWED_BYTES_MAX: usize = 4096;
@@ -27,7 +28,8 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
     "etag, location, retry-after, stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-ttl, \
      stream-expires-at, stream-retention-age, stream-retention-bytes, stream-earliest-offset, stream-snapshot-offset, \
      stream-offset, stream-incarnation, stream-mode, stream-sse-data-encoding, x-accel-buffering, producer-epoch, \
-     producer-seq, producer-expected-seq, producer-received-seq, www-authenticate",
+     producer-seq, producer-expected-seq, producer-received-seq, www-authenticate, stream-idle-timeout, \
+     stream-close-reason, producer-transient",
 );
 pub(super) const CORP: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 

@@ -10,9 +10,14 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::errors::{ApiError, ErrorCode};
-use crate::stream::{CONTENT_TYPE_BYTES_MAX, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
+use crate::stream::{CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
 
 pub(super) const STREAM_CLOSED: HeaderName = HeaderName::from_static("stream-closed");
+pub(super) const STREAM_CLOSE_REASON: HeaderName = HeaderName::from_static("stream-close-reason");
+pub(super) const STREAM_IDLE_TIMEOUT: HeaderName = HeaderName::from_static("stream-idle-timeout");
+pub(super) const STREAM_KEEP_ALIVE: HeaderName = HeaderName::from_static("stream-keep-alive");
+pub(super) const PRODUCER_TRANSIENT: HeaderName = HeaderName::from_static("producer-transient");
+pub(super) const PRODUCER_RETRY_AGE: HeaderName = HeaderName::from_static("producer-retry-age");
 pub(super) const STREAM_SEQ: HeaderName = HeaderName::from_static("stream-seq");
 pub(super) const PRODUCER_ID: HeaderName = HeaderName::from_static("producer-id");
 pub(super) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-epoch");
@@ -58,6 +63,22 @@ pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Op
         return Err(ErrorCode::BadHeader.with_message(format!("{name} must not be repeated")));
     }
     Ok(first)
+}
+
+/// A header that is `true` or `false`, in either case. `label` is its name in errors.
+pub(super) fn flag(headers: &HeaderMap, name: &HeaderName, label: &str) -> Result<bool, ApiError> {
+    match single(headers, name)?.map(HeaderValue::as_bytes) {
+        None => Ok(false),
+        Some(sent) if sent.eq_ignore_ascii_case(b"false") => Ok(false),
+        Some(sent) if sent.eq_ignore_ascii_case(b"true") => Ok(true),
+        Some(_) => Err(ErrorCode::BadHeader.with_message(format!("{label} must be true or false"))),
+    }
+}
+
+/// The response headers for the end of a closed stream.
+pub(super) fn closed_headers(reason: Option<CloseReason>) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    let reason = reason.map(|reason| (STREAM_CLOSE_REASON, HeaderValue::from_static(reason.as_str())));
+    std::iter::once((STREAM_CLOSED, TRUE)).chain(reason)
 }
 
 /// The value of a header as text, of at most `max` bytes.

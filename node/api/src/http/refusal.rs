@@ -6,8 +6,8 @@ use super::{
     connection::ConnectionInfo,
     errors::{ApiError, ErrorCode},
     headers::{
-        PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET,
-        STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, TRUE, value,
+        PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION,
+        STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, closed_headers, value,
     },
 };
 use crate::{
@@ -24,8 +24,8 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::NotFound => not_found(),
         Refusal::Conflict { position, content_type } => ErrorCode::StreamExists
             .with_message(
-                "stream already exists with a different content type, mode, closed state, lifetime or retention; use \
-                 it as it is, or delete it first",
+                "stream already exists with a different content type, mode, closed state, lifetime, idle timeout or \
+                 retention; use it as it is, or delete it first",
             )
             .with_field("content_type", content_type.as_str())
             .with_field("closed", position.closed)
@@ -87,6 +87,8 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
         Refusal::Gone => gone(),
         Refusal::Fork(refusal) => fork(*refusal),
         Refusal::IncarnationMismatch { current } => incarnation_mismatch(*current),
+        Refusal::DeletedMeanwhile { .. } => ErrorCode::Backpressure
+            .with_message("the stream was deleted during the request; nothing was stored, retry later"),
         Refusal::StaleRetention => ErrorCode::Backpressure
             .with_message("concurrent requests keep changing this stream; its retention was not changed, retry later"),
     }
@@ -122,6 +124,14 @@ pub(super) fn upgrade_unfinished() -> ApiError {
     ErrorCode::UpgradeUnfinished.with_message(
         "this request is not supported until all nodes are upgraded and raft.log_format permits format 6; nothing was \
          changed, retry after the upgrade",
+    )
+}
+
+/// The same for the headers of log format 10.
+pub(super) fn lifecycle_unsupported(_: UpgradeUnfinished) -> ApiError {
+    ErrorCode::UpgradeUnfinished.with_message(
+        "Stream-Idle-Timeout, Stream-Keep-Alive, Stream-Close-Reason and Producer-Transient are not supported until \
+         all nodes are upgraded and raft.log_format permits format 10; nothing was changed",
     )
 }
 
@@ -231,7 +241,9 @@ impl ApiError {
             .with_header(header::ETAG, value(position.etag()))
             .with_token(position.token);
         match position.closed {
-            true => error.with_header(STREAM_CLOSED, TRUE),
+            true => {
+                closed_headers(position.close_reason).fold(error, |error, (name, value)| error.with_header(name, value))
+            }
             false => error,
         }
     }

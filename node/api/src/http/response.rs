@@ -9,8 +9,9 @@ use super::{
     cors,
     errors::{ApiError, ErrorCode},
     headers::{
-        JSON_MODE, NO_STORE, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION,
-        STREAM_MODE, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, value,
+        JSON_MODE, NO_STORE, PRODUCER_EPOCH, PRODUCER_SEQ, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_IDLE_TIMEOUT,
+        STREAM_INCARNATION, STREAM_MODE, STREAM_NEXT_OFFSET, STREAM_OFFSET, STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE,
+        TRUE, closed_headers, value,
     },
     refusal,
     response_body::ResponseBody,
@@ -78,7 +79,9 @@ pub(super) fn appended(outcome: Outcome, stored: bool) -> HttpResult {
         }
         Outcome::Appended { position, producer } => (StatusCode::NO_CONTENT, position, *producer),
         Outcome::Duplicate { position, producer } => (StatusCode::NO_CONTENT, position, Some(*producer)),
-        Outcome::AlreadyClosed { position } => (StatusCode::NO_CONTENT, position, None),
+        Outcome::AlreadyClosed { position } | Outcome::Alive { position, .. } => {
+            (StatusCode::NO_CONTENT, position, None)
+        }
         other => return Err(unexpected_outcome("POST", other)),
     };
     let mut response = at_position(status, position);
@@ -133,7 +136,7 @@ pub(super) fn of_reading(status: StatusCode, reading: &Reading) -> Response<Resp
         headers.insert(STREAM_UP_TO_DATE, TRUE);
     }
     if reading.plan().closed {
-        headers.insert(STREAM_CLOSED, TRUE);
+        headers.extend(closed_headers(reading.row().close_reason()));
     }
     response
 }
@@ -182,14 +185,20 @@ fn put_position(headers: &mut HeaderMap, position: &StreamPosition) {
     if let Some(token) = position.token {
         headers.insert(STREAM_INCARNATION, u64::from(token).into());
     }
+    if let Some(seconds) = position.idle_timeout_s {
+        headers.insert(STREAM_IDLE_TIMEOUT, seconds.get().into());
+    }
     if position.closed {
-        headers.insert(STREAM_CLOSED, TRUE);
+        headers.extend(closed_headers(position.close_reason));
     }
 }
 
 fn put_stream(headers: &mut HeaderMap, row: &StreamRow, token: IncarnationToken) {
     headers.insert(STREAM_INCARNATION, u64::from(token).into());
     headers.insert(STREAM_EARLIEST_OFFSET, value(row.earliest));
+    if let Some(seconds) = row.lifecycle.idle_timeout_s {
+        headers.insert(STREAM_IDLE_TIMEOUT, seconds.get().into());
+    }
     if row.json_mode {
         headers.insert(STREAM_MODE, JSON_MODE);
     }

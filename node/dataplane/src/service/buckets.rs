@@ -171,7 +171,13 @@ impl Buckets {
                 (Some(_), _) => {}
                 (None, _) if missing == Missing::Made => {
                     let retention = Retention::default();
-                    match self.registry(bucket, BucketOp::Create { retention }, deadline).await {
+                    let create = Op::Bucket(BucketOp::Create { retention });
+                    let mut create = Command::new(StreamName::of_bucket(bucket), create, Bytes::new());
+                    self.writer.make_repeatable(REGISTRY_GROUP, &mut create);
+                    let creating = self
+                        .writer
+                        .write_to(REGISTRY_GROUP, create, WriteRouting::Forward, deadline);
+                    match outcome(creating.await) {
                         Ok(BucketOutcome::Created { registry_index }) => {
                             return Ok(Admission::Open(registry_index, retention));
                         }

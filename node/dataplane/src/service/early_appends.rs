@@ -313,6 +313,8 @@ mod tests {
             tail: Offset(1),
             closed: false,
             token: None,
+            close_reason: None,
+            idle_timeout_s: None,
         };
         let producer = LastAccepted { epoch: 0, seq: 0 };
         let table = [

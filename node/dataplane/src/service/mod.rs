@@ -91,7 +91,7 @@ use crate::{
     objects,
     peer::{PeerStatus, Peers},
     replication::{GroupStatus, Groups},
-    stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders},
+    stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders, group_of},
     webhook::{Sender, Webhooks},
 };
 use buckets::{Buckets, Missing};
@@ -182,7 +182,12 @@ impl Service {
         let mirrors = Arc::new(Mirrors::new(leaders.clone(), views.clone(), base.waiters.clone()));
         let store_check = StoreCheck::new(leaders.clone(), base.membership.clone(), base.cold.clone());
         let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
-        let writer = Arc::new(Writer::new(leaders.clone(), base.membership.clone(), uploads));
+        let writer = Arc::new(Writer::new(
+            leaders.clone(),
+            base.membership.clone(),
+            uploads,
+            base.entropy.clone(),
+        ));
         let buckets = Arc::new(Buckets::new(leaders.clone(), views.clone(), writer.clone()));
         let reader = Arc::new(Reader::new(leaders.clone(), views.clone(), writer.clone()));
         let forks = Arc::new(Forks::new(reader.clone(), buckets.clone()));
@@ -242,11 +247,18 @@ impl Service {
     /// When there is no outcome; see [`WriteError`].
     pub async fn write_routed(
         &self,
-        command: Command,
+        mut command: Command,
         missing: Missing,
         routing: WriteRouting,
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
+        if matches!(
+            command.op,
+            Op::Create(_) | Op::SequencedCreate(_) | Op::Append(Append { close: true, .. })
+        ) {
+            self.writer
+                .make_repeatable(group_of(&command.stream, self.groups.count()), &mut command);
+        }
         // Boxed: they are rare, and every append would carry the room for them.
         match &command.op {
             Op::Create(_) | Op::SequencedCreate(_) => {
@@ -255,6 +267,7 @@ impl Service {
             Op::Append(Append {
                 producer: Some(tuple), ..
             }) if tuple.seq == 0 => Box::pin(self.writer.write_of_new_producer(command, routing, deadline)).await,
+            Op::KeepAlive => Box::pin(self.writer.repeat(command, deadline)).await.0,
             _ => self.writer.write_routed(command, routing, deadline).await,
         }
     }

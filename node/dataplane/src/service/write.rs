@@ -10,10 +10,11 @@ mod attempt;
 mod forward;
 mod retry;
 
-use std::{sync::Arc, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::TryFutureExt;
+use net::entropy::Entropy;
 use net::rt::{self, Instant};
 
 use super::{early_appends::EarlyAppends, error::WriteError, leaders::Leaders, upload_ahead::Uploads};
@@ -23,7 +24,9 @@ use crate::{
     config::WriteRouting,
     peer::NotExecuted,
     replication::{Leader, ProposeError},
-    stream::{Command, EvictProducer, LOG_FORMAT_SEQUENCED, Op, Outcome, Refusal, group_of},
+    stream::{
+        Command, EvictProducer, LOG_FORMAT_ENDINGS, LOG_FORMAT_SEQUENCED, Op, Outcome, Refusal, RequestId, group_of,
+    },
 };
 use attempt::AttemptError;
 use retry::{Decision, RetryPolicy};
@@ -40,21 +43,38 @@ pub struct Writer {
     membership: ClusterMembership,
     early: EarlyAppends,
     uploads: Option<Uploads>,
+    entropy: Arc<dyn Entropy>,
 }
 
 impl Writer {
-    pub(super) fn new(leaders: Arc<Leaders>, membership: ClusterMembership, uploads: Option<Uploads>) -> Self {
+    pub(super) fn new(
+        leaders: Arc<Leaders>,
+        membership: ClusterMembership,
+        uploads: Option<Uploads>,
+        entropy: Arc<dyn Entropy>,
+    ) -> Self {
         Self {
             early: EarlyAppends::new(leaders.config.http.max_inflight),
             leaders,
             membership,
             uploads,
+            entropy,
         }
     }
 
     /// How many appends wait for their predecessor.
     pub(super) fn early_appends(&self) -> u64 {
         self.early.count()
+    }
+
+    /// Lets a create or a close be retried after an unknown outcome, if the log format allows it.
+    pub(super) fn make_repeatable(&self, group: GroupId, command: &mut Command) {
+        if self.membership.log_format() >= LOG_FORMAT_ENDINGS {
+            command.options.lifecycle.request = Some(RequestId {
+                nonce: NonZeroU64::MIN | u64::from_le_bytes(self.entropy.bytes()),
+                first_index: self.leaders.groups.committed_lower_bound(group),
+            });
+        }
     }
 
     /// Carries a command to the leader of its stream's group.
@@ -160,6 +180,9 @@ impl Writer {
             {
                 leaders.note_missed(group, leader, attempt_began, because);
             }
+            if policy.skip_earlier_deletion(&attempt, &mut command) {
+                continue;
+            }
             let because = match policy.decide(attempt, self.membership.log_format(), Instant::now()) {
                 Decision::Finish(result) => return result,
                 Decision::Retry { because } => because,
@@ -167,6 +190,7 @@ impl Writer {
             policy.prepare_retry(&mut command);
             debug_assert!(
                 !policy.may_be_stored()
+                    || command.options.lifecycle.request.is_some()
                     || matches!(&command.op, Op::Append(append) if append.producer.is_some() && append.if_match.is_some()),
                 "a command that may be stored is retried without deduplication"
             );

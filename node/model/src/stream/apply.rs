@@ -14,6 +14,8 @@
 //! The state of a producer is kept as long as its stream (protocol, 5.2.1, Producer State Cleanup: the stronger
 //! guarantee), up to [`PRODUCERS_MAX`]. Then [`Op::EvictProducer`] makes room for a new one.
 
+use std::num::NonZeroU64;
+
 use super::bucket::check_registry_index;
 use super::command::{
     Append, Command, Create, CreateKind, EvictProducer, Op, ProducerTuple, RenewTtl, SequenceHeaders, Trim,
@@ -55,6 +57,8 @@ pub struct StateRead<'a> {
     pub reference: Option<&'a Reference>,
     /// That of the group's [`History`](super::History), or 0 if there is none. Part of every [`IncarnationToken`].
     pub restores: u64,
+    /// For a command with a [`RequestId`](super::RequestId): the log index of the last deletion in its slot, or 0.
+    pub deleted_at: u64,
 }
 
 /// The position of a command in the log of its group.
@@ -128,6 +132,7 @@ pub fn apply(state: StateRead<'_>, command: &Command, log_position: LogPosition)
         Some(_) => StateRead {
             row: tombstone.as_ref(),
             producer_state: None,
+            deleted_at: log_position.index,
             ..state
         },
         None => state,
@@ -180,6 +185,9 @@ pub(super) struct Evaluation<'a> {
 
 impl<'a> Evaluation<'a> {
     fn run(self, op: &Op) -> Result<Transition, Refusal> {
+        if let Some(request) = self.options.lifecycle.request {
+            request.check(self.state.deleted_at)?;
+        }
         self.check_incarnation(op)?;
         match op {
             Op::Fork(op) => self.fork(op),
@@ -197,6 +205,8 @@ impl<'a> Evaluation<'a> {
             Op::Trim(trim) => self.trim(*trim),
             Op::RenewTtl(renew) => self.renew_ttl(*renew),
             Op::Expire => self.expire(),
+            Op::KeepAlive => self.keep_alive(),
+            Op::CloseIdle => self.close_idle(),
             Op::SetRetention(set) => self.set_retention(set),
             Op::WakeEvent => self.append_wake_event(),
             // These have no stream, and are applied elsewhere.
@@ -225,25 +235,45 @@ impl<'a> Evaluation<'a> {
         IncarnationToken::of(self.stream, row, self.state.restores)
     }
 
+    fn nonce(self) -> Option<NonZeroU64> {
+        self.options.lifecycle.request.map(|request| request.nonce)
+    }
+
+    /// Whether this is another attempt of the request that a row names.
+    fn repeats(self, nonce: Option<NonZeroU64>) -> bool {
+        nonce.is_some() && nonce == self.nonce()
+    }
+
     /// `PUT`. Where the stream exists, nothing is stored, and `sequence` only tells whether this is a retry.
     fn create(self, create: &Create, sequence: &SequenceHeaders) -> Result<Transition, Refusal> {
         if let Some(row) = self.state.row {
             let position = row.position();
+            if self.repeats(row.lifecycle.created_by) {
+                let position = if create.closed {
+                    position
+                } else {
+                    position.rewound_to(Offset(self.body_len))
+                };
+                return Ok(self.unchanged(Outcome::Created { position }));
+            }
             let content_type = row.content_type.clone();
-            let producer = sequence.producer.as_ref();
-            let producer = producer.and_then(|tuple| find_duplicate(self.state.producer_state, tuple));
+            let duplicate = sequence
+                .producer
+                .as_ref()
+                .and_then(|tuple| self.duplicate(position, tuple));
             let same = row.base.is_none()
                 && row.json_mode == self.options.json_mode
                 && same_content_type(&content_type, &create.content_type)
                 // It may have been closed since the first attempt.
-                && (position.closed == create.closed || (position.closed && producer.is_some()))
+                && (position.closed == create.closed || (position.closed && duplicate.is_some()))
                 && row.lifetime == create.lifetime
+&& row.lifecycle.matches(&self.options.lifecycle)
                 && create.retention.or(row.retention) == row.retention;
             if !same {
                 return Err(Refusal::Conflict { position, content_type });
             }
-            if let Some(producer) = producer {
-                return Ok(self.unchanged(Outcome::Duplicate { position, producer }));
+            if let Some(duplicate) = duplicate {
+                return Ok(self.unchanged(duplicate));
             }
             check_if_match(create.if_match.as_ref(), position)?;
             return Ok(self.unchanged(Outcome::Exists { position, content_type }));
@@ -266,8 +296,11 @@ impl<'a> Evaluation<'a> {
     /// A new stream with this row, whose first own byte is at `start`.
     pub(super) fn created(self, mut row: StreamRow, start: Offset, sequence: &SequenceHeaders) -> Transition {
         row.json_mode = self.options.json_mode;
+        row.lifecycle.idle_timeout_s = self.options.lifecycle.idle_timeout_s;
+        row.lifecycle.created_by = self.nonce();
+        row.last_seq.clone_from(&sequence.seq);
         self.note_append(&mut row);
-        let producer_state = sequence.begin(&mut row, self.now_ms);
+        let producer_state = self.record_producer(&mut row, sequence.producer.as_ref());
         let position = row.position();
         Transition {
             producer_state,
@@ -276,7 +309,7 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    fn append(self, append: &Append) -> Result<Transition, Refusal> {
+    pub(super) fn append(self, append: &Append) -> Result<Transition, Refusal> {
         if self.body_len == 0 && !append.close {
             return Err(Refusal::EmptyAppend);
         }
@@ -284,10 +317,19 @@ impl<'a> Evaluation<'a> {
         let position = row.position();
 
         if let Some(closing) = &row.closed {
+            if self.repeats(row.lifecycle.closed_by) {
+                let producer = append.producer.as_ref().map(ProducerTuple::accepted);
+                return Ok(self.unchanged(Outcome::Appended { position, producer }));
+            }
             return match &append.producer {
                 Some(tuple) if closing.by.as_ref() == Some(tuple) => {
                     let producer = tuple.accepted();
                     Ok(self.used(row, Outcome::Duplicate { position, producer }))
+                }
+                // A transient producer can rely on a rejection to mean that its append is not stored.
+                Some(tuple) if self.options.lifecycle.is_transient => {
+                    let duplicate = self.duplicate(position, tuple).ok_or(Refusal::Closed { position })?;
+                    Ok(self.used(row, duplicate))
                 }
                 None if self.body_len == 0 => Ok(self.used(row, Outcome::AlreadyClosed { position })),
                 _ => Err(Refusal::Closed { position }),
@@ -303,8 +345,8 @@ impl<'a> Evaluation<'a> {
 
         let check = append.producer.as_ref();
         let check = check.map(|tuple| (check_producer(self.state.producer_state, tuple), tuple));
-        if let Some((ProducerCheck::Duplicate(producer), _)) = check {
-            return Ok(self.used(row, Outcome::Duplicate { position, producer }));
+        if let Some(duplicate) = check.and_then(|(_, tuple)| self.duplicate(position, tuple)) {
+            return Ok(self.used(row, duplicate));
         }
         if let (Some(seq), Some(last)) = (&append.seq, &row.last_seq)
             && seq.as_bytes() <= last.as_bytes()
@@ -318,7 +360,6 @@ impl<'a> Evaluation<'a> {
         check_if_match(append.if_match.as_ref(), position)?;
 
         let tail = Offset(row.tail.0.checked_add(self.body_len).ok_or(Refusal::Full)?);
-        let is_new_producer = append.producer.is_some() && self.state.producer_state.is_none();
         let mut row = StreamRow {
             tail,
             written_ms: self.now_ms,
@@ -326,7 +367,6 @@ impl<'a> Evaluation<'a> {
                 by: append.producer.clone(),
             }),
             last_seq: append.seq.clone().or_else(|| row.last_seq.clone()),
-            producers: row.producers.saturating_add(u32::from(is_new_producer)),
             ..row.clone()
         };
         self.note_append(&mut row);
@@ -336,10 +376,25 @@ impl<'a> Evaluation<'a> {
             producer: producer.map(ProducerTuple::accepted),
         };
         Ok(Transition {
-            producer_state: producer.map(|tuple| tuple.state(&row, self.now_ms)),
+            producer_state: self.record_producer(&mut row, producer),
             stored: self.stored(&row, position.tail),
             ..self.put(row, outcome)
         })
+    }
+
+    /// The outcome of a producer's append to a stream at this position, if it is stored already.
+    fn duplicate(self, position: StreamPosition, tuple: &ProducerTuple) -> Option<Outcome> {
+        let producer = find_duplicate(self.state.producer_state, tuple)?;
+        let position = match self.state.producer_state?.tail_after(tuple.seq) {
+            Some(tail) if tail < position.tail => position.rewound_to(tail),
+            _ => position,
+        };
+        Some(Outcome::Duplicate { position, producer })
+    }
+
+    fn record_producer(self, row: &mut StreamRow, tuple: Option<&ProducerTuple>) -> Option<ProducerState> {
+        let is_transient = self.options.lifecycle.is_transient;
+        tuple.map(|tuple| tuple.record(row, self.state.producer_state, is_transient, self.now_ms))
     }
 
     /// Appends to any JSON stream: all have the same framing.
@@ -358,16 +413,21 @@ impl<'a> Evaluation<'a> {
     /// Turns the check of an append that is no duplicate into its refusal, if it is to be refused.
     fn admit_producer(self, check: ProducerCheck, tuple: &ProducerTuple, row: &StreamRow) -> Result<(), Refusal> {
         let received = tuple.seq;
-        let is_unknown = self.state.producer_state.is_none();
+        let (is_unknown, options) = (self.state.producer_state.is_none(), self.options.lifecycle);
+        let may_be_forgotten = |age_s| row.lifecycle.cohorts.may_have_forgotten(age_s, self.now_ms);
+        if is_unknown && options.retry_age_s.is_some_and(may_be_forgotten) {
+            return Err(Refusal::ProducerEvicted { received });
+        }
+        let needs_room = is_unknown && !options.is_transient;
         match check {
             ProducerCheck::Fenced { epoch } => Err(Refusal::Fenced { epoch }),
             // The producer may have been evicted: then no earlier append will follow that closes the gap.
-            ProducerCheck::Gap { .. } if is_unknown && self.state.has_evicted_producers => {
+            ProducerCheck::Gap { .. } if needs_room && self.state.has_evicted_producers => {
                 Err(Refusal::ProducerEvicted { received })
             }
             ProducerCheck::Gap { expected } => Err(Refusal::Gap { expected, received }),
             ProducerCheck::MustStartAtZero => Err(Refusal::MustStartAtZero { received }),
-            ProducerCheck::Accept if is_unknown && row.producers >= PRODUCERS_MAX => Err(Refusal::TooManyProducers),
+            ProducerCheck::Accept if needs_room && row.producers >= PRODUCERS_MAX => Err(Refusal::TooManyProducers),
             ProducerCheck::Accept | ProducerCheck::Duplicate(_) => Ok(()),
         }
     }
@@ -434,7 +494,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The stream continues with this row, which may be the one it has.
-    fn alive(self, row: StreamRow) -> Transition {
+    pub(super) fn alive(self, row: StreamRow) -> Transition {
         let outcome = Outcome::Alive {
             position: row.position(),
             last_used_ms: row.last_used_ms,
@@ -445,7 +505,7 @@ impl<'a> Evaluation<'a> {
         self.put(row, outcome)
     }
 
-    /// What follows an append or a close: the TTL is renewed, and the oldest bytes may go.
+    /// What follows an append or a close: the TTL is renewed, the oldest bytes may go, and a close gets its reason.
     fn note_append(self, row: &mut StreamRow) {
         row.renew_ttl(self.now_ms);
         if self.body_len > 0 {
@@ -453,6 +513,10 @@ impl<'a> Evaluation<'a> {
             row.apply_retention(self.now_ms);
         }
         row.update_deadline_key();
+        if row.closed.is_some() {
+            row.lifecycle.close_reason = self.options.lifecycle.close_reason;
+            row.lifecycle.closed_by = self.nonce();
+        }
     }
 
     /// An answer that changes nothing but the time of the last use.

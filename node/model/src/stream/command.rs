@@ -1,18 +1,21 @@
 //! Commands: what can be asked of a stream. `http` and the node's own workers make them, the leader stamps the time,
 //! the log carries them, and [`apply`](super::apply()) applies them.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketOp;
+use super::close_reason::CloseReason;
 use super::etag::Condition;
 use super::fork::{CommitFork, ForkOp, Token};
 use super::incarnation::IncarnationToken;
 use super::lifetime::Lifetime;
 use super::name::{StreamName, group_of};
 use super::offset::Offset;
+use super::request::RequestId;
 use super::retention::{Mark, Retention};
 use super::snapshot::{Publish, SnapshotOp};
 use super::subscription::SubscriptionOp;
@@ -51,6 +54,24 @@ pub struct WriteOptions {
     /// The [JSON mode](super::StreamRow::json_mode) of the stream that the command creates, or for which the body of an
     /// append is framed.
     pub json_mode: bool,
+    /// Encoded separately, because earlier log formats lack it.
+    #[serde(skip)]
+    pub lifecycle: LifecycleOptions,
+}
+
+/// The options that require [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LifecycleOptions {
+    /// `Stream-Idle-Timeout` of the stream that the command creates, in seconds.
+    pub idle_timeout_s: Option<NonZeroU32>,
+    /// `Stream-Close-Reason`, if the command closes the stream.
+    pub close_reason: Option<CloseReason>,
+    /// `Producer-Transient`. The first stored append of a producer decides its kind.
+    pub is_transient: bool,
+    /// `Producer-Retry-Age`, in seconds.
+    pub retry_age_s: Option<u32>,
+    /// Set by the node that may repeat the command.
+    pub request: Option<RequestId>,
 }
 
 /// A body that was uploaded to the object store before its command was proposed.
@@ -139,6 +160,10 @@ pub enum Op {
     /// Append the body, a framed wake event, to a JSON stream of any media type and mode. Patterns ignore it, so that
     /// subscriptions do not wake each other forever.
     WakeEvent,
+    /// `POST` with `Stream-Keep-Alive`: restart its idle timeout.
+    KeepAlive,
+    /// Close it as abandoned, if its idle timeout has passed.
+    CloseIdle,
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -304,6 +329,8 @@ impl Command {
             | Op::Trim(_)
             | Op::RenewTtl(_)
             | Op::Expire
+            | Op::KeepAlive
+            | Op::CloseIdle
             | Op::Snapshot(_)
             | Op::Fork(_)
             | Op::SequencedCreate(_)
@@ -330,6 +357,8 @@ impl Command {
             Op::Trim(_)
             | Op::RenewTtl(_)
             | Op::Expire
+            | Op::KeepAlive
+            | Op::CloseIdle
             | Op::Bucket(_)
             | Op::Fork(_)
             | Op::Tiered(_)

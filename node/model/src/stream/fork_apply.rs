@@ -3,7 +3,7 @@
 
 use super::apply::{Evaluation, RowChange, Transition, check_if_match};
 use super::bucket::check_registry_index;
-use super::command::{Delete, SequenceHeaders};
+use super::command::{Delete, LifecycleOptions, SequenceHeaders};
 use super::content_type::same_content_type;
 use super::fork::{
     AddReference, CommitFork, ForkBase, ForkChange, ForkIntent, ForkOp, ForkOutcome, ForkRefusal, ForkRequest,
@@ -216,7 +216,9 @@ impl Evaluation<'_> {
     /// The answer to a request for a fork where the stream exists; `None` where it does not.
     fn existing(self, request: &ForkRequest) -> Result<Option<Transition>, Refusal> {
         match self.state.row {
-            Some(row) => Ok(Some(self.unchanged(row.match_fork_request(request)?))),
+            Some(row) => Ok(Some(
+                self.unchanged(row.match_fork_request(request, &self.options.lifecycle)?),
+            )),
             None if request.if_match.is_some() => Err(Refusal::IfMatch { position: None }),
             None => Ok(None),
         }
@@ -236,7 +238,7 @@ impl StreamRow {
     ///
     /// # Errors
     /// The refusal, if the stream is not the fork that is asked for.
-    pub fn match_fork_request(&self, request: &ForkRequest) -> Result<Outcome, Refusal> {
+    pub fn match_fork_request(&self, request: &ForkRequest, options: &LifecycleOptions) -> Result<Outcome, Refusal> {
         if self.is_tombstone {
             return Err(Refusal::Gone);
         }
@@ -249,6 +251,7 @@ impl StreamRow {
             .is_some_and(|base| base.matches(request, self.lifetime))
             && request.content_type.as_ref().is_none_or(same_type)
             && position.closed == request.closed
+            && self.lifecycle.matches(options)
             && request.retention.or(self.retention) == self.retention;
         if !same {
             return Err(Refusal::Conflict { position, content_type });

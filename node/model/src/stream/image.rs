@@ -8,9 +8,10 @@ use super::bucket::BucketRow;
 use super::fork::{ForkIntent, Reference, Token};
 use super::history::History;
 use super::name::StreamName;
-use super::row::{ProducerState, StreamRow};
+use super::row::{Lifecycle, ProducerState, StreamRow};
 use super::snapshot::BlobRow;
 use super::subscription::SubscriptionRow;
+use super::transient::TransientState;
 use super::versioned::{self, BadFormat};
 
 /// Version byte of a block.
@@ -24,6 +25,10 @@ const VERSION_SUBSCRIPTIONS: u8 = 3;
 
 /// Version byte of a block with rows of log format 9. The layout is that of [`VERSION_HISTORY`].
 const VERSION_POOLS: u8 = 4;
+
+/// Version byte of a block with rows of log format 10: as [`VERSION_HISTORY`], then each [`Extension`] with the index
+/// of its row.
+const VERSION_ENDINGS: u8 = 5;
 
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +95,39 @@ pub enum ImageRow {
     History(History),
     /// A row of a subscription, a watch, or an entry of the outbox.
     Subscription(SubscriptionRow),
+    /// The last deletion in a [slot](super::deletion_slot).
+    LastDeletion {
+        /// The hash of the deleted name.
+        slot: u64,
+        /// Its log index, or 0.
+        at: u64,
+    },
+}
+
+/// Fields that a row omits when it is serialized.
+#[derive(Serialize, Deserialize)]
+enum Extension {
+    Stream(Lifecycle),
+    Producer(TransientState),
+}
+
+impl ImageRow {
+    /// Whether it requires [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS).
+    #[must_use]
+    pub fn needs_endings(&self) -> bool {
+        match self {
+            Self::LastDeletion { .. } => true,
+            _ => self.extension().is_some(),
+        }
+    }
+
+    fn extension(&self) -> Option<Extension> {
+        match self {
+            Self::Stream { row, .. } if row.lifecycle != Lifecycle::default() => Some(Extension::Stream(row.lifecycle)),
+            Self::Producer { producer_state, .. } => producer_state.transient.map(Extension::Producer),
+            _ => None,
+        }
+    }
 }
 
 /// Encodes a block of rows, in the oldest version that can hold them.
@@ -97,6 +135,13 @@ pub enum ImageRow {
 pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     let has_json_mode = |at: &usize| matches!(&rows[*at], ImageRow::Stream { row, .. } if row.json_mode);
     let json_modes: Vec<usize> = (0..rows.len()).filter(has_json_mode).collect();
+    if rows.iter().any(ImageRow::needs_endings) {
+        let extensions = rows
+            .iter()
+            .enumerate()
+            .filter_map(|(at, row)| Some((at, row.extension()?)));
+        return versioned::encode(VERSION_ENDINGS, &(rows, json_modes, extensions.collect::<Vec<_>>()));
+    }
     if rows
         .iter()
         .any(|row| matches!(row, ImageRow::Subscription(row) if row.needs_pools()))
@@ -118,12 +163,26 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
 /// When the block is damaged or of an unknown version.
 pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
     let what = "image block";
-    let version = match block.first() {
+    let (mut rows, json_modes, extensions): (Vec<ImageRow>, Vec<usize>, Vec<(usize, Extension)>) = match block.first() {
         Some(&VERSION) => return versioned::decode(what, VERSION, block),
-        Some(&found @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS)) => found,
-        _ => VERSION_POOLS,
+        Some(&found @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS)) => {
+            let (rows, json_modes) = versioned::decode(what, found, block)?;
+            (rows, json_modes, Vec::new())
+        }
+        _ => versioned::decode(what, VERSION_ENDINGS, block)?,
     };
-    let (mut rows, json_modes): (Vec<ImageRow>, Vec<usize>) = versioned::decode(what, version, block)?;
+    for (at, extension) in extensions {
+        match (rows.get_mut(at), extension) {
+            (Some(ImageRow::Stream { row, .. }), Extension::Stream(lifecycle)) => row.lifecycle = lifecycle,
+            (Some(ImageRow::Producer { producer_state, .. }), Extension::Producer(transient)) => {
+                producer_state.transient = Some(transient);
+            }
+            _ => {
+                let because = format!("row {at} has the extension of another kind of row");
+                return Err(BadFormat::Damaged { what, because });
+            }
+        }
+    }
     for at in json_modes {
         let Some(ImageRow::Stream { row, .. }) = rows.get_mut(at) else {
             let because = format!("row {at} is in JSON mode, but is not a stream");

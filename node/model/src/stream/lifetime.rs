@@ -87,9 +87,15 @@ impl StreamRow {
 
     /// The next time at which the stream or some of its bytes expire.
     #[must_use]
-    pub fn due_ms(&self) -> Option<u64> {
+    pub fn next_expiry_ms(&self) -> Option<u64> {
         let trim = self.retention.due_ms(&self.marks);
         [self.deadline_ms(), trim].into_iter().flatten().min()
+    }
+
+    /// The next time at which something expires, or the idle timeout passes.
+    #[must_use]
+    pub fn due_ms(&self) -> Option<u64> {
+        self.next_expiry_ms().into_iter().chain(self.idle_deadline_ms()).min()
     }
 
     /// Makes sure that the index of deadlines has the stream no later than it is due. An entry that is too early is

@@ -77,7 +77,10 @@ pub(super) fn check_lengths(command: &Command) -> Result<(), Refusal> {
     check(is_short(content_type, CONTENT_TYPE_BYTES_MAX), Field::ContentType)?;
     check(is_short(seq, STREAM_SEQ_BYTES_MAX), Field::StreamSeq)?;
     if let Some(ProducerTuple { id, epoch, seq }) = command.producer() {
-        check(!id.is_empty() && id.len() <= PRODUCER_ID_BYTES_MAX, Field::ProducerId)?;
+        check(
+            !id.is_empty() && !id.starts_with('\0') && id.len() <= PRODUCER_ID_BYTES_MAX,
+            Field::ProducerId,
+        )?;
         let largest = *epoch.max(seq);
         check(largest <= PRODUCER_NUMBER_MAX, Field::ProducerNumber)?;
     }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::bucket::BucketOp;
-use super::command::{Append, Command, ExternalBody, Op, PIECE_BYTES, WriteOptions};
+use super::command::{Append, Command, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions};
 use super::etag::Condition;
 use super::versioned::{self, BadFormat};
 
@@ -36,7 +36,7 @@ const VERSION_SUBSCRIPTIONS: u8 = 7;
 /// Version byte of a meta with a [`PoolAction`](super::subscription::PoolAction). The layout is that of [`VERSION_HISTORY`].
 const VERSION_POOLS: u8 = 9;
 
-/// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]. The layout is that of [`VERSION_HISTORY`].
+/// Version byte of a meta that needs [`LOG_FORMAT_ENDINGS`]: as [`VERSION_HISTORY`], then the [`LifecycleOptions`].
 const VERSION_ENDINGS: u8 = 10;
 
 /// The first format in which a command may have an [`ExternalBody`].
@@ -80,6 +80,8 @@ impl Command {
         match &self.op {
             Op::Subscription(op) if op.needs_pools() => VERSION_POOLS,
             Op::Subscription(_) | Op::WakeEvent => VERSION_SUBSCRIPTIONS,
+            Op::KeepAlive | Op::CloseIdle => VERSION_ENDINGS,
+            _ if self.options.lifecycle != LifecycleOptions::default() => VERSION_ENDINGS,
             _ if self.options != WriteOptions::default() => VERSION_HISTORY,
             Op::StartHistory { .. }
             | Op::SetRetention(_)
@@ -97,8 +99,11 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> (Bytes, Bytes) {
         let meta = match (self.log_format(), self.external_body.as_deref()) {
-            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS | VERSION_ENDINGS), external) => {
+            (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
                 versioned::encode(version, &(external, self.options, self))
+            }
+            (VERSION_ENDINGS, external) => {
+                versioned::encode(VERSION_ENDINGS, &(external, self.options, self, self.options.lifecycle))
             }
             (VERSION_SEQUENCED, external) => versioned::encode(VERSION_SEQUENCED, &(external, self)),
             (version, None) => versioned::encode(version, self),
@@ -121,12 +126,13 @@ impl Command {
                 (Some(external), command)
             }
             VERSION_SEQUENCED => versioned::decode(what, found, meta)?,
+            VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS => {
+                let (external, options, command) = versioned::decode(what, found, meta)?;
+                (external, Self { options, ..command })
+            }
             _ => {
-                let version = match found {
-                    VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS => found,
-                    _ => VERSION_ENDINGS,
-                };
-                let (external, options, command) = versioned::decode(what, version, meta)?;
+                let (external, options, command, lifecycle) = versioned::decode(what, VERSION_ENDINGS, meta)?;
+                let options = WriteOptions { lifecycle, ..options };
                 (external, Self { options, ..command })
             }
         };

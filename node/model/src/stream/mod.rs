@@ -14,6 +14,8 @@
 //! | `log_format` | the encoding of commands, and its versions |
 //! | `row` | what is stored for a stream and for each of its producers |
 //! | `apply`, `producer` | creating, appending to, closing and deleting streams; idempotent producers |
+//! | `transient`, `request` | producers that are remembered only while recent; deduplication of creates and closes |
+//! | `close_reason`, `idle` | why a stream was closed; the idle timeout |
 //! | `lifetime`, `retention`, `retention_change` | expiry of streams, and of their oldest bytes |
 //! | `history` | since when a group stores commit times, and how often it was restored |
 //! | `bucket` | creating and deleting buckets, whose streams are in many groups |
@@ -29,12 +31,14 @@
 
 mod apply;
 mod bucket;
+mod close_reason;
 mod command;
 mod content_type;
 mod etag;
 mod fork;
 mod fork_apply;
 mod history;
+mod idle;
 mod image;
 mod incarnation;
 mod lifetime;
@@ -46,6 +50,7 @@ mod outcome;
 mod plan;
 mod producer;
 mod reconcile;
+mod request;
 mod retention;
 mod retention_change;
 mod row;
@@ -54,15 +59,18 @@ pub mod subscription;
 #[cfg(test)]
 mod tests;
 mod tiered;
+mod transient;
 pub mod versioned;
 
 pub use apply::{LogPosition, RowChange, StateRead, StoredBody, Transition, apply};
 pub use bucket::{
     BucketChange, BucketOp, BucketOutcome, BucketRefusal, BucketRow, BucketStateRead, BucketTransition, apply_bucket,
 };
+pub use close_reason::CloseReason;
 pub use command::{
-    Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, NEW_INCARNATION, Op, PIECE_BYTES,
-    ProducerTuple, REGISTRY_GROUP, RenewTtl, SequenceHeaders, SequencedCreate, SetRetention, Trim, WriteOptions,
+    Append, Command, Create, CreateKind, Delete, EvictProducer, ExternalBody, LifecycleOptions, NEW_INCARNATION, Op,
+    PIECE_BYTES, ProducerTuple, REGISTRY_GROUP, RenewTtl, SequenceHeaders, SequencedCreate, SetRetention, Trim,
+    WriteOptions,
 };
 pub use content_type::{has_json_suffix, is_json, same_content_type};
 pub use etag::{BadCondition, Condition, ETag, Tag};
@@ -89,11 +97,13 @@ pub use outcome::{Field, LastAccepted, Outcome, Refusal, StreamPosition};
 pub use plan::{ReadPlan, ReadRefusal, plan};
 pub use producer::find_duplicate;
 pub use reconcile::{CrossGroupState, LostRange, Reconciliation, reconcile};
+pub use request::{RequestId, deletion_slot};
 pub use retention::{Mark, Retention, RetentionChange};
 pub use retention_change::sample_marks;
-pub use row::{Closing, EVICTED_PRODUCERS, ProducerState, StreamRow};
+pub use row::{Closing, EVICTED_PRODUCERS, Lifecycle, ProducerState, StreamRow};
 pub use snapshot::{
     BlobChange, BlobRow, Publish, SnapshotOp, SnapshotOutcome, SnapshotRef, SnapshotRefusal, check_snapshot_offset,
 };
 pub use tiered::{ObjectId, Tiered, TieredRun};
+pub use transient::{Cohorts, TransientState};
 pub use versioned::BadFormat;

@@ -1,9 +1,12 @@
 //! Outcomes of commands. `http` turns them into a status and headers; a node that forwarded a command gets its outcome
 //! back as it is.
 
+use std::num::NonZeroU32;
+
 use serde::{Deserialize, Serialize};
 
 use super::bucket::{BucketOutcome, BucketRefusal};
+use super::close_reason::CloseReason;
 use super::etag::ETag;
 use super::fork::{ForkOutcome, ForkRefusal};
 use super::incarnation::IncarnationToken;
@@ -27,9 +30,26 @@ pub struct StreamPosition {
     /// and must be the same on nodes of all versions; the forwarding protocol sends it separately.
     #[serde(skip)]
     pub token: Option<IncarnationToken>,
+    /// `Stream-Close-Reason`. Like the token, it is not encoded.
+    #[serde(skip)]
+    pub close_reason: Option<CloseReason>,
+    /// `Stream-Idle-Timeout`, in seconds. Not encoded either.
+    #[serde(skip)]
+    pub idle_timeout_s: Option<NonZeroU32>,
 }
 
 impl StreamPosition {
+    /// The position after an earlier write that ended at `tail`, and left the stream open.
+    pub(super) fn rewound_to(self, tail: Offset) -> Self {
+        Self {
+            earliest: self.earliest.min(tail),
+            tail,
+            closed: false,
+            close_reason: None,
+            ..self
+        }
+    }
+
     /// Whether this is of the same incarnation as `other`, and lacks an append, a trim or the close that `other` has.
     pub fn is_behind(self, other: Self) -> bool {
         self.incarnation == other.incarnation
@@ -86,7 +106,8 @@ pub enum Outcome {
     },
     /// The producer's append was stored before. Nothing changed.
     Duplicate {
-        /// The position now, which may be well past the one first answered.
+        /// The position now, which may be well past the one first answered. For a recent append of a transient
+        /// producer, the position after that append.
         position: StreamPosition,
         /// The last append accepted, which may be later than the duplicate.
         producer: LastAccepted,
@@ -211,6 +232,11 @@ pub enum Refusal {
     },
     /// A [`SetRetention`](super::SetRetention) was computed for another incarnation or policy. The sender starts over.
     StaleRetention,
+    /// A stream of this name may have been deleted since the first attempt of the [request](super::RequestId).
+    DeletedMeanwhile {
+        /// Log index of the deletion.
+        deleted_at: u64,
+    },
 }
 
 /// A field with a bound.
@@ -272,6 +298,11 @@ impl Outcome {
     /// The stream's position, if the outcome tells it.
     #[must_use]
     pub fn position(&self) -> Option<&StreamPosition> {
+        position_in!(self)
+    }
+
+    /// The same, to restore the fields that are not encoded.
+    pub fn position_mut(&mut self) -> Option<&mut StreamPosition> {
         position_in!(self)
     }
 

@@ -71,14 +71,6 @@ impl SequenceHeaders {
             by: self.producer.clone(),
         }
     }
-
-    /// Notes the first append in the row of a new stream, and returns the state of its producer.
-    pub(super) fn begin(&self, row: &mut StreamRow, now_ms: u64) -> Option<ProducerState> {
-        row.last_seq.clone_from(&self.seq);
-        let producer = self.producer.as_ref()?;
-        row.producers = 1;
-        Some(producer.state(row, now_ms))
-    }
 }
 
 impl ProducerTuple {
@@ -90,14 +82,23 @@ impl ProducerTuple {
         }
     }
 
-    /// The state of the producer after this append, which led to this row.
-    pub(super) fn state(&self, row: &StreamRow, now_ms: u64) -> ProducerState {
+    /// Counts the producer in the row that its append led to, and returns its new state. `last` is its state before.
+    pub(super) fn record(
+        &self,
+        row: &mut StreamRow,
+        last: Option<&ProducerState>,
+        is_transient: bool,
+        now_ms: u64,
+    ) -> ProducerState {
+        let is_transient = last.map_or(is_transient, |last| last.transient.is_some());
+        row.producers = row.producers.saturating_add(u32::from(last.is_none() && !is_transient));
         ProducerState {
             epoch: self.epoch,
             seq: self.seq,
             next: row.tail,
             used_ms: now_ms,
             closed: row.closed.is_some(),
+            transient: is_transient.then(|| row.lifecycle.cohorts.record(last, now_ms)),
         }
     }
 }

@@ -1,8 +1,11 @@
 //! What is stored for a stream and for each of its producers: rows of the index and of Raft snapshots.
 
+use std::num::{NonZeroU32, NonZeroU64};
+
 use serde::{Deserialize, Serialize};
 
-use super::command::ProducerTuple;
+use super::close_reason::CloseReason;
+use super::command::{LifecycleOptions, ProducerTuple};
 use super::content_type::is_json;
 use super::fork::ForkBase;
 use super::incarnation::IncarnationToken;
@@ -12,13 +15,20 @@ use super::offset::Offset;
 use super::outcome::StreamPosition;
 use super::retention::{Mark, Retention};
 use super::snapshot::SnapshotRef;
-use super::versioned::{self, BadFormat, stored};
+use super::transient::{Cohorts, TransientState};
+use super::versioned::{self, BadFormat};
 
-/// Version byte of a stream row: the row.
+/// Version byte of a stream row or a producer row: the row.
 const VERSION: u8 = 1;
 
 /// Version byte of the row of a stream in JSON mode: the row, then the mode.
 const VERSION_MODE: u8 = 2;
+
+/// Version byte of the row of a stream with a [`Lifecycle`]: the row, the mode, then the lifecycle.
+const VERSION_LIFECYCLE: u8 = 3;
+
+/// Version byte of the row of a transient producer: the row, then its [`TransientState`].
+const VERSION_TRANSIENT: u8 = 2;
 
 /// A stream. All times are Unix milliseconds of the group's time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,7 +47,7 @@ pub struct StreamRow {
     pub closed: Option<Closing>,
     /// The last `Stream-Seq`, if there was one.
     pub last_seq: Option<String>,
-    /// How many producers have a [`ProducerState`].
+    /// How many producers have a [`ProducerState`], apart from transient ones.
     pub producers: u32,
     /// When it expires.
     pub lifetime: Lifetime,
@@ -63,6 +73,35 @@ pub struct StreamRow {
     /// always does. Version 1 lacks the field, so a format that embeds the row must store it separately.
     #[serde(skip)]
     pub json_mode: bool,
+    /// Stored separately, like `json_mode`.
+    #[serde(skip)]
+    pub lifecycle: Lifecycle,
+}
+
+/// The fields of a stream that [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS) added.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lifecycle {
+    /// `Stream-Idle-Timeout`, in seconds.
+    pub idle_timeout_s: Option<NonZeroU32>,
+    /// The time of the last keep-alive, or 0.
+    pub kept_alive_ms: u64,
+    /// `None` if the stream is open or complete.
+    pub close_reason: Option<CloseReason>,
+    /// The [nonce](super::RequestId::nonce) of the request that created it.
+    pub created_by: Option<NonZeroU64>,
+    /// The nonce of the request that closed it.
+    pub closed_by: Option<NonZeroU64>,
+    /// Its transient producers.
+    pub cohorts: Cohorts,
+}
+
+impl Lifecycle {
+    /// Whether the stream has all that a `PUT` with these options names.
+    #[must_use]
+    pub fn matches(&self, options: &LifecycleOptions) -> bool {
+        options.idle_timeout_s.or(self.idle_timeout_s) == self.idle_timeout_s
+            && options.close_reason.or(self.close_reason) == self.close_reason
+    }
 }
 
 /// How a stream was closed.
@@ -85,6 +124,9 @@ pub struct ProducerState {
     pub used_ms: u64,
     /// Whether it closed the stream.
     pub closed: bool,
+    /// Set for a transient producer. Version 1 lacks the field, so a format that embeds the row stores it separately.
+    #[serde(skip)]
+    pub transient: Option<TransientState>,
 }
 
 /// A producer id that no producer has. The [`ProducerState`] under it says that the stream has evicted producers, and
@@ -115,6 +157,7 @@ impl StreamRow {
             refs: 0,
             is_tombstone: false,
             json_mode: false,
+            lifecycle: Lifecycle::default(),
         }
     }
 
@@ -122,6 +165,12 @@ impl StreamRow {
     #[must_use]
     pub fn is_json(&self) -> bool {
         self.json_mode || is_json(&self.content_type)
+    }
+
+    /// Why it was closed; `None` if it is open or complete.
+    #[must_use]
+    pub fn close_reason(&self) -> Option<CloseReason> {
+        self.lifecycle.close_reason
     }
 
     /// Its position, without a token.
@@ -132,6 +181,8 @@ impl StreamRow {
             earliest: self.earliest,
             tail: self.tail,
             closed: self.closed.is_some(),
+            close_reason: self.lifecycle.close_reason,
+            idle_timeout_s: self.lifecycle.idle_timeout_s,
             token: None,
         }
     }
@@ -139,6 +190,9 @@ impl StreamRow {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        if self.lifecycle != Lifecycle::default() {
+            return versioned::encode(VERSION_LIFECYCLE, &(self, self.json_mode, self.lifecycle));
+        }
         match self.json_mode {
             false => versioned::encode(VERSION, self),
             true => versioned::encode(VERSION_MODE, &(self, self.json_mode)),
@@ -154,8 +208,16 @@ impl StreamRow {
         if bytes.first() == Some(&VERSION) {
             return versioned::decode(what, VERSION, bytes);
         }
-        let (row, json_mode) = versioned::decode(what, VERSION_MODE, bytes)?;
-        Ok(Self { json_mode, ..row })
+        if bytes.first() == Some(&VERSION_MODE) {
+            let (row, json_mode) = versioned::decode(what, VERSION_MODE, bytes)?;
+            return Ok(Self { json_mode, ..row });
+        }
+        let (row, json_mode, lifecycle) = versioned::decode(what, VERSION_LIFECYCLE, bytes)?;
+        Ok(Self {
+            json_mode,
+            lifecycle,
+            ..row
+        })
     }
 }
 
@@ -170,4 +232,27 @@ impl IncarnationToken {
     }
 }
 
-stored!(ProducerState, 1, "producer row");
+impl ProducerState {
+    /// The stored form.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        match &self.transient {
+            None => versioned::encode(VERSION, self),
+            Some(transient) => versioned::encode(VERSION_TRANSIENT, &(self, transient)),
+        }
+    }
+
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// When the bytes are damaged or of an unknown version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
+        let what = "producer row";
+        if bytes.first() == Some(&VERSION) {
+            return versioned::decode(what, VERSION, bytes);
+        }
+        let (state, transient) = versioned::decode(what, VERSION_TRANSIENT, bytes)?;
+        let transient = Some(transient);
+        Ok(Self { transient, ..state })
+    }
+}

@@ -183,6 +183,9 @@ key_layout! {
     0x26 History {} history;
     /// A [`SubscriptionRow`] under its [key](SubscriptionRow::key). Absent before log format 7.
     0x27 Subscription { key: &'a [u8] } subscription_rows;
+    /// A [`number`]: the log index of the last deletion in a [slot](crate::stream::deletion_slot), or 0. Absent before
+    /// log format 10.
+    0x28 LastDeletion { slot: u64 } last_deletions;
 }
 
 impl<'a> Key<'a> {
@@ -391,11 +394,17 @@ impl KeyRange {
     /// All producers of a stream.
     #[must_use]
     pub fn producers(group: GroupId, generation: u64, incarnation: u64) -> Self {
+        Self::producers_with_prefix(group, generation, incarnation, "")
+    }
+
+    /// The producers of a stream whose ids begin with a prefix.
+    #[must_use]
+    pub fn producers_with_prefix(group: GroupId, generation: u64, incarnation: u64, prefix: &str) -> Self {
         let first = Key::Producer {
             group,
             generation,
             incarnation,
-            id: "",
+            id: prefix,
         };
         Self::of_prefix(first.encode())
     }

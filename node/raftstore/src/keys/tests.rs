@@ -134,6 +134,14 @@ fn keys_are_written_as_they_were_by_the_first_release() {
         (Key::Buckets { group, generation }, "10000000030000000000000001 23"),
         (Key::Sealed { group, generation }, "10000000030000000000000001 24"),
         (Key::History { group, generation }, "10000000030000000000000001 26"),
+        (
+            Key::LastDeletion {
+                group,
+                generation,
+                slot: 5,
+            },
+            "10000000030000000000000001 28 0000000000000005",
+        ),
     ];
     for (key, golden) in table {
         assert_eq!(hex(&key.encode()), golden.replace(' ', ""), "{key:?}");
@@ -452,6 +460,7 @@ fn rank<'a>(key: Key<'a>) -> (u8, u64, u64, u8, Key<'a>) {
         Key::Sealed { group, generation } => (5, group.0.into(), generation, 0x24, key),
         Key::History { group, generation } => (5, group.0.into(), generation, 0x26, key),
         Key::Subscription { group, generation, .. } => (5, group.0.into(), generation, 0x27, key),
+        Key::LastDeletion { group, generation, .. } => (5, group.0.into(), generation, 0x28, key),
         Key::Blob { group, generation, .. } => (5, group.0.into(), generation, 7, key),
         Key::Hot { group, generation, .. } => (5, group.0.into(), generation, 0x0a, key),
         Key::Object { group, generation, .. } => (5, group.0.into(), generation, 0x0b, key),

@@ -92,7 +92,9 @@ impl StateMachine {
         request: ForkRequest,
     ) -> Option<Result<Outcome, (u16, Option<Offset>)>> {
         if let Some(row) = &self.streams.entry(step.stream).or_default().row {
-            return Some(Ok(row.match_fork_request(&request).unwrap_or_else(Outcome::Refused)));
+            return Some(Ok(row
+                .match_fork_request(&request, &node::stream::LifecycleOptions::default())
+                .unwrap_or_else(Outcome::Refused)));
         }
         if request.if_match.is_some() {
             return Some(Ok(Outcome::Refused(Refusal::IfMatch { position: None })));

@@ -23,6 +23,8 @@ export class StreamReader extends EventTarget {
   earliest = 0;
   tail = 0;
   isClosed = false;
+  /** @type {string | null} Why the stream was closed before it was complete. */
+  closeReason = null;
   /** @type {string | undefined} The token of the stream that was found first. Later requests are bound to it. */
   incarnation;
   /** @type {"deleted" | "recreated" | undefined} Why that stream no longer exists. */
@@ -178,6 +180,7 @@ export class StreamReader extends EventTarget {
     this.earliest = Math.max(this.earliest, Number(headers.get("stream-earliest-offset")));
     this.tail = Math.max(this.tail, Number(headers.get("stream-next-offset")));
     this.isClosed ||= headers.has("stream-closed");
+    this.closeReason ??= headers.get("stream-close-reason");
     this.#changed();
     return response;
   }

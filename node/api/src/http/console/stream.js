@@ -88,11 +88,12 @@ function endNotice(ended) {
  * @param {StreamReader} reader
  * @param {import("./finder.js").ListedStream} [listed]
  */
-function propertyRows({ path, type, earliest, tail, isClosed, ended, incarnation, policy }, listed) {
+function propertyRows({ path, type, earliest, tail, isClosed, closeReason, ended, incarnation, policy }, listed) {
   const { ttl, expires, keptSeconds, keptBytes, snapshot } = policy;
   const kept = [keptSeconds && duration(keptSeconds), keptBytes && size(keptBytes)].filter(Boolean);
   const rows = {
     State: ended ? "deleted" : isClosed ? "closed" : "open",
+    "Close reason": closeReason,
     Type: type,
     Size: size(tail - earliest),
     Offsets: `${count(earliest)} to ${count(tail)}`,

@@ -10,7 +10,7 @@ use crate::{
         rewrite::{Encoder, Form},
     },
     service::{ReadFailure, follow::Progress, read::Reading},
-    stream::{IncarnationToken, Offset, ReadPlan, StreamName},
+    stream::{CloseReason, IncarnationToken, Offset, ReadPlan, StreamName},
 };
 
 /// How a client wants its items.
@@ -37,6 +37,7 @@ pub(super) struct Data {
     /// The JSON value, or its beginning.
     pub(super) encoded: Vec<u8>,
     is_base64: bool,
+    close_reason: Option<CloseReason>,
     /// The messages that did not fit into `encoded`.
     pub(super) rest: Option<Messages>,
 }
@@ -79,6 +80,7 @@ impl Format {
             next: plan.end,
             encoded: Vec::new(),
             is_base64: encoding == EventEncoding::Base64,
+            close_reason: reading.row().close_reason().filter(|_| plan.closed),
             rest: None,
         };
         if encoding == EventEncoding::Json {
@@ -122,6 +124,9 @@ impl Format {
             Progress::UpToDate => br#","upToDate":true"#,
             Progress::Closed => br#","upToDate":true,"streamClosed":true"#,
         });
+        if let Some(reason) = data.close_reason {
+            write(out, format_args!(r#","closeReason":"{}""#, reason.as_str()));
+        }
         if data.is_base64 {
             out.extend_from_slice(br#","encoding":"base64""#);
         }

@@ -9,11 +9,14 @@ use crate::{
     access::Quota,
     http::{
         body::{self, Reservation},
-        errors::ApiError,
+        errors::{ApiError, ErrorCode},
+        headers::{PRODUCER_TRANSIENT, TRUE},
         json, request,
         response::{self, HttpResult},
     },
-    stream::{Append, Command, IncarnationToken, Op, Outcome, Refusal, StreamName, has_json_suffix, is_json},
+    stream::{
+        Append, Command, IncarnationToken, LifecycleOptions, Op, Outcome, Refusal, StreamName, has_json_suffix, is_json,
+    },
 };
 
 /// The parts of a request that are the same in all attempts at its append.
@@ -23,6 +26,7 @@ struct Post<'a> {
     head: &'a Parts,
     quotas: &'a [Quota],
     incarnation: Option<IncarnationToken>,
+    lifecycle: &'a LifecycleOptions,
 }
 
 pub(super) async fn append<B>(
@@ -36,13 +40,18 @@ pub(super) async fn append<B>(
 where
     B: Body<Data = Bytes>,
 {
+    let is_keep_alive = request::is_keep_alive(&head.headers)?;
     let post = Post {
         cx,
         head,
         quotas,
+        lifecycle: &conditions::lifecycle(cx, head, false).await?,
         incarnation: conditions::incarnation(cx, head).await?,
     };
     let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
+    if is_keep_alive {
+        return Box::pin(post.keep_alive(stream, &body)).await;
+    }
     let append = request::typed(append, &head.headers, body.len())?;
     if append.content_type.as_deref().is_some_and(has_json_suffix) {
         return Box::pin(post.append_in_any_mode(&stream, &append, &body)).await;
@@ -67,6 +76,7 @@ where
         head,
         quotas,
         incarnation: None,
+        lifecycle: &conditions::lifecycle(cx, head, true).await?,
     };
     let create = request::implied_create(&head.headers)?;
     let json_mode = request::json_mode(&head.headers, &create.content_type)?;
@@ -81,6 +91,7 @@ where
     }
     let mut command = Command::new(stream.clone(), Op::Create(create), Bytes::new());
     command.options.json_mode = json_mode;
+    command.options.lifecycle.idle_timeout_s = post.lifecycle.idle_timeout_s;
     match write(cx, head, quotas, command).await? {
         // If another request was first, the append decides whether its stream will do.
         Outcome::Created { .. }
@@ -92,6 +103,17 @@ where
 }
 
 impl Post<'_> {
+    async fn keep_alive(self, stream: StreamName, body: &Bytes) -> HttpResult {
+        if !body.is_empty() {
+            let message = "Stream-Keep-Alive cannot be combined with a body; every append restarts the idle timeout";
+            return Err(ErrorCode::BadHeader.with_message(message));
+        }
+        conditions::require_lifecycle(self.cx).await?;
+        let mut command = Command::new(stream, Op::KeepAlive, Bytes::new());
+        command.options.incarnation = self.incarnation;
+        response::appended(write(self.cx, self.head, &[], command).await?, false)
+    }
+
     /// Appends a body that the caller keeps. A `+json` type is framed for the stream's mode as the local replica has it, which saves a
     /// linearizable read. The state machine rejects the wrong framing; the append is then repeated.
     async fn append_in_any_mode(self, stream: &StreamName, append: &Append, body: &Bytes) -> HttpResult {
@@ -137,7 +159,15 @@ impl Post<'_> {
         let mut command = Command::new(stream, Op::Append(append), body);
         command.options.incarnation = self.incarnation;
         command.options.json_mode = json_mode;
-        response::appended(write(self.cx, self.head, self.quotas, command).await?, stored)
+        command.options.lifecycle = *self.lifecycle;
+        let result = response::appended(write(self.cx, self.head, self.quotas, command).await?, stored);
+        if !self.lifecycle.is_transient {
+            return result;
+        }
+        // Earlier versions ignore the header, so a client relies on its guarantees only if it is confirmed.
+        let mut response = result.map_err(|error| error.with_header(PRODUCER_TRANSIENT, TRUE))?;
+        response.headers_mut().insert(PRODUCER_TRANSIENT, TRUE);
+        Ok(response)
     }
 
     /// The error for an invalid JSON body, unless the stream is missing, recreated, closed, or of another type: those errors come first.

@@ -9,10 +9,13 @@ use crate::{
     http::{
         errors::ApiError,
         headers::{self, condition},
-        refusal,
+        refusal, request,
     },
     service::log_format,
-    stream::{Append, IncarnationToken, LOG_FORMAT_HISTORY, StreamName, StreamPosition, StreamRow, same_content_type},
+    stream::{
+        Append, IncarnationToken, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LifecycleOptions, StreamName, StreamPosition,
+        StreamRow, same_content_type,
+    },
 };
 
 /// Fails unless the cluster has negotiated [`LOG_FORMAT_HISTORY`].
@@ -20,6 +23,21 @@ pub(super) async fn require_upgrade(cx: &Context) -> Result<(), ApiError> {
     // Boxed to keep the future of every write small.
     let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_HISTORY)).await;
     negotiated.map_err(|_| refusal::upgrade_unfinished())
+}
+
+/// Fails unless the cluster has negotiated [`LOG_FORMAT_ENDINGS`].
+pub(super) async fn require_lifecycle(cx: &Context) -> Result<(), ApiError> {
+    let negotiated = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_ENDINGS)).await;
+    negotiated.map_err(refusal::lifecycle_unsupported)
+}
+
+/// The [`LifecycleOptions`] of a write, if the cluster supports them.
+pub(super) async fn lifecycle(cx: &Context, head: &Parts, may_create: bool) -> Result<LifecycleOptions, ApiError> {
+    let options = request::lifecycle(&head.headers, may_create)?;
+    if options != LifecycleOptions::default() {
+        require_lifecycle(cx).await?;
+    }
+    Ok(options)
 }
 
 /// The `Stream-Incarnation` of a write, for the options of its command.

@@ -40,6 +40,7 @@ pub(super) async fn fork(
     let expected = incarnation(&head.headers)?;
     let source_token = request::source_incarnation(&head.headers)?;
     let needs_json = request::asks_for_json(&head.headers)?;
+    let lifecycle = conditions::lifecycle(cx, head, true).await?;
     let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
     let missing = match bucket_of(head, &cx.node.config) {
         Some(_) => Missing::Refused,
@@ -64,7 +65,7 @@ pub(super) async fn fork(
                 let producer = tuple.and_then(|tuple| find_duplicate(producer_state.as_ref(), tuple));
                 // It may have been closed since it was created.
                 request.closed |= producer.is_some() && row.closed.is_some();
-                let mut outcome = match (row.match_fork_request(&request), producer) {
+                let mut outcome = match (row.match_fork_request(&request, &lifecycle), producer) {
                     _ if needs_json && !row.is_json() => Outcome::Refused(Refusal::Conflict {
                         position,
                         content_type: row.content_type.clone(),
@@ -114,10 +115,12 @@ pub(super) async fn fork(
         let sequence = sequence.map_err(refusal::sequence_unsupported)?;
         sequence.may_begin().map_err(|refusal| refusal::refused(&refusal))?;
         let tuple = sequence.producer.clone();
-        let first = (first, sequence);
+        let first = (first, sequence, lifecycle);
         let forked = forks.fork(&stream, request.clone(), &origin, first, missing, deadline);
         match forked.await.map_err(|error| refusal::write_failed(error, head))? {
             Outcome::Refused(Refusal::Fork(ForkRefusal::IncarnationChanged | ForkRefusal::IntentGone)) => {}
+            // A concurrent request created it. The next round compares the idle timeout.
+            Outcome::Exists { .. } if lifecycle.idle_timeout_s.is_some() => {}
             outcome => return created(cx, head, outcome, settings, tuple.as_ref()),
         }
     }

@@ -40,7 +40,7 @@ pub(super) async fn list(
         .streams
         .iter()
         .map(|(name, row)| {
-            json!({
+            let mut stream = json!({
                 "stream_id": name,
                 "status": if row.closed.is_some() { "closed" } else { "open" },
                 "content_type": row.content_type,
@@ -48,7 +48,11 @@ pub(super) async fn list(
                 "tail_offset": row.tail.0,
                 "created_at_ms": row.created_ms,
                 "last_write_at_ms": row.written_ms,
-            })
+            });
+            if let Some(reason) = row.close_reason() {
+                stream["close_reason"] = reason.as_str().into();
+            }
+            stream
         })
         .collect();
     let body = json!({

@@ -41,6 +41,7 @@ where
 {
     let sequence = request::sequence(&head.headers)?;
     let json_mode = request::json_mode(&head.headers, &create.content_type)?;
+    let lifecycle = conditions::lifecycle(cx, head, true).await?;
     let incarnation = conditions::incarnation(cx, head).await?;
     if json_mode {
         conditions::require_upgrade(cx).await?;
@@ -63,7 +64,11 @@ where
         Op::SequencedCreate(Box::new(SequencedCreate { kind, sequence }))
     };
     let command = Command {
-        options: WriteOptions { incarnation, json_mode },
+        options: WriteOptions {
+            incarnation,
+            json_mode,
+            lifecycle,
+        },
         ..Command::new(stream, op, body)
     };
     let outcome = write(cx, head, quotas, command).await?;

@@ -7,8 +7,29 @@ use crate::{
         query::cursor::{Cursor, StreamIdentity},
         rewrite::Form,
     },
-    stream::Offset,
+    stream::{CloseReason, Offset},
 };
+
+/// What a control event says about the stream after its offset.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Control {
+    /// More may follow. `interval` is that of the read cursor.
+    Open {
+        interval: u64,
+        up_to_date: bool,
+    },
+    Closed(Option<CloseReason>),
+}
+
+impl Control {
+    /// At the tail of an open stream.
+    pub(super) fn at_tail(interval: u64) -> Self {
+        Self::Open {
+            interval,
+            up_to_date: true,
+        }
+    }
+}
 
 /// Readers of one incarnation get the same events if these are equal.
 #[derive(Debug, Clone, Copy)]
@@ -38,16 +59,26 @@ impl EventFormat {
     /// Writes a control event: the position of the reader. The end of a closed stream has no cursor, because nothing follows.
     ///
     /// The block after it has no data, so an event source dispatches no event, but returns its id in `Last-Event-ID`.
-    pub(super) fn write_control(&self, out: &mut Vec<u8>, next: Offset, interval: Option<u64>, up_to_date: bool) {
+    pub(super) fn write_control(&self, out: &mut Vec<u8>, next: Offset, control: Control) {
         let id = self.offset(next);
         put(
             out,
             format_args!("event: control\ndata:{{\"streamNextOffset\":\"{id}\","),
         );
-        match interval.map(|interval| Cursor::new(interval, self.identity, next)) {
-            None => out.extend_from_slice(b"\"streamClosed\":true"),
-            Some(cursor) if up_to_date => put(out, format_args!("\"streamCursor\":\"{cursor}\",\"upToDate\":true")),
-            Some(cursor) => put(out, format_args!("\"streamCursor\":\"{cursor}\"")),
+        match control {
+            Control::Closed(reason) => {
+                out.extend_from_slice(b"\"streamClosed\":true");
+                if let Some(reason) = reason {
+                    put(out, format_args!(",\"closeReason\":\"{}\"", reason.as_str()));
+                }
+            }
+            Control::Open { interval, up_to_date } => {
+                let cursor = Cursor::new(interval, self.identity, next);
+                put(out, format_args!("\"streamCursor\":\"{cursor}\""));
+                if up_to_date {
+                    out.extend_from_slice(b",\"upToDate\":true");
+                }
+            }
         }
         out.push(b'}');
         end_event(out, id);
@@ -77,7 +108,8 @@ mod tests {
 
     fn control(format: EventFormat, interval: Option<u64>, up_to_date: bool) -> String {
         let mut out = Vec::new();
-        format.write_control(&mut out, Offset(7), interval, up_to_date);
+        let control = interval.map_or(Control::Closed(None), |interval| Control::Open { interval, up_to_date });
+        format.write_control(&mut out, Offset(7), control);
         String::from_utf8(out).expect("events are UTF-8")
     }
 

@@ -22,7 +22,7 @@ use net::{rt::Instant, serve::InputEnd};
 use super::{
     cursor::Cursors,
     event::EventEncoding,
-    format::EventFormat,
+    format::{Control, EventFormat},
     heartbeat::Heartbeats,
     rewritten::{self, Part},
 };
@@ -242,7 +242,7 @@ impl EventStream {
         }
         if !self.sent_position {
             let plan = reading.plan();
-            let (next, up_to_date, closed) = (plan.end, plan.at_tail, plan.closed);
+            let (next, up_to_date, closed) = (plan.end, plan.at_tail, final_control(&reading));
             return self.send_position(reading, next, up_to_date, closed);
         }
         match self.waiter.change_after(reading.row().position()) {
@@ -257,8 +257,8 @@ impl EventStream {
                     return Next::Continue;
                 }
                 let next = reading.at();
-                if closed {
-                    return self.send_position(reading, next, true, true);
+                if let closed @ Some(_) = final_control(&reading) {
+                    return self.send_position(reading, next, true, closed);
                 }
                 reading.stand_at(next);
             }
@@ -271,13 +271,13 @@ impl EventStream {
                     return self.send_new_bytes(reading, position);
                 }
                 if position.tail == at && position.closed {
-                    return self.send_position(reading, at, true, true);
+                    return self.send_position(reading, at, true, Some(Control::Closed(position.close_reason)));
                 }
             }
         }
         if self.owes_up_to_date && !self.is_stale() {
             let at = reading.at();
-            return self.send_position(reading, at, true, false);
+            return self.send_position(reading, at, true, None);
         }
         let changed = self.waiter.poll_change(cx).is_ready();
         self.state = State::Between(reading);
@@ -316,7 +316,8 @@ impl EventStream {
             return Next::Send(event.whole);
         }
         let mut own = Vec::with_capacity(self.format.encoding.event_len(0));
-        self.format.write_control(&mut own, event.next, Some(self.cursor), true);
+        self.format
+            .write_control(&mut own, event.next, Control::at_tail(self.cursor));
         self.state = State::PendingControl(reading, own.into());
         Next::Send(event.whole.slice(..event.data_len))
     }
@@ -349,8 +350,12 @@ impl EventStream {
             }
             let data_len = whole.len();
             let cursor = self.cursors.now();
-            self.format
-                .write_control(&mut whole, next, (!position.closed).then_some(cursor), true);
+            let control = if position.closed {
+                Control::Closed(position.close_reason)
+            } else {
+                Control::at_tail(cursor)
+            };
+            self.format.write_control(&mut whole, next, control);
             Some(Event {
                 whole: whole.into(),
                 data_len,
@@ -384,7 +389,7 @@ impl EventStream {
 
     /// Encodes an event, or a part of one, from fetched bytes; nothing if all of them wait for the next.
     fn fetched(&mut self, mut reading: Box<Reading>, mut pieces: Vec<Bytes>, first: bool) -> Option<Bytes> {
-        let plan = *reading.plan();
+        let (plan, closed) = (*reading.plan(), final_control(&reading));
         let len: usize = pieces.iter().map(Bytes::len).sum();
         let mut out = Vec::with_capacity(self.format.encoding.event_len(len));
         if reading.left() > 0 {
@@ -408,7 +413,7 @@ impl EventStream {
             self.state = State::Between(reading);
             return None;
         }
-        self.write_position(&mut out, next, plan.at_tail, plan.closed);
+        self.write_position(&mut out, next, plan.at_tail, closed);
         if !plan.closed {
             self.state = State::Between(reading);
         }
@@ -430,10 +435,10 @@ impl EventStream {
             self.state = self.rewrite(reading, rest);
             return bytes.into();
         }
-        let plan = *reading.plan();
+        let (plan, closed) = (*reading.plan(), final_control(&reading));
         self.seen = plan.end;
         reading.stand_at(plan.end);
-        self.write_position(&mut bytes, plan.end, plan.at_tail, plan.closed);
+        self.write_position(&mut bytes, plan.end, plan.at_tail, closed);
         if !plan.closed {
             self.state = State::Between(reading);
         }
@@ -441,21 +446,36 @@ impl EventStream {
     }
 
     /// Sends a control event alone.
-    fn send_position(&mut self, reading: Box<Reading>, next: Offset, up_to_date: bool, closed: bool) -> Next {
+    fn send_position(
+        &mut self,
+        reading: Box<Reading>,
+        next: Offset,
+        up_to_date: bool,
+        closed: Option<Control>,
+    ) -> Next {
         let mut out = Vec::with_capacity(self.format.encoding.event_len(0));
         self.write_position(&mut out, next, up_to_date, closed);
-        if !closed {
+        if closed.is_none() {
             self.state = State::Between(reading);
         }
         Next::Send(out.into())
     }
 
-    fn write_position(&mut self, out: &mut Vec<u8>, next: Offset, up_to_date: bool, closed: bool) {
+    fn write_position(&mut self, out: &mut Vec<u8>, next: Offset, up_to_date: bool, closed: Option<Control>) {
         self.sent_position = true;
         self.cursor = self.cursor.max(self.cursors.now());
-        self.owes_up_to_date = up_to_date && !closed && self.is_stale();
+        self.owes_up_to_date = up_to_date && closed.is_none() && self.is_stale();
         let up_to_date = up_to_date && !self.owes_up_to_date;
+        let interval = self.cursor;
         self.format
-            .write_control(out, next, (!closed).then_some(self.cursor), up_to_date);
+            .write_control(out, next, closed.unwrap_or(Control::Open { interval, up_to_date }));
     }
+}
+
+/// The last control event, if a reading reaches the end of a closed stream.
+fn final_control(reading: &Reading) -> Option<Control> {
+    reading
+        .plan()
+        .closed
+        .then(|| Control::Closed(reading.row().close_reason()))
 }

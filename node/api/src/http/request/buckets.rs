@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderName, Method};
 use crate::{
     http::{
         errors::{ApiError, ErrorCode, not_allowed},
-        headers::{FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_MODE, STREAM_SEQ},
+        headers::{FORKED_FROM, PRODUCER_ID, STREAM_CLOSED, STREAM_IDLE_TIMEOUT, STREAM_MODE, STREAM_SEQ},
         lifetime::{self, STREAM_EXPIRES_AT, STREAM_TTL},
         query::is_local,
         routes::check_bucket_name,
@@ -14,9 +14,10 @@ use crate::{
 };
 
 /// Request headers that show that a PUT was meant to create a stream.
-const STREAM_HEADERS: [HeaderName; 7] = [
+const STREAM_HEADERS: [HeaderName; 8] = [
     STREAM_CLOSED,
     STREAM_TTL,
+    STREAM_IDLE_TIMEOUT,
     STREAM_EXPIRES_AT,
     STREAM_SEQ,
     PRODUCER_ID,

@@ -7,7 +7,7 @@ use crate::{
         errors::{ApiError, ErrorCode},
         headers::{
             DEFAULT_CONTENT_TYPE, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_CREATE,
-            STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, condition, content_type, integer, single, text,
+            STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, condition, content_type, flag, integer, single, text,
         },
         lifetime,
     },
@@ -56,19 +56,13 @@ pub(in crate::http) fn json_mode(headers: &HeaderMap, content_type: &str) -> Res
 
 /// Whether a POST has `Stream-Create: true`.
 pub(super) fn creates_missing(headers: &HeaderMap) -> Result<bool, ApiError> {
-    match single(headers, &STREAM_CREATE)?.map(HeaderValue::as_bytes) {
-        None => Ok(false),
-        Some(sent) if sent.eq_ignore_ascii_case(b"false") => Ok(false),
-        Some(sent) if !sent.eq_ignore_ascii_case(b"true") => {
-            Err(ErrorCode::BadHeader.with_message("Stream-Create must be true or false"))
-        }
-        Some(_) if headers.contains_key(header::IF_MATCH) || headers.contains_key(STREAM_INCARNATION) => {
-            Err(ErrorCode::BadHeader.with_message(
-                "Stream-Create cannot be combined with If-Match or Stream-Incarnation, which require an existing stream",
-            ))
-        }
-        Some(_) => Ok(true),
+    let creates = flag(headers, &STREAM_CREATE, "Stream-Create")?;
+    if creates && (headers.contains_key(header::IF_MATCH) || headers.contains_key(STREAM_INCARNATION)) {
+        return Err(ErrorCode::BadHeader.with_message(
+            "Stream-Create cannot be combined with If-Match or Stream-Incarnation, which require an existing stream",
+        ));
     }
+    Ok(creates)
 }
 
 /// The PUT that a POST with `Stream-Create: true` implies. The stream is open, because the append is still to come.

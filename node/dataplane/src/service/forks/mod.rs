@@ -26,8 +26,8 @@ use crate::expect_outcome;
 use crate::ids::GroupId;
 use crate::stream::{
     AddReference, BucketRefusal, Command, CommitFork, CreateKind, ForkBase, ForkOp, ForkOutcome, ForkRefusal,
-    ForkRequest, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate, StreamName,
-    Token, group_of,
+    ForkRequest, LifecycleOptions, Op, Outcome, PendingRelease, PrepareFork, Refusal, SequenceHeaders, SequencedCreate,
+    StreamName, Token, WriteOptions, group_of,
 };
 use error::CleanupError;
 
@@ -58,7 +58,7 @@ impl Forks {
         fork: &StreamName,
         mut request: ForkRequest,
         origin: &Origin,
-        (body, sequence): (Bytes, SequenceHeaders),
+        (body, sequence, lifecycle): (Bytes, SequenceHeaders, LifecycleOptions),
         missing: Missing,
         deadline: Instant,
     ) -> Result<Outcome, WriteError> {
@@ -127,8 +127,13 @@ impl Forks {
             content_type: origin.row.content_type.clone(),
             registry_index,
         };
+        let options = WriteOptions {
+            incarnation: None,
+            json_mode: origin.row.json_mode,
+            lifecycle,
+        };
         let outcome = self
-            .commit_fork(fork, commit, origin.row.json_mode, (body, sequence), missing, deadline)
+            .commit_fork(fork, commit, options, (body, sequence), missing, deadline)
             .await?;
         debug_assert!(
             !matches!(&outcome, Outcome::Created { position } if position.incarnation <= index),
@@ -147,7 +152,7 @@ impl Forks {
         &self,
         fork: &StreamName,
         mut commit: CommitFork,
-        json_mode: bool,
+        options: WriteOptions,
         (body, sequence): (Bytes, SequenceHeaders),
         missing: Missing,
         deadline: Instant,
@@ -164,7 +169,7 @@ impl Forks {
                     }))
                 };
                 let mut create = Command::new(fork.clone(), op, body.clone());
-                create.options.json_mode = json_mode;
+                create.options = options;
                 let (result, is_unknown) = self.reader.writer.repeat(create, deadline).await;
                 was_unknown |= is_unknown;
                 let Ok(Outcome::Refused(Refusal::Bucket(BucketRefusal::Sealed { at }))) = result else {

@@ -113,7 +113,13 @@ impl Mirrors {
                 waiter.last_change();
             }
             let observed_row = self.local_row(group, stream, 0)?.ok_or(Rejection::NoReplica)?;
-            if !holds || observed_row.position() != known || Instant::now() >= until {
+            // The request cannot carry these fields, which never change without the rest of the position.
+            let position = observed_row.position().map(|position| StreamPosition {
+                close_reason: None,
+                idle_timeout_s: None,
+                ..position
+            });
+            if !holds || position != known || Instant::now() >= until {
                 let view = self.leaders.groups.view(group);
                 let row = observed_row.live_row().filter(|_| holds || known.is_some());
                 let runs = row.and_then(|row| new_runs(&view, row, known)).unwrap_or_default();

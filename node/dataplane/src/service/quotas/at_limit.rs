@@ -95,6 +95,7 @@ mod tests {
             next: Offset(10),
             used_ms: 0,
             closed: false,
+            transient: None,
         };
         let fenced = Verdict::Fail(Refusal::Fenced { epoch: 1 });
         let table = [

@@ -215,6 +215,8 @@ mod tests {
     fn at(tail: u64) -> Option<Option<StreamPosition>> {
         Some(Some(StreamPosition {
             token: None,
+            close_reason: None,
+            idle_timeout_s: None,
             incarnation: 1,
             earliest: Offset(0),
             tail: Offset(tail),

@@ -11,7 +11,7 @@ use crate::ids::{GroupId, MemberId};
 use crate::{
     peer::{Message, NotExecuted, PeerError, Peers, detach_short},
     service::error::WriteError,
-    stream::{Command, IncarnationToken, LOG_FORMAT_HISTORY, Outcome},
+    stream::{Command, IncarnationToken, LOG_FORMAT_HISTORY, Outcome, versioned},
 };
 
 /// An outcome follows.
@@ -26,6 +26,9 @@ const COLD_BEHIND: u8 = 3;
 const DISK_FULL: u8 = 4;
 /// The token of the outcome's position follows, and the outcome. Sent only in [`LOG_FORMAT_HISTORY`] or later.
 const DONE_WITH_TOKEN: u8 = 5;
+/// The token, close reason and idle timeout of the position follow, and the outcome, in postcard. Sent only for a
+/// stream with one of the latter two, which implies log format 10.
+const DONE_WITH_LIFECYCLE: u8 = 6;
 
 /// Sends a command to `leader`, and waits for its outcome.
 pub(super) async fn send(
@@ -74,6 +77,12 @@ pub(super) fn encode_response(
     let status = match attempt {
         Ok(outcome) => {
             let token = outcome.position().and_then(|position| position.token);
+            if let Some(position) = outcome.position()
+                && (position.close_reason.is_some() || position.idle_timeout_s.is_some())
+            {
+                let fields = (token, position.close_reason, position.idle_timeout_s);
+                return Ok(vec![versioned::encode(DONE_WITH_LIFECYCLE, &(fields, outcome)).into()]);
+            }
             let (status, encoded) = match token.filter(|_| log_format >= LOG_FORMAT_HISTORY) {
                 Some(token) => (&[DONE_WITH_TOKEN], [&token.to_bytes()[..], &outcome.encode()].concat()),
                 None => (&[DONE], outcome.encode()),
@@ -92,9 +101,8 @@ pub(super) fn encode_response(
 fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Result<Outcome, AttemptError> {
     let node = leader.node();
     let unknown = |because: String| AttemptError::Failed(WriteError::Unknown { because });
-    let decode = |outcome: &[u8]| {
-        Outcome::decode(outcome).map_err(|error| unknown(format!("malformed outcome from node {node}: {error}")))
-    };
+    let malformed = |error| unknown(format!("malformed outcome from node {node}: {error}"));
+    let decode = |outcome: &[u8]| Outcome::decode(outcome).map_err(malformed);
     match response {
         Ok(response) => match response.split_first() {
             Some((&DONE, outcome)) => decode(outcome),
@@ -104,6 +112,14 @@ fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Resu
                     .ok_or_else(|| unknown(format!("truncated outcome from node {node}")))?;
                 let mut outcome = decode(outcome)?;
                 outcome.set_token(IncarnationToken::from_bytes(*token));
+                Ok(outcome)
+            }
+            Some((&DONE_WITH_LIFECYCLE, _)) => {
+                let decoded = versioned::decode("outcome", DONE_WITH_LIFECYCLE, &response);
+                let (fields, mut outcome): (_, Outcome) = decoded.map_err(malformed)?;
+                if let Some(position) = outcome.position_mut() {
+                    (position.token, position.close_reason, position.idle_timeout_s) = fields;
+                }
                 Ok(outcome)
             }
             Some((&OVERLOADED, _)) => Err(AttemptError::Failed(WriteError::Overloaded)),
@@ -215,6 +231,7 @@ mod tests {
             bytes(&[]),
             bytes(&[DONE]),
             bytes(&[DONE_WITH_TOKEN, 1]),
+            bytes(&[DONE_WITH_LIFECYCLE, 1]),
             bytes(&[0xff]),
         ] {
             let attempt = decode_response(LEADER, response);

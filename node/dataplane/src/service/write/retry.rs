@@ -1,8 +1,9 @@
 //! The retry policy of writes: a pure state machine over the results of the attempts.
 //!
 //! An attempt ends with an outcome, as certainly not stored, or with an unknown outcome. A command that was certainly not stored is
-//! retried until the deadline. After an unknown outcome only a producer append is retried, because the stream deduplicates it by its
-//! sequence number. Any other command could be stored twice, so the client decides.
+//! retried until the deadline. After an unknown outcome it is retried only if the stream deduplicates it: a producer
+//! append by its sequence number, a create or a close by its [`RequestId`](crate::stream::RequestId). Any other command
+//! could be stored twice, so the client decides.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use net::rt::Instant;
 use super::attempt::AttemptError;
 use crate::{
     service::error::WriteError,
-    stream::{Append, Command, Condition, LOG_FORMAT_RETRY, Op, Outcome, Refusal},
+    stream::{Command, Condition, LOG_FORMAT_RETRY, Op, Outcome, Refusal},
 };
 
 /// How long a producer append is retried while its predecessor is missing. A leader usually holds it back instead (see
@@ -30,11 +31,21 @@ pub(super) enum Decision {
     Retry { because: String },
 }
 
+/// What keeps the attempts at a write from taking effect twice.
+#[derive(Clone, Copy)]
+enum Deduplication {
+    /// An unconditional producer append, which is retried only on a stream that was created before this log index.
+    Producer { created_before: u64 },
+    /// The request id of a create.
+    Create,
+    /// The request id of a close.
+    Close,
+}
+
 /// What is known about the attempts at one write.
 pub(super) struct RetryPolicy {
-    /// For an unconditional producer append: its stream was created before this log index. Only such a write is retried after an
-    /// unknown outcome, and only on that incarnation of the stream.
-    created_before: Option<u64>,
+    /// Without it, a write is not retried after an unknown outcome.
+    deduplication: Option<Deduplication>,
     /// Why the outcome of an earlier attempt is unknown.
     unknown: Option<String>,
     /// Since when the producer's previous append has been missing.
@@ -44,16 +55,18 @@ pub(super) struct RetryPolicy {
 impl RetryPolicy {
     /// `applied` returns a lower bound of the number of entries that the group has applied.
     pub(super) fn new(command: &Command, applied: impl FnOnce() -> u64) -> Self {
-        let is_deduplicated = matches!(
-            &command.op,
-            Op::Append(Append {
-                producer: Some(_),
-                if_match: None,
-                ..
-            })
-        );
+        let deduplication = match (&command.op, command.options.lifecycle.request) {
+            (Op::Append(_), Some(_)) => Some(Deduplication::Close),
+            (_, Some(_)) => Some(Deduplication::Create),
+            (Op::Append(append), None) if append.producer.is_some() && append.if_match.is_none() => {
+                Some(Deduplication::Producer {
+                    created_before: applied(),
+                })
+            }
+            _ => None,
+        };
         Self {
-            created_before: is_deduplicated.then(applied),
+            deduplication,
             unknown: None,
             gap_since: None,
         }
@@ -64,9 +77,22 @@ impl RetryPolicy {
         self.unknown.is_some()
     }
 
+    /// If a deletion rejected a command of which no attempt can have taken effect, updates the command to ignore that
+    /// deletion. Returns whether it did.
+    pub(super) fn skip_earlier_deletion(&self, attempt: &Result<Outcome, AttemptError>, command: &mut Command) -> bool {
+        if !self.may_be_stored()
+            && let Ok(Outcome::Refused(Refusal::DeletedMeanwhile { deleted_at })) = attempt
+            && let Some(request) = &mut command.options.lifecycle.request
+        {
+            request.first_index = deleted_at + 1;
+            return true;
+        }
+        false
+    }
+
     /// Decides what follows an attempt that ended at `now`, in a cluster that writes `log_format`.
     pub(super) fn decide(&mut self, attempt: Result<Outcome, AttemptError>, log_format: u8, now: Instant) -> Decision {
-        let may_repeat = self.created_before.is_some() && log_format >= LOG_FORMAT_RETRY;
+        let may_repeat = self.deduplication.is_some() && log_format >= LOG_FORMAT_RETRY;
         let Some(unknown) = self.unknown.clone() else {
             return match attempt {
                 Ok(outcome) => Decision::Finish(Ok(outcome)),
@@ -79,7 +105,7 @@ impl RetryPolicy {
             };
         };
         let retries = match attempt {
-            Ok(outcome) if self.is_stored_once(&outcome) => return Decision::Finish(Ok(outcome)),
+            Ok(outcome) if self.is_final(&outcome) => return Decision::Finish(Ok(outcome)),
             Ok(Outcome::Refused(Refusal::Gap { .. } | Refusal::MustStartAtZero { .. })) => {
                 now.saturating_duration_since(*self.gap_since.get_or_insert(now)) < GAP_TIMEOUT
             }
@@ -100,8 +126,9 @@ impl RetryPolicy {
     pub(super) fn prepare_retry(&self, command: &mut Command) {
         if self.may_be_stored()
             && let Op::Append(append) = &mut command.op
+            && let Some(Deduplication::Producer { created_before }) = self.deduplication
         {
-            append.if_match = self.created_before.map(Condition::CreatedBefore);
+            append.if_match = Some(Condition::CreatedBefore(created_before));
         }
     }
 
@@ -118,10 +145,21 @@ impl RetryPolicy {
         }
     }
 
-    /// On a stream that was created later, the first attempt may have appended to an earlier incarnation.
-    fn is_stored_once(&self, outcome: &Outcome) -> bool {
-        matches!(outcome, Outcome::Appended { position, .. } | Outcome::Duplicate { position, .. }
-            if Some(position.incarnation) < self.created_before)
+    /// Whether an outcome holds for the whole write, although an earlier attempt may have been applied, or still be.
+    fn is_final(&self, outcome: &Outcome) -> bool {
+        let is_stored = matches!(outcome, Outcome::Appended { .. } | Outcome::Duplicate { .. });
+        self.deduplication.is_some_and(|deduplication| match deduplication {
+            // On a stream that was created later, the first attempt may have appended to an earlier incarnation.
+            Deduplication::Producer { created_before } => {
+                is_stored
+                    && outcome
+                        .position()
+                        .is_some_and(|position| position.incarnation < created_before)
+            }
+            // Whatever kept this attempt from creating the stream lasts until a deletion.
+            Deduplication::Create => !matches!(outcome, Outcome::Refused(Refusal::DeletedMeanwhile { .. })),
+            Deduplication::Close => is_stored || outcome.position().is_some_and(|position| position.closed),
+        })
     }
 }
 

@@ -121,7 +121,8 @@ fn the_state_of_a_producer_has_the_offset_and_time_of_its_last_append() {
             seq: 0,
             next: Offset(3),
             used_ms: 5_000,
-            closed: false
+            closed: false,
+            transient: None,
         }
     );
 }

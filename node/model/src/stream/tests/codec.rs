@@ -365,6 +365,8 @@ fn outcomes_are_written_as_they_were_by_the_first_release() {
         tail: Offset(300),
         closed: true,
         token: None,
+        close_reason: None,
+        idle_timeout_s: None,
     };
     let producer = LastAccepted { epoch: 1, seq: 2 };
     let table = [

@@ -10,6 +10,7 @@ mod create;
 mod fork;
 mod incarnation;
 mod json_mode;
+mod lifecycle;
 mod lifetime;
 mod property;
 mod reconcile;
@@ -75,7 +76,8 @@ impl TestStream {
                 .expect("a producer state belongs to a producer")
                 .id
                 .clone();
-            self.producer_states.insert((incarnation, id), producer_state);
+            self.producer_states
+                .insert((incarnation, producer_state.row_id(&id).into_owned()), producer_state);
         }
         if let Some((blob, row)) = transition.blobs.put {
             self.blobs.entry(blob).or_default();
@@ -123,8 +125,10 @@ impl TestStream {
         };
         let idlest = known().filter(|((_, id), _)| id != EVICTED_PRODUCERS);
         let producer_state = self.row.as_ref().zip(command.producer());
-        let producer_state =
-            producer_state.and_then(|(row, tuple)| self.producer_states.get(&(row.incarnation, tuple.id.clone())));
+        let producer_state = producer_state.and_then(|(row, tuple)| {
+            let get = |id: &str| Ok::<_, ()>(self.producer_states.get(&(row.incarnation, id.to_owned())).copied());
+            row.find_producer(&tuple.id, get).unwrap()
+        });
         let log_position = LogPosition {
             index: self.log_position + 1,
             last_now_ms: self.last_now_ms,
@@ -132,7 +136,7 @@ impl TestStream {
         apply(
             StateRead {
                 row: self.row.as_ref(),
-                producer_state,
+                producer_state: producer_state.as_ref(),
                 has_evicted_producers: known().any(|((_, id), _)| id == EVICTED_PRODUCERS),
                 idlest: idlest
                     .map(|((_, id), producer_state)| (id.as_str(), producer_state.used_ms))
@@ -387,6 +391,7 @@ fn reason(refusal: &Refusal) -> String {
         Refusal::ProducerEvicted { received } => format!("evicted, {received} received"),
         Refusal::IncarnationMismatch { .. } => "other incarnation".to_owned(),
         Refusal::StaleRetention => "stale".to_owned(),
+        Refusal::DeletedMeanwhile { .. } => "deleted meanwhile".to_owned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Expiry: proposes what time makes due, such as the end of an expired stream, or of bytes that are too old.
+//! Expiry: proposes what time makes due: the deletion of expired streams and bytes, or the close of idle streams.
 //!
 //! Only the leader does, by its own clock, and it decides nothing: the stream state machine checks the row again by the stamped time. So a
 //! leader with a slow clock, or an old leader, proposes in vain, and a stream that was used meanwhile stays. A leader whose clock is ahead
@@ -11,14 +11,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::clock::Clock;
-use net::rt::{self, Instant, Quantum};
+use net::rt::{self, Instant, Mutex, Quantum};
 
+use super::availability::{Availability, STALL};
 use crate::keys::{Key, KeyRange};
 use crate::replication::{
     group::{Group, Leader},
     state_machine::{StateMachine, rows::next_key},
 };
-use crate::stream::{Command, Op, Outcome, StreamName};
+use crate::stream::{Command, Op, Outcome, StreamName, StreamRow};
 use crate::ticks::Ticks;
 
 /// The pause between two rounds through all groups.
@@ -35,48 +36,126 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Proposes what is due in the groups that this node leads. Ends if the index fails.
 pub(crate) async fn run(groups: Vec<Arc<Group>>, clock: Arc<dyn Clock>, ticks: Ticks) {
-    loop {
-        ticks.wait(INTERVAL).await;
-        for group in &groups {
-            if let Err(error) = expire_due(group, &*clock).await {
-                group.fatal.fail(format!("the index failed: {error}"));
-                return;
+    let groups: Vec<_> = groups
+        .into_iter()
+        .map(|group| Expiry {
+            group,
+            clock: &*clock,
+            availability: Mutex::default(),
+        })
+        .collect();
+    // Separate from the rounds, whose duration depends on the backlog.
+    let sampling = async {
+        loop {
+            ticks.wait(INTERVAL).await;
+            groups.iter().for_each(|expiry| expiry.sample(expiry.serving_term()));
+        }
+    };
+    let rounds = async {
+        loop {
+            ticks.wait(INTERVAL).await;
+            for expiry in &groups {
+                if let Err(error) = expiry.round().await {
+                    expiry.group.fatal.fail(format!("the index failed: {error}"));
+                    return;
+                }
             }
         }
-    }
+    };
+    rt::race(sampling, rounds).await;
 }
 
-/// Proposes what is due in a group, as long as this node leads it and gets outcomes.
-async fn expire_due(group: &Group, clock: &dyn Clock) -> io::Result<()> {
-    let mut after = None;
-    while group.leader() == Leader::ThisNode {
-        let now_ms = group.now_ms(clock.now_ms());
-        let due = group.machine.due_streams(after.as_ref(), now_ms, AT_ONCE.get())?;
-        let proposals = due.iter().map(|(_, stream)| expire(group, clock, stream.clone()));
-        let all_done = join_all(proposals).await.into_iter().all(|done| done);
-        if due.len() < AT_ONCE.get() || !all_done {
-            return Ok(());
-        }
-        // The rows of these streams should be gone or moved now. If not, the ones behind them still get their turn.
-        after = due.into_iter().last().map(|(key, _)| key);
-        rt::sleep(PAUSE).await;
-    }
-    Ok(())
+/// Expiry in one group.
+struct Expiry<'a> {
+    group: Arc<Group>,
+    clock: &'a dyn Clock,
+    availability: Mutex<Availability>,
 }
 
-/// Proposes what is due in a stream. Returns whether there was an outcome.
-async fn expire(group: &Group, clock: &dyn Clock, stream: StreamName) -> bool {
-    let command = Command::new(stream, Op::Expire, Bytes::new());
-    let deadline = Instant::now() + DEADLINE;
-    match group.propose(command, clock.now_ms(), deadline).await {
-        Ok(Outcome::Alive { .. } | Outcome::Refused(_)) => true,
-        Ok(other) => {
-            tracing::error!(?other, "unexpected outcome of an expiry command");
-            false
+impl Expiry<'_> {
+    /// Proposes what is due, as long as this node leads the group and gets outcomes.
+    async fn round(&self) -> io::Result<()> {
+        let (group, clock) = (&self.group, self.clock);
+        let mut after = None;
+        while group.leader() == Leader::ThisNode {
+            let now_ms = group.now_ms(clock.now_ms());
+            let due = group.machine.due_streams(after.as_ref(), now_ms, AT_ONCE.get())?;
+            let proposals = due.iter().map(|(_, stream)| self.expire(stream, now_ms));
+            let mut all_done = true;
+            for done in join_all(proposals).await {
+                all_done &= done?;
+            }
+            if due.len() < AT_ONCE.get() || !all_done {
+                return Ok(());
+            }
+            // The rows of these streams may still be due. The ones behind them get their turn all the same.
+            after = due.into_iter().last().map(|(key, _)| key);
+            rt::sleep(PAUSE).await;
         }
-        Err(error) => {
-            tracing::debug!(group = group.number.0, %error, "expiry failed; retrying in the next round");
-            false
+        Ok(())
+    }
+
+    /// Proposes what is due in a stream. Returns whether there was an outcome.
+    async fn expire(&self, stream: &StreamName, now_ms: u64) -> io::Result<bool> {
+        let machine = &self.group.machine;
+        let idle_row = || {
+            io::Result::Ok(
+                machine
+                    .row(&mut machine.state(), stream)?
+                    .filter(|row| row.is_idle(now_ms)),
+            )
+        };
+        if idle_row()?.is_some_and(|row| !self.may_close(&row) && row.next_expiry_ms().is_none_or(|due| due > now_ms)) {
+            return Ok(true);
+        }
+        // Before a close, this also proves that the group commits, and applies the writes that were in flight.
+        if !self.propose(stream, Op::Expire).await {
+            return Ok(false);
+        }
+        if idle_row()?.is_some_and(|row| self.may_close(&row)) {
+            return Ok(self.propose(stream, Op::CloseIdle).await);
+        }
+        Ok(true)
+    }
+
+    fn may_close(&self, row: &StreamRow) -> bool {
+        let term = self.serving_term();
+        row.lifecycle.idle_timeout_s.is_some_and(|seconds| {
+            let timeout = Duration::from_secs(seconds.get().into());
+            self.availability.acquire().covers(timeout, term, Instant::now())
+        })
+    }
+
+    /// The term in which this node leads the group, if a quorum responds to it.
+    fn serving_term(&self) -> Option<u64> {
+        let group = &self.group;
+        group
+            .leading_term()
+            .filter(|_| group.time_since_quorum() <= group.timeouts.silence)
+    }
+
+    fn sample(&self, term: Option<u64>) {
+        self.availability.acquire().sample(term, Instant::now());
+    }
+
+    /// Returns whether there was an outcome.
+    async fn propose(&self, stream: &StreamName, op: Op) -> bool {
+        let (group, began) = (&self.group, Instant::now());
+        let command = Command::new(stream.clone(), op, Bytes::new());
+        let result = group.propose(command, self.clock.now_ms(), began + DEADLINE).await;
+        if result.is_err() || began.elapsed() > STALL {
+            self.sample(None);
+        }
+        match result {
+            Ok(Outcome::Alive { .. } | Outcome::Appended { .. } | Outcome::Refused(_)) => true,
+            Ok(other) => {
+                tracing::error!(?other, "unexpected outcome of an expiry command");
+                false
+            }
+            Err(error) => {
+                tracing::debug!(group = group.number.0, %error, "expiry failed; retrying in the next round");
+                false
+            }
         }
     }
 }

@@ -100,7 +100,9 @@ impl GroupView {
             return Ok(None);
         };
         let rows = self.machine.rows(&state);
-        let producer = rows.get(&rows.producer_key(row.incarnation, id), ProducerState::decode)?;
+        let producer = row.find_producer(id, |id| {
+            rows.get(&rows.producer_key(row.incarnation, id), ProducerState::decode)
+        })?;
         Ok(Some((row, producer)))
     }
 

@@ -26,7 +26,8 @@ use crate::replication::{
     transport::runs::{ColdRun, Run},
 };
 use crate::stream::{
-    BadFormat, ImageRow, LOG_FORMAT_HISTORY, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, ObjectId, Offset, decode_rows,
+    BadFormat, ImageRow, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, ObjectId,
+    Offset, decode_rows,
 };
 
 /// A snapshot that is being received, or has been.
@@ -149,6 +150,9 @@ impl IncomingSnapshot {
         let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
         for row in decode_rows(block)? {
+            if row.needs_endings() {
+                self.require_log_format(LOG_FORMAT_ENDINGS)?;
+            }
             match row {
                 ImageRow::Stream { name, row } => {
                     if let Some(deadline_ms) = row.deadline_key_ms {
@@ -179,6 +183,7 @@ impl IncomingSnapshot {
                     batch.put(rows.bucket_count_key(&name), number::encode(streams));
                 }
                 ImageRow::Sealed { at } => batch.put(rows.sealed_key(), number::encode(at)),
+                ImageRow::LastDeletion { slot, at } => batch.put(rows.last_deletion_key(slot), number::encode(at)),
                 ImageRow::Blob { blob, row } => batch.put(rows.blob_key(blob), row.encode()),
                 ImageRow::History(history) => {
                     self.require_log_format(LOG_FORMAT_HISTORY)?;

@@ -87,6 +87,7 @@ impl SnapshotView {
             KeyRange::fork_intents,
             KeyRange::references,
             KeyRange::subscription_rows,
+            KeyRange::last_deletions,
         ];
         self.cursor(&kinds, |_, page| {
             let rows = page.iter().map(|(key, value)| image_row(Key::decode(key)?, value));
@@ -271,6 +272,10 @@ fn image_row(key: Key<'_>, value: &[u8]) -> io::Result<ImageRow> {
             streams: number::decode(value)?,
         },
         Key::Sealed { .. } => ImageRow::Sealed {
+            at: number::decode(value)?,
+        },
+        Key::LastDeletion { slot, .. } => ImageRow::LastDeletion {
+            slot,
             at: number::decode(value)?,
         },
         Key::Blob { blob, .. } => ImageRow::Blob {

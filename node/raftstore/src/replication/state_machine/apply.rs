@@ -168,14 +168,14 @@ impl StateMachine {
     fn decide(
         &self,
         state: &mut GroupState,
-        changes: &Changes<'_>,
+        changes: &mut Changes<'_>,
         row: Option<&StreamRow>,
         command: &Command,
         log_position: LogPosition,
     ) -> io::Result<Transition> {
         let (mut producer_state, mut has_evicted_producers) = (None, false);
         if let (Some(row), Some(tuple)) = (row, command.producer()) {
-            producer_state = changes.producer(row.incarnation, &tuple.id)?;
+            producer_state = row.find_producer(&tuple.id, |id| changes.producer(row.incarnation, id))?;
             // Only a full stream evicts, one producer at a time.
             if producer_state.is_none() && tuple.seq > 0 && row.producers + 1 >= PRODUCERS_MAX {
                 has_evicted_producers = changes.producer(row.incarnation, EVICTED_PRODUCERS)?.is_some();
@@ -194,6 +194,10 @@ impl StateMachine {
             Op::Create(_) | Op::SequencedCreate(_) | Op::Fork(ForkOp::Commit(_)) => changes.sealed()?,
             _ => 0,
         };
+        let deleted_at = match command.options.lifecycle.request {
+            Some(_) => changes.track_deletions(&command.stream)?,
+            None => 0,
+        };
         let read = StateRead {
             row,
             producer_state: producer_state.as_ref(),
@@ -202,6 +206,7 @@ impl StateMachine {
             intent: intent.as_ref(),
             reference: reference.as_ref(),
             sealed,
+            deleted_at,
             blob: command.blob().and_then(|blob| state.uploads.get(&blob)),
             uploads: state.uploads.len(),
             // No command checks a token before the row exists. Until then this only enters the token of the response.
@@ -227,7 +232,10 @@ impl StateMachine {
             RowChange::Delete => Some(None),
             RowChange::Put(row) => {
                 if let (Some(producer_state), Some(tuple)) = (transition.producer_state, command.producer()) {
-                    changes.set_producer(row.incarnation, &tuple.id, Some(producer_state));
+                    changes.set_producer(row.incarnation, &producer_state.row_id(&tuple.id), Some(producer_state));
+                    if let Some(old) = old {
+                        changes.delete_obsolete_cohort(old, &row);
+                    }
                 }
                 if let Some(id) = &transition.evicted_producer {
                     let evicted = ProducerState {
@@ -236,6 +244,7 @@ impl StateMachine {
                         next: row.tail,
                         used_ms: transition.now_ms,
                         closed: false,
+                        transient: None,
                     };
                     changes.set_producer(row.incarnation, id, None);
                     changes.set_producer(row.incarnation, EVICTED_PRODUCERS, Some(evicted));
@@ -249,6 +258,11 @@ impl StateMachine {
             changes.match_watches(state, index, &command, old, new)?;
         }
         changes.count_stream(&command.stream, old.is_some(), new.is_some())?;
+        // A stream with forks is deleted in two steps: it becomes a tombstone, and later frees its name.
+        let identity = |row: &StreamRow| (row.incarnation, row.is_tombstone);
+        if old.is_some() && old.map(identity) != new.map(identity) {
+            changes.record_deletion(&command.stream, index)?;
+        }
         changes.set_forks(transition.forks);
         if let Some(body) = &transition.stored {
             self.store(state, changes, index, body, &command)?;

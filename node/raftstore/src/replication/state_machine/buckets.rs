@@ -57,6 +57,11 @@ impl Changes<'_> {
         op: BucketOp,
         log_position: LogPosition,
     ) -> io::Result<(Outcome, u64)> {
+        if let Some(request) = command.options.lifecycle.request
+            && let Err(refusal) = request.check(self.track_deletions(&command.stream)?)
+        {
+            return Ok((Outcome::Refused(refusal), log_position.last_now_ms));
+        }
         let (rows, bucket) = (self.rows, command.stream.bucket());
         let row = match self.buckets.rows.get(bucket) {
             Some(row) => row.clone(),
@@ -76,7 +81,10 @@ impl Changes<'_> {
         let new = match transition.row {
             BucketChange::Keep => return Ok((transition.outcome, transition.now_ms)),
             BucketChange::Put(new) => Some(new),
-            BucketChange::Delete => None,
+            BucketChange::Delete => {
+                self.record_deletion(&command.stream, log_position.index)?;
+                None
+            }
         };
         if let Some(begun) = row.as_ref().and_then(|row| row.deleting) {
             self.batch.delete(rows.deleting_key(begun));

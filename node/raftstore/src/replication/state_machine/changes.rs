@@ -15,6 +15,7 @@ use crate::keys::{Chunk, CommitTimes, KeyRange, Location, number};
 use crate::stream::subscription::RowWrites;
 use crate::stream::{
     BucketRow, ForkIntent, Offset, ProducerState, Reference, StoredBody, StreamName, StreamPosition, StreamRow, Token,
+    deletion_slot,
 };
 
 /// What one batch changes.
@@ -25,6 +26,8 @@ pub(crate) struct Changes<'a> {
     pub(super) streams: BTreeMap<StreamName, ChangedStream>,
     /// Producers put or deleted, by incarnation and id.
     producers: BTreeMap<(u64, String), Option<ProducerState>>,
+    /// Log indexes of deletions, by slot.
+    last_deletions: BTreeMap<u64, u64>,
     pub(super) buckets: BucketChanges,
     pub(super) forks: ForkRows,
     pub(super) subscriptions: RowWrites,
@@ -51,6 +54,7 @@ impl<'a> Changes<'a> {
             batch: Batch::default(),
             streams: BTreeMap::new(),
             producers: BTreeMap::new(),
+            last_deletions: BTreeMap::new(),
             buckets: BucketChanges::default(),
             forks: ForkRows::default(),
             subscriptions: RowWrites::default(),
@@ -97,6 +101,46 @@ impl<'a> Changes<'a> {
             self.batch.delete(self.rows.producer_key(incarnation, id));
         }
         Ok(())
+    }
+
+    /// The log index of the last deletion in the slot of a name, or 0. Later deletions there are recorded.
+    pub(super) fn track_deletions(&mut self, name: &StreamName) -> io::Result<u64> {
+        let slot = deletion_slot(name);
+        let last = self.last_deletion(slot)?;
+        if last.is_none() {
+            self.set_last_deletion(slot, 0);
+        }
+        Ok(last.unwrap_or(0))
+    }
+
+    /// Records that the entry `index` deletes a stream or a bucket, if its slot is tracked.
+    pub(super) fn record_deletion(&mut self, name: &StreamName, index: u64) -> io::Result<()> {
+        let slot = deletion_slot(name);
+        if self.last_deletion(slot)?.is_some() {
+            self.set_last_deletion(slot, index);
+        }
+        Ok(())
+    }
+
+    fn last_deletion(&self, slot: u64) -> io::Result<Option<u64>> {
+        match self.last_deletions.get(&slot) {
+            Some(index) => Ok(Some(*index)),
+            None => self.rows.get(&self.rows.last_deletion_key(slot), number::decode),
+        }
+    }
+
+    fn set_last_deletion(&mut self, slot: u64, index: u64) {
+        self.batch.put(self.rows.last_deletion_key(slot), number::encode(index));
+        self.last_deletions.insert(slot, index);
+    }
+
+    /// Deletes the cohort of transient producers that an append has made obsolete, if there is one.
+    pub(super) fn delete_obsolete_cohort(&mut self, old: &StreamRow, new: &StreamRow) {
+        if let Some(prefix) = new.lifecycle.cohorts.obsolete_prefix(old.lifecycle.cohorts) {
+            let Rows { group, generation, .. } = self.rows;
+            let range = KeyRange::producers_with_prefix(group, generation, new.incarnation, &prefix);
+            self.batch.delete_range(range.from, range.to);
+        }
     }
 
     /// Puts the rows that follow from a stream's row: its deadline, and trimmed bytes as garbage.

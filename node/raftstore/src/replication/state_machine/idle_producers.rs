@@ -74,12 +74,13 @@ fn scan(rows: Rows<'_>, incarnation: u64, count: usize, now_ms: u64) -> io::Resu
     let mut idle: BinaryHeap<Idle> = BinaryHeap::with_capacity(count + 1);
     let producers = KeyRange::producers(rows.group, rows.generation, incarnation);
     rows.each(&producers, |key, value| {
-        let used_ms = ProducerState::decode(value)?.used_ms;
+        let ProducerState { used_ms, transient, .. } = ProducerState::decode(value)?;
         if used_ms >= now_ms || (idle.len() == count && idle.peek().is_some_and(|(newest, _)| used_ms > *newest)) {
             return Ok(());
         }
         if let Key::Producer { id, .. } = key
             && id != EVICTED_PRODUCERS
+            && transient.is_none()
         {
             idle.push((used_ms, id.to_owned()));
             if idle.len() > count {

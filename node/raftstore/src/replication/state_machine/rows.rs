@@ -54,6 +54,7 @@ impl<'a> Rows<'a> {
         buckets_key: Buckets();
         sealed_key: Sealed();
         history_key: History();
+        last_deletion_key: LastDeletion(slot: u64);
         subscription_key: Subscription(key: &[u8]);
     }
 

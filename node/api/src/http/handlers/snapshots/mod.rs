@@ -26,8 +26,8 @@ use crate::{
     http::{
         errors::{ApiError, ErrorCode},
         headers::{
-            NO_STORE, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
-            STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, in_ascii, value,
+            NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
+            STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, in_ascii, value,
         },
         lifetime,
         offsets::PrintedOffset,
@@ -145,7 +145,7 @@ async fn fetch(cx: &Context, target: &Target, offset: Offset, local: bool) -> Ht
     if offset == row.tail {
         headers.insert(STREAM_UP_TO_DATE, TRUE);
         if row.closed.is_some() {
-            headers.insert(STREAM_CLOSED, TRUE);
+            headers.extend(closed_headers(row.close_reason()));
         }
     }
     if cx.is_stale(&target.stream, local) {

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::stream::{LastAccepted, Offset, ProducerTuple, StreamName, StreamPosition};
+use crate::stream::{
+    Append, BucketOp, LastAccepted, Offset, ProducerTuple, RequestId, Retention, StreamName, StreamPosition,
+};
 
 type Attempt = Result<Outcome, AttemptError>;
 
@@ -37,6 +39,8 @@ fn position(incarnation: u64) -> StreamPosition {
         earliest: Offset(0),
         closed: false,
         token: None,
+        close_reason: None,
+        idle_timeout_s: None,
     }
 }
 
@@ -202,4 +206,46 @@ fn a_retry_is_conditional_only_if_the_command_may_be_stored() {
 
     after_unknown().prepare_retry(&mut command);
     assert_eq!(command, append(true, Some(Condition::CreatedBefore(APPLIED))));
+}
+
+#[test]
+fn a_create_or_a_close_is_repeated_unless_a_deletion_may_have_followed_an_attempt() {
+    let mut close = append(false, None);
+    let nonce = std::num::NonZeroU64::MIN;
+    close.options.lifecycle.request = Some(RequestId {
+        nonce,
+        first_index: APPLIED,
+    });
+    let retention = Retention::default();
+    let create = Command {
+        op: Op::Bucket(BucketOp::Create { retention }),
+        ..close.clone()
+    };
+    let position = StreamPosition {
+        closed: true,
+        ..position(APPLIED)
+    };
+    let deleted = || Outcome::Refused(Refusal::DeletedMeanwhile { deleted_at: 20 });
+    for (command, outcome, is_final) in [
+        (&create, Outcome::Created { position }, true),
+        (&create, deleted(), false),
+        (&close, appended(APPLIED), true),
+        (&close, Outcome::AlreadyClosed { position }, true),
+        (&close, Outcome::Refused(Refusal::NotFound), false),
+        (&close, deleted(), false),
+    ] {
+        let (mut policy, mut command) = (RetryPolicy::new(command, || APPLIED), command.clone());
+        assert!(policy.skip_earlier_deletion(&Ok(deleted()), &mut command));
+        assert_eq!(command.options.lifecycle.request.unwrap().first_index, 21);
+        assert_eq!(
+            policy.decide(failed(unknown("first")), LOG_FORMAT_RETRY, at(0)),
+            retry("first")
+        );
+        assert!(!policy.skip_earlier_deletion(&Ok(deleted()), &mut command));
+        let expected = is_final.then(|| outcome.clone()).ok_or(unknown("first"));
+        assert_eq!(
+            policy.decide(Ok(outcome), LOG_FORMAT_RETRY, at(1)),
+            Decision::Finish(expected)
+        );
+    }
 }

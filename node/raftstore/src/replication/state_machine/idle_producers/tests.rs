@@ -33,6 +33,7 @@ fn put_full_stream(index: &dyn Index, producers: u64) {
             // Several were used last at the same time.
             used_ms: producer * 7 % 10,
             closed: false,
+            transient: None,
         };
         let id = &format!("old-{producer}");
         let key = Key::Producer {
@@ -132,4 +133,39 @@ proptest! {
         prop_assert_eq!(&one, &apply_all(&commands, batch, cached, false));
         prop_assert_eq!(&one, &apply_all(&commands, batch, cached, true));
     }
+}
+
+#[test]
+fn a_full_cohort_of_transient_producers_deletes_only_the_previous_one() {
+    let mut row = StreamRow::new(INCARNATION, "text/plain".into(), 1);
+    let index = Arc::new(MemoryIndex::new());
+    let rows = Rows {
+        index: &*index,
+        group: GroupId(0),
+        generation: 0,
+    };
+    row.lifecycle.cohorts.rows = 2 * u64::from(PRODUCERS_MAX) - 1;
+    let mut batch = Batch::default();
+    batch.put(rows.stream_key(&StreamName::flat("log").unwrap()), row.encode());
+    let key = |id: &str| rows.producer_key(INCARNATION, &id.replace('/', "\0"));
+    for id in ["/0/old", "/1/recent", "ordinary"] {
+        batch.put(key(id), Bytes::new());
+    }
+    index.write(batch).unwrap();
+    let commands = ["last", "next", "last"].map(|id| {
+        let mut command = append(60, id, 0, 0);
+        command.options.lifecycle.is_transient = true;
+        command
+    });
+    with_log(index.clone(), &commands, |machine, entries| {
+        machine.apply(entries).unwrap()
+    });
+    let all = KeyRange::producers(GroupId(0), 0, INCARNATION);
+    let kept: Vec<_> = index
+        .scan(&all.from, &all.to, 9)
+        .unwrap()
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
+    assert_eq!(kept, ["/1/last", "/1/recent", "/2/next", "ordinary"].map(key));
 }

@@ -1,0 +1,92 @@
+//! Parser of the headers for idle timeouts, keep-alives, close reasons and transient producers.
+
+use std::num::NonZeroU32;
+
+use http::{HeaderMap, HeaderValue, header};
+
+use super::write::closed;
+use crate::{
+    http::{
+        errors::{ApiError, ErrorCode},
+        headers::{
+            PRODUCER_ID, PRODUCER_RETRY_AGE, PRODUCER_TRANSIENT, STREAM_CLOSE_REASON, STREAM_CLOSED, STREAM_CREATE,
+            STREAM_IDLE_TIMEOUT, STREAM_KEEP_ALIVE, STREAM_SEQ, flag, plain_integer, single,
+        },
+    },
+    stream::{CloseReason, LifecycleOptions},
+};
+
+/// One year, in seconds.
+const IDLE_TIMEOUT_MAX: u32 = 365 * 24 * 3600;
+
+/// The options of a PUT or POST. `may_create`: whether the request creates a missing stream.
+pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Result<LifecycleOptions, ApiError> {
+    let options = LifecycleOptions {
+        idle_timeout_s: single(headers, &STREAM_IDLE_TIMEOUT)?.map(idle_timeout).transpose()?,
+        close_reason: close_reason(headers)?,
+        is_transient: flag(headers, &PRODUCER_TRANSIENT, "Producer-Transient")?,
+        retry_age_s: single(headers, &PRODUCER_RETRY_AGE)?.map(retry_age).transpose()?,
+        request: None,
+    };
+    let message = if options.idle_timeout_s.is_some() && !may_create {
+        "Stream-Idle-Timeout is set when a stream is created; send it with PUT, or with Stream-Create: true"
+    } else if may_create && is_keep_alive(headers)? {
+        "Stream-Keep-Alive requires POST"
+    } else if options.is_transient && !headers.contains_key(PRODUCER_ID) {
+        "Producer-Transient requires Producer-Id, Producer-Epoch and Producer-Seq"
+    } else if options.retry_age_s.is_some() && !options.is_transient {
+        "Producer-Retry-Age requires Producer-Transient: true"
+    } else {
+        return Ok(options);
+    };
+    Err(ErrorCode::BadHeader.with_message(message))
+}
+
+/// Whether a request has `Stream-Keep-Alive: true`.
+pub(in crate::http) fn is_keep_alive(headers: &HeaderMap) -> Result<bool, ApiError> {
+    if !flag(headers, &STREAM_KEEP_ALIVE, "Stream-Keep-Alive")? {
+        return Ok(false);
+    }
+    let excluded = [STREAM_CLOSED, STREAM_CREATE, STREAM_SEQ, PRODUCER_ID, header::IF_MATCH];
+    match excluded.iter().find(|name| headers.contains_key(*name)) {
+        Some(name) => {
+            Err(ErrorCode::BadHeader.with_message(format!("Stream-Keep-Alive cannot be combined with {name}")))
+        }
+        None => Ok(true),
+    }
+}
+
+fn seconds(value: &HeaderValue) -> Option<u32> {
+    plain_integer(value)?.try_into().ok()
+}
+
+fn idle_timeout(value: &HeaderValue) -> Result<NonZeroU32, ApiError> {
+    let timeout = seconds(value).filter(|seconds| *seconds <= IDLE_TIMEOUT_MAX);
+    timeout.and_then(NonZeroU32::new).ok_or_else(|| {
+        ErrorCode::BadHeader.with_message(format!(
+            "Stream-Idle-Timeout must be a whole number of seconds from 1 to {IDLE_TIMEOUT_MAX}"
+        ))
+    })
+}
+
+fn retry_age(value: &HeaderValue) -> Result<u32, ApiError> {
+    let message = "Producer-Retry-Age must be a whole number of seconds from 0 to 2^32-1";
+    seconds(value).ok_or_else(|| ErrorCode::BadHeader.with_message(message))
+}
+
+fn close_reason(headers: &HeaderMap) -> Result<Option<CloseReason>, ApiError> {
+    let Some(sent) = single(headers, &STREAM_CLOSE_REASON)? else {
+        return Ok(None);
+    };
+    if !closed(headers)? {
+        return Err(ErrorCode::BadHeader.with_message("Stream-Close-Reason requires Stream-Closed: true"));
+    }
+    let is_sent = |reason: &Option<CloseReason>| {
+        let name = reason.map_or("complete", CloseReason::as_str);
+        sent.as_bytes().eq_ignore_ascii_case(name.as_bytes())
+    };
+    let found = [None, Some(CloseReason::Failed), Some(CloseReason::Cancelled)]
+        .into_iter()
+        .find(is_sent);
+    found.ok_or_else(|| ErrorCode::BadHeader.with_message("Stream-Close-Reason must be complete, failed or cancelled"))
+}

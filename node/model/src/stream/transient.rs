@@ -1,0 +1,118 @@
+//! Transient producers: producers with a random id, of which a stream remembers only the recent ones.
+//!
+//! Their rows form *cohorts* of [`PRODUCERS_MAX`]. An append stores its producer in the current cohort. When that is
+//! full, the previous one is deleted as one range. This approximates LRU eviction without a scan or a log entry.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+use super::limits::PRODUCERS_MAX;
+use super::offset::Offset;
+use super::row::{ProducerState, StreamRow};
+
+/// How many appends of a producer can be repeated with their original offset.
+const OFFSETS: usize = 8;
+
+/// Added to `Producer-Retry-Age`, for the time between the client and the log, and for clock skew between leaders.
+const RETRY_MARGIN_MS: u64 = 10_000;
+
+/// The cohorts of a stream. Times are Unix milliseconds of the group's time, or 0 if there is no such cohort yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cohorts {
+    /// The rows of all cohorts so far.
+    pub rows: u64,
+    /// When the previous cohort became full.
+    pub previous_full_ms: u64,
+    /// When the last deleted cohort became full. No later append is forgotten.
+    pub forgotten_ms: u64,
+}
+
+/// What a transient producer stores in addition to an ordinary one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransientState {
+    /// The cohort of its row.
+    pub cohort: u64,
+    /// The stream's tail after each of the appends before the last one, newest first.
+    pub earlier: [Offset; OFFSETS - 1],
+}
+
+impl Cohorts {
+    fn current(self) -> u64 {
+        self.rows / u64::from(PRODUCERS_MAX)
+    }
+
+    /// The state of a producer after an append. `last` is its state before.
+    pub(super) fn record(&mut self, last: Option<&ProducerState>, now_ms: u64) -> TransientState {
+        let cohort = self.current();
+        let known = last.and_then(|last| Some((last.next, last.transient?)));
+        let mut earlier = [Offset(0); OFFSETS - 1];
+        if let Some((next, known)) = known {
+            earlier = known.earlier;
+            earlier.rotate_right(1);
+            earlier[0] = next;
+        }
+        self.rows += u64::from(known.is_none_or(|(_, known)| known.cohort != cohort));
+        if self.current() > cohort {
+            self.forgotten_ms = std::mem::replace(&mut self.previous_full_ms, now_ms);
+        }
+        TransientState { cohort, earlier }
+    }
+
+    /// Whether an append that was first sent `age_s` seconds ago may belong to a deleted cohort.
+    pub(super) fn may_have_forgotten(self, age_s: u32, now_ms: u64) -> bool {
+        let sent_ms = now_ms.saturating_sub(u64::from(age_s) * 1000 + RETRY_MARGIN_MS);
+        self.current() >= 2 && sent_ms <= self.forgotten_ms
+    }
+
+    /// The prefix of the row ids to delete, after an append that changed the cohorts from `before` to these.
+    #[must_use]
+    pub fn obsolete_prefix(self, before: Self) -> Option<String> {
+        let obsolete = self.current().checked_sub(2)?;
+        (self.current() > before.current()).then(|| cohort_row_id(obsolete, ""))
+    }
+}
+
+/// No header contains NUL, so this is not the id of an ordinary producer.
+fn cohort_row_id(cohort: u64, id: &str) -> String {
+    format!("\0{cohort}\0{id}")
+}
+
+impl ProducerState {
+    /// The id in the key of this row, for the producer `id`.
+    #[must_use]
+    pub fn row_id<'a>(&self, id: &'a str) -> Cow<'a, str> {
+        match self.transient {
+            Some(transient) => cohort_row_id(transient.cohort, id).into(),
+            None => id.into(),
+        }
+    }
+
+    /// The stream's tail after the append `seq` of this epoch, if the producer is transient and that is recent.
+    pub(super) fn tail_after(&self, seq: u64) -> Option<Offset> {
+        let age = usize::try_from(self.seq.checked_sub(seq)?).ok()?;
+        std::iter::once(self.next).chain(self.transient?.earlier).nth(age)
+    }
+}
+
+impl StreamRow {
+    /// Finds a producer of either kind. `get` reads a row by its [id](ProducerState::row_id).
+    ///
+    /// # Errors
+    /// Those of `get`.
+    pub fn find_producer<E>(
+        &self,
+        id: &str,
+        get: impl Fn(&str) -> Result<Option<ProducerState>, E>,
+    ) -> Result<Option<ProducerState>, E> {
+        let cohorts = self.lifecycle.cohorts;
+        if cohorts.rows > 0 {
+            for cohort in (0..=cohorts.current()).rev().take(2) {
+                if let Some(found) = get(&cohort_row_id(cohort, id))? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        get(id)
+    }
+}
