@@ -48,8 +48,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: ci/python/build "$PWD/target/package"
-      - run: ci/typescript/build target/client && npm pack --ignore-scripts --pack-destination target/package ./target/client
+      - run: ci/package clients
       - uses: actions/upload-artifact@v5
         with:
           name: holdfast-clients

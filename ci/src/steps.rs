@@ -82,8 +82,12 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/python/run install"]),
     Step::new("python-faults", "both APIs of the Python client and its README in the black-box suite", |shell| with_server(shell)?.run(&["ci/python/run", "faults"])).needs(SERVER).after(&["python"]).in_background()
         .only_in_full(&["clients/python/", "ci/python/", "ci/clients/"]).installs(&["ci/python/run install"]),
+    Step::new("clients", "the black-box suite: the TypeScript client and the READMEs under faults, in Node.js and a browser", |shell| script(shell, "ci/clients/run")).needs(SERVER).after(&["tools", "monitoring", "ecosystem", "server-packages"]).in_background()
+        .installs(&["ci/clients/run install"]),
+    Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
+        .only_in_full(&["clients/typescript/src/"]).installs(&["ci/clients/run install bun deno workerd"]),
     // It fills disks as fast as it can, so only simulations run beside it.
-    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["packages", "monitoring", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
+    Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "monitoring", "examples", "typescript", "ecosystem", "python", "python-faults"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/prepare cluster"]),
     Step::new("engines", "the scenarios on turmoil and madsim", |shell| engines::run(&shell.nice(19), &[])).needs(&["build-engines"])
         .only_in_full(&["ci/madsim/", "ci/src/engines.rs", "sim/src/adapter/", "scenarios/tests/engines.rs"]),
@@ -181,6 +185,10 @@ fn lint_scripts(shell: &Shell) -> Result<()> {
     shell
         .with("CARGO_TARGET_DIR", builds::whole_target())
         .run(&["ci/lint/run"])
+}
+
+fn client_runtimes(shell: &Shell) -> Result<()> {
+    with_server(shell)?.run(&["ci/clients/run", "--seed", "2", "bun", "deno", "workerd"])
 }
 
 fn cross(shell: &Shell) -> Result<()> {

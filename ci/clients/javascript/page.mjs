@@ -1,0 +1,4 @@
+// The driver in a browser.
+import { driveOver } from "./driver.mjs";
+
+driveOver(new WebSocket(`ws://${location.host}`));

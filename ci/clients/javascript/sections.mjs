@@ -1,0 +1,168 @@
+// For each section of a README, the application around its code blocks, and what that must observe.
+//
+// A function gets a context and the blocks. It calls `ready()` when the faults may begin. `ticks()` counts until they
+// have ended. The promise of an endless loop is not awaited: its rejection fails the suite.
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { createServer } from "node:http";
+import { buffer, text } from "node:stream/consumers";
+
+import { accessToken } from "../cluster.mjs";
+import { until } from "../wait.mjs";
+
+const values = (messages) => messages.map(({ value }) => value);
+
+/** A model whose response outlasts the faults. */
+function scriptedModel({ ticks }, onChunk) {
+  const model = { text: "" };
+  model.output = (async function* () {
+    for await (const tick of ticks()) {
+      model.text += `${tick} 🙂\n`;
+      yield `${tick} 🙂\n`;
+      onChunk?.();
+    }
+  })();
+  return model;
+}
+
+/** Appends until the faults have ended, and returns all messages of the stream. */
+async function feed({ cluster, ticks }, stream) {
+  await cluster.send("PUT", stream);
+  for await (const tick of ticks()) await cluster.append(stream, { text: `${tick}` });
+  return (await cluster.read(stream)).values;
+}
+
+async function sees(seen, expected) {
+  await until(`${expected.length} messages`, () => seen().length >= expected.length);
+  assert.deepEqual(seen(), expected);
+}
+
+/** Checks that the messages of a stream are handled in order: all of them, or else the stream is parked. */
+async function handles(context, subscription, stream, handled) {
+  const stored = await feed(context, stream);
+  const isParked = async () =>
+    (await context.cluster.status(subscription)).deferred_streams.some(({ path, parked }) => path === stream && parked);
+  await until(`the jobs of ${stream}`, () => handled.size >= stored.length || isParked(), 500);
+  assert.deepEqual([...handled.values()], stored.slice(0, handled.size));
+}
+
+export const SECTIONS = {
+  "README.md": {
+    async "Resume an AI response"(context, backend, page) {
+      const model = scriptedModel(context);
+      let shown = "";
+      const document = { body: { append(value) { shown += value; context.ready(); } } };
+      await Promise.all([backend({ modelOutput: model.output }), page({ holdfast: context.holdfast, document })]);
+      assert.equal(shown, model.text);
+    },
+  },
+
+  "clients/typescript/README.md": {
+    async "@holdfast/client"(context, block) {
+      const logged = [];
+      const ended = block({ console: { log: (line) => logged.push(line) } });
+      await sees(() => logged, ["hello"]);
+      context.ready();
+      const stored = await feed(context, "rooms/lobby");
+      await context.cluster.close("rooms/lobby");
+      await ended;
+      assert.deepEqual(logged, stored.map(({ text }) => text));
+    },
+
+    async Respond(context, block) {
+      const model = scriptedModel(context, context.ready);
+      const scope = { holdfast: context.holdfast, prompt: "", generate: () => model.output };
+      assert.equal(await block(scope, "closeReason"), "complete");
+      assert.deepEqual(await context.cluster.read("answers/42"), { values: [...model.text], outcome: "complete" });
+    },
+
+    async "AI SDK"(context, block) {
+      const model = scriptedModel(context);
+      const scope = { holdfast: context.holdfast, streamId: "1", sseStream: ReadableStream.from(model.output) };
+      const resumed = await block(scope, "resumed");
+      context.ready();
+      assert.equal(await text(resumed), model.text);
+    },
+
+    /** Each run has a new writer, as after a restart of the application. */
+    async Writer({ cluster, holdfast, ticks, ready }, block) {
+      const runs = [];
+      for await (const tick of ticks()) {
+        await block({ holdfast });
+        runs[tick] = ["placed", "paid", "packed", "shipped"];
+        ready();
+      }
+      assert.deepEqual((await cluster.read("orders/1")).values.map(({ status }) => status), runs.flat());
+    },
+
+    /** Reads the stream of the first section. */
+    async History({ cluster, holdfast, ready }, block) {
+      const shown = [];
+      const button = {};
+      const append = (messages) => { shown.push(...values(messages)); ready(); };
+      const prepend = (messages) => shown.unshift(...values(messages));
+      await block({ holdfast, saved: undefined, button, append, prepend, clear: assert.fail });
+      await button.onclick();
+      assert.deepEqual(shown, (await cluster.read("rooms/lobby")).values);
+    },
+
+    async Follow(context, block) {
+      const shown = {};
+      const show = (stream, messages) => (shown[stream] ??= []).push(...values(messages));
+      const scope = { holdfast: context.holdfast, saved: undefined, onJoin: null, onLeave: null, show };
+      const rooms = ["rooms/a", "rooms/joined"];
+      for (const room of rooms) await context.cluster.send("PUT", room);
+      void block(scope);
+      scope.onJoin("rooms/joined");
+      scope.onLeave("rooms/b");
+      await until("the first updates", () => rooms.every((room) => shown[room]));
+      context.ready();
+      await Promise.all(rooms.map(async (room) => sees(() => shown[room], await feed(context, room))));
+    },
+
+    async Work(context, block) {
+      const sent = new Map();
+      const process = new EventEmitter();
+      function sendMail(value, { idempotencyKey }) {
+        if (!idempotencyKey.startsWith("orders/2")) return;
+        sent.set(idempotencyKey, value);
+        context.ready();
+      }
+      const ended = block({ holdfast: context.holdfast, process, sendMail });
+      await handles(context, "mailer", "orders/2", sent);
+      process.emit("SIGTERM");
+      await ended;
+    },
+
+    async Webhooks(context, block) {
+      const shipped = new Map();
+      const ship = (_, value) => { shipped.set(value.text, value); context.ready(); };
+      const POST = await block({ holdfast: context.holdfast, ship }, "POST");
+      const receiver = createServer(async (request, response) => {
+        const body = await buffer(request).catch(() => "");
+        const result = await POST(new Request(url, { method: "POST", headers: request.headers, body }));
+        response.writeHead(result.status, Object.fromEntries(result.headers)).end(await result.text());
+      });
+      await once(receiver.listen(0, "127.0.0.1"), "listening");
+      const url = `http://127.0.0.1:${receiver.address().port}/`;
+      const settings = { type: "webhook", pattern: "parcels/*", webhook: { url }, lease_ttl_ms: 4000 };
+      await context.cluster.send("PUT", "__ds/subscriptions/shipping", settings);
+      await handles(context, "shipping", "parcels/1", shipped);
+    },
+
+    async Tokens(context, block) {
+      let refreshes = 0;
+      const session = { async refresh() { refreshes++; return { token: accessToken() }; } };
+      const holdfast = await block({ urls: context.urls, session }, "holdfast");
+      const seen = [];
+      void (async () => {
+        for await (const { messages } of holdfast.history("users/1")) {
+          seen.push(...values(messages));
+          context.ready();
+        }
+      })();
+      await sees(() => seen, await feed(context, "users/1"));
+      assert(refreshes > 1, "the access token was never refreshed");
+    },
+  },
+};

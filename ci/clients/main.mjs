@@ -1,0 +1,95 @@
+// Runs all subjects at once against one cluster, injects each fault in a seeded order, and reports the violations.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { parseArgs } from "node:util";
+
+import { commandLauncher, startProcess } from "./application.mjs";
+import { AUTHORIZATION, startCluster } from "./cluster.mjs";
+import { each, FAULTS } from "./faults.mjs";
+import { FaultProxy } from "./proxy.mjs";
+import { seeded } from "./random.mjs";
+import { within } from "./wait.mjs";
+import { Workload } from "./workload.mjs";
+
+const groups = [[]];
+for (const word of process.argv.slice(2)) {
+  if (word === "--") groups.push([]);
+  else groups.at(-1).push(word);
+}
+const [args, ...commands] = groups;
+const string = { type: "string" };
+const options = { root: string, keep: string, seed: string, exec: { type: "boolean" } };
+const { values, positionals: names } = parseArgs({ args, options, allowPositionals: true });
+const { root, keep, seed = "1", exec } = values;
+assert(commands.every((command) => command.length), "a command must follow `--`");
+assert(!exec || commands.length === 1, "--exec needs one command");
+
+const cluster = await startCluster();
+const subjects = [];
+const log = (text) => console.log(`${(performance.now() / 1000).toFixed(1).padStart(6)} s  ${text}`);
+
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+process.on("uncaughtException", (error) => {
+  mkdirSync(keep, { recursive: true });
+  const directory = mkdtempSync(`${keep}/failure-`);
+  cluster.nodes.forEach((node, index) => writeFileSync(`${directory}/node${index + 1}.log`, node.log()));
+  for (const { name, history = {} } of subjects) writeFileSync(`${directory}/${name}.json`, JSON.stringify(history));
+  console.error(error, `\nFAILED with --seed ${seed}. The histories and logs are in ${directory}`);
+  process.exit(1);
+});
+
+async function surroundings(name, headers) {
+  const proxy = await FaultProxy.start(cluster.urls, seeded(seed, `proxy of ${name}`), headers);
+  return { name, cluster, proxy, random: seeded(seed, name) };
+}
+
+async function injectFaults(random) {
+  for (const [name, inject] of random.shuffled(Object.entries(FAULTS))) {
+    log(name);
+    await inject({ cluster, subjects, random });
+    await each(subjects, "progress");
+  }
+}
+
+async function runCommand(command, random) {
+  subjects.push(await surroundings("command", { authorization: AUTHORIZATION }));
+  const env = { ...process.env, TEST_SERVER_URLS: subjects[0].proxy.urls.join(" ") };
+  const { child } = startProcess(command, { env, stdio: "inherit" });
+  // The pauses let a command finish on a slow machine.
+  void (async () => { for (; ; await sleep(10_000)) await injectFaults(random); })();
+  const [code] = await within(command[0], once(child, "exit"));
+  assert(code === 0, `${command.join(" ")} has failed`);
+}
+
+async function runSubjects(random) {
+  // These modules need the TypeScript package, which is not installed for other drivers.
+  for (const name of names) {
+    if (name === "readme") {
+      const { Readmes } = await import("./javascript/readmes.mjs");
+      subjects.push(new Readmes({ ...(await surroundings(name, { authorization: AUTHORIZATION })), root }));
+    } else {
+      const { RUNTIMES } = await import("./javascript/runtimes.mjs");
+      subjects.push(new Workload({ ...(await surroundings(name)), launcher: await RUNTIMES[name]() }));
+    }
+  }
+  for (const [index, command] of commands.entries()) {
+    subjects.push(new Workload({ ...(await surroundings(`driver${index + 1}`)), launcher: commandLauncher(command) }));
+  }
+  await within("the drivers to start", each(subjects, "start"));
+  await each(subjects, "progress");
+  await injectFaults(random);
+  log("recovery");
+  const violations = (await each(subjects, "finish")).flat();
+  for (const subject of subjects) {
+    log(`${subject.name}: ${subject.summary()}; ${JSON.stringify(subject.proxy.injected)}`);
+  }
+  if (!cluster.nodes.every(({ pid }) => pid)) violations.push("a node has exited");
+  if (violations.length) throw new Error(violations.join("\n"));
+}
+
+const random = seeded(seed, "faults");
+await (exec ? runCommand(commands[0], random) : runSubjects(random));
+log(`passed with --seed ${seed}`);
+process.exit(0);
