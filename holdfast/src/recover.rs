@@ -107,7 +107,7 @@ fn open_other(path: &Path) -> Result<Directory, Failure> {
 /// The index of a data directory, for reading. Without one, the groups whose logs were never purged are still complete.
 fn read_index(directory: &Path) -> Result<Arc<dyn Index>, Failure> {
     let folder = directory.join("index");
-    if !exists(&folder.join("CURRENT")) {
+    if !storage_rocks::has_index(&folder).map_err(Failure::refused)? {
         return Ok(Arc::new(MemoryIndex::new()));
     }
     let index = RocksIndex::open_read_only(&folder, &storage_rocks::Options::default());

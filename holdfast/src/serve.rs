@@ -202,10 +202,14 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
     let starting = async {
         let bucket = bucket.as_ref().map(|bucket| bucket.store.clone());
         let environment = environment(config, disk.clone(), bucket, connections, rng.clone())?;
-        Ok::<_, NotStarted>(checked.start(environment).await?)
+        match checked.start(environment).await {
+            Err(StartError::Quarantined) => Ok(None),
+            started => started.map(Some).map_err(NotStarted::from),
+        }
     };
     match starting.await {
-        Ok(node) => {
+        Ok(None) => Ok(None),
+        Ok(Some(node)) => {
             if let Some(bucket) = bucket {
                 bucket.record_use(&*disk).await;
             }
@@ -271,7 +275,7 @@ pub(crate) fn open_rocks(config: &Config, folder: &Path) -> io::Result<RocksInde
         write_buffer_bytes: usize::try_from(config.index.write_buffer).unwrap_or(usize::MAX),
         ..storage_rocks::Options::default()
     };
-    RocksIndex::open(folder, &options)
+    RocksIndex::open_deferred(folder, &options)
 }
 
 fn index_failure(folder: &Path, error: &io::Error) -> Failure {

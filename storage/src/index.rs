@@ -88,6 +88,22 @@ pub trait Index: Send + Sync + 'static {
     /// Those of [`Index::get`].
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page>;
 
+    /// [`Index::scan`] for scrubs: it fills no cache, and may miss writes since the last flush.
+    ///
+    /// # Errors
+    /// Those of [`Index::get`].
+    fn scan_stored(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.scan(from, to, limit)
+    }
+
+    /// Verifies that the next process could open and read the files, whatever this one has cached. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Those of [`Index::get`].
+    fn verify_files(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// A snapshot of the current rows. Creating it is cheap, but rows that are replaced later stay on the disk until it is dropped.
     ///
     /// # Errors

@@ -20,6 +20,9 @@ pub enum StartError {
     /// The data cannot be used.
     #[error(transparent)]
     Data(#[from] replication::StartError),
+    /// The data is marked for quarantine, which the next start carries out.
+    #[error("the index is corrupt; restart the node to rebuild it from its peers")]
+    Quarantined,
     /// The address is not available.
     #[error("cannot listen on {address}: {error}. Stop the process that uses this address, or change `server.listen`")]
     Listen {
@@ -76,7 +79,10 @@ impl Ending {
 
 impl From<StartError> for Ending {
     fn from(error: StartError) -> Self {
-        Self::Failed(FatalError::Start(Arc::new(error)))
+        match error {
+            StartError::Quarantined => RestartReason::Quarantine.into(),
+            error => Self::Failed(FatalError::Start(Arc::new(error))),
+        }
     }
 }
 
@@ -118,7 +124,7 @@ pub enum RestartReason {
     /// It is its turn in a rolling restart.
     #[error("restarting as part of a rolling restart")]
     RollingRestart,
-    /// Its data is marked for quarantine: see [`request_quarantine`](super::request_quarantine).
+    /// Its data is to be quarantined: see [`request_quarantine`](super::request_quarantine).
     #[error("restarting to quarantine corrupt data")]
     Quarantine,
 }

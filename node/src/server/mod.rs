@@ -5,6 +5,7 @@
 //! | `environment` | the disk, index, object store, clock and random numbers that a node is handed |
 //! | `node` | a running node, as the program and the simulator use it |
 //! | `preflight` | checks before anything is written; the quarantine of corrupt data |
+//! | `corrupt_index` | the rebuild of a node whose index is corrupt |
 //! | `start`, `tasks` | the start; the background tasks |
 //! | `shutdown`, `lifecycle`, `notices` | the graceful shutdown; its state; how a node notifies the others |
 //! | `error` | why a node does not start, or stops by itself |
@@ -12,6 +13,7 @@
 //! | `peer_requests` | hands the requests of other nodes to the part they are for |
 //! | `usage_exchange` | what requests took from limits, over all nodes |
 
+mod corrupt_index;
 mod environment;
 mod error;
 mod leadership;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::{
+    corrupt_index::quarantine_if_marked,
     environment::Environment,
     error::StartError,
     lifecycle::Lifecycle,
@@ -74,6 +75,7 @@ async fn start_behind(
         // The journal is bound to the identity.
         checked.membership.persist().await?;
     }
+    quarantine_if_marked(&checked, world.disk.clone()).await?;
     let max_waiters = usize::try_from(checked.config.http.max_waiters).unwrap_or(usize::MAX);
     let waiters = Arc::new(Waiters::new(max_waiters));
     let (opened, cold) = open_groups(&checked, &world, waiters.clone()).await?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use net::{entropy::Entropy, rng::RngSource, rt};
 
 use super::{
+    corrupt_index::restart_when_corrupt,
     error::{FatalError, RestartReason},
     leadership::{balance, repeat_notice, watch_disk},
     lifecycle::Lifecycle,
@@ -75,6 +76,11 @@ fn spawn_monitors(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>) {
     spawn_until_shutdown(service, "stalled disk", watch_disk(service.clone(), lifecycle.clone()));
     drop(rt::spawn("notices", repeat_notice(service.clone(), lifecycle.clone())));
     spawn_until_shutdown(service, "events", control_tasks::report_events(service));
+    spawn_until_shutdown(
+        service,
+        "index",
+        restart_when_corrupt(service.clone(), lifecycle.clone()),
+    );
     let shut_down = lifecycle.done.clone();
     let disk_space = control_tasks::monitor_disk_space(service);
     drop(rt::spawn("disk space", async move {

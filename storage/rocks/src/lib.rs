@@ -7,6 +7,7 @@
 //! - On a full disk RocksDB rejects writes, and they are buffered in memory (`recent`). It resumes by itself when there is space, but
 //!   not after an exhausted quota: then it is reopened, and the writes that it lost are repeated (`replay`).
 
+mod files;
 mod recent;
 mod replay;
 mod view;
@@ -15,7 +16,10 @@ use std::{
     io, mem,
     ops::Deref,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -28,6 +32,7 @@ use storage::{
     index::{Batch, Index, Page, View},
 };
 
+pub use self::files::has_index;
 use self::{recent::Recent, replay::ReplayBuffer, view::SnapshotView};
 
 /// A file is compacted at once if so many of [`TOMBSTONE_WINDOW`] consecutive entries are tombstones. Otherwise deleted rows would keep
@@ -73,7 +78,6 @@ impl Options {
         table.set_optimize_filters_for_memory(true);
 
         let mut native = rocksdb::Options::default();
-        native.create_if_missing(true);
         native.set_block_based_table_factory(&table);
         native.set_atomic_flush(true);
         native.set_write_buffer_size(self.write_buffer_bytes);
@@ -105,6 +109,8 @@ pub struct RocksIndex {
     options: Options,
     /// Shared with views. `None`: it could not be reopened.
     db: RwLock<Option<Arc<DB>>>,
+    /// Whether `db` is still the read-only instance of [`RocksIndex::open_deferred`].
+    is_deferred: AtomicBool,
     /// Held while RocksDB is written to or reopened, so that it takes the changes in order. Locked first.
     writer: Mutex<()>,
     /// Not held while RocksDB is written to. Locked before `db`.
@@ -151,11 +157,35 @@ impl RocksIndex {
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] if its files are damaged, else those of the disk.
     pub fn open_read_only(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
-        let opening = format!("open the index in {}", folder.display());
-        let mut native = options.native();
-        native.create_if_missing(false);
-        let db = DB::open_for_read_only(&native, folder, false).map_err(io_error(&opening))?;
-        Ok(Self::of(Arc::new(db), folder, options))
+        Ok(Self::of(
+            Arc::new(files::open_read_only(folder, options)?),
+            folder,
+            options,
+        ))
+    }
+
+    /// As [`RocksIndex::open`], but an existing index is neither changed nor locked before the first write, view or
+    /// flush. The caller can therefore check its rows first: RocksDB accepts a truncated manifest, and deletes the
+    /// tables that it does not list.
+    ///
+    /// # Errors
+    /// Those of [`RocksIndex::open`].
+    pub fn open_deferred(folder: &Path, options: &Options) -> io::Result<RocksIndex> {
+        if !has_index(folder)? {
+            return Self::open(folder, options);
+        }
+        let index = Self::open_read_only(folder, options)?;
+        index.is_deferred.store(true, Ordering::Relaxed);
+        Ok(index)
+    }
+
+    fn make_writable(&self, _: &Writer<'_>) -> io::Result<()> {
+        if self.is_deferred.load(Ordering::Relaxed) {
+            let mut db = self.db.write().unwrap_or_else(PoisonError::into_inner);
+            *db = Some(open_db(&self.folder, &self.options)?);
+            self.is_deferred.store(false, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     fn of(db: Arc<DB>, folder: &Path, options: &Options) -> RocksIndex {
@@ -170,6 +200,7 @@ impl RocksIndex {
             folder: folder.to_owned(),
             options: options.clone(),
             db: RwLock::new(Some(db)),
+            is_deferred: AtomicBool::new(false),
             writer: Mutex::new(()),
             writes: Mutex::new(writes),
         }
@@ -202,11 +233,12 @@ impl RocksIndex {
 
     /// Writes the recent changes to RocksDB, while others continue to read and to add changes. If that fails they are kept, so that reads
     /// still see them.
-    fn write_recent(&self, _: &Writer<'_>) -> io::Result<()> {
+    fn write_recent(&self, writer: &Writer<'_>) -> io::Result<()> {
         let mut writes = self.writes();
         if writes.recent.is_empty() {
             return Ok(());
         }
+        self.make_writable(writer)?;
         if writes.recent.is_large() {
             // Finds out whether RocksDB still rejects writes, without encoding megabytes for each attempt.
             write_without_log(&*self.db()?, WriteBatch::default())?;
@@ -234,6 +266,7 @@ impl RocksIndex {
     fn flush_once(&self) -> io::Result<()> {
         let written = {
             let writer = self.writer();
+            self.make_writable(&writer)?;
             self.write_recent(&writer)?;
             self.writes().replay.written()
         };
@@ -269,7 +302,9 @@ impl RocksIndex {
 
 fn open_db(folder: &Path, options: &Options) -> io::Result<Arc<DB>> {
     let opening = format!("open the index in {}", folder.display());
-    let db = DB::open(&options.native(), folder).map_err(io_error(&opening))?;
+    let mut native = options.native();
+    native.create_if_missing(!has_index(folder)?);
+    let db = DB::open(&native, folder).map_err(io_error(&opening))?;
     Ok(Arc::new(db))
 }
 
@@ -380,8 +415,28 @@ impl Index for RocksIndex {
         })
     }
 
+    fn scan_stored(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        if from >= to {
+            return Ok(Vec::new());
+        }
+        let mut uncached = within(from, to);
+        uncached.fill_cache(false);
+        page(self.db()?.raw_iterator_opt(uncached), limit)
+    }
+
+    fn verify_files(&self) -> io::Result<()> {
+        self.make_writable(&self.writer())?;
+        let db = Arc::clone(&*self.db()?);
+        db.disable_file_deletions().map_err(io_error("verify the index"))?;
+        // The first attempt may have read the manifest during a write.
+        let verified = files::verify(&self.folder).or_else(|_| files::verify(&self.folder));
+        db.enable_file_deletions().map_err(io_error("verify the index"))?;
+        verified
+    }
+
     fn view(&self) -> io::Result<Box<dyn View>> {
         let writer = self.writer();
+        self.make_writable(&writer)?;
         let unwritten = self.unwritten(&writer)?;
         Ok(Box::new(SnapshotView::new(Arc::clone(&*self.db()?), unwritten)))
     }
@@ -446,6 +501,9 @@ fn io_error(doing: &str) -> impl Fn(rocksdb::Error) -> io::Error {
 fn classify(kind: &ErrorKind, text: &str) -> (io::ErrorKind, &'static str) {
     match kind {
         ErrorKind::Corruption => (io::ErrorKind::InvalidData, "its files are corrupt"),
+        ErrorKind::IOError if text.contains("No such file") => {
+            (io::ErrorKind::InvalidData, "one of its files is missing")
+        }
         ErrorKind::IOError if text.contains("No space left") => (io::ErrorKind::StorageFull, "the disk is full"),
         // The C libraries differ in the beginning of the text.
         ErrorKind::IOError if text.contains("uota exceeded") => {

@@ -4,7 +4,13 @@
     reason = "a test with real files, outside of a simulation"
 )]
 
-use std::{cell::RefCell, fs, io, path::Path, sync::Arc};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use storage::{
     contract::index::{self as contract, CrashableIndex},
@@ -128,6 +134,68 @@ fn a_damaged_page_is_an_error() {
         Err(error) => error,
     };
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
+}
+
+fn with_one_table(folder: &Path) -> Arc<RocksIndex> {
+    let (index, mut batch) = (open(folder), Batch::default());
+    batch.put("key", "value");
+    index.write(batch).unwrap();
+    index.flush().unwrap();
+    index
+}
+
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+}
+
+fn file(folder: &Path, name: &str) -> (PathBuf, Vec<u8>) {
+    files(folder)
+        .into_iter()
+        .rfind(|(path, _)| path.to_str().unwrap().contains(name))
+        .unwrap()
+}
+
+#[test]
+fn opening_an_incomplete_index_changes_no_file() {
+    for name in ["CURRENT", "MANIFEST", ".sst"] {
+        for is_truncated in [false, true] {
+            let folder = tempfile::tempdir().unwrap();
+            let open = || RocksIndex::open_deferred(folder.path(), &Options::default());
+            drop(with_one_table(folder.path()));
+            let (path, content) = file(folder.path(), name);
+            fs::remove_file(&path).unwrap();
+            if is_truncated {
+                fs::write(&path, &content[..content.len() - 9]).unwrap();
+            }
+            let before = files(folder.path());
+            match open().and_then(|index| index.get(b"key")) {
+                Ok(_) => assert_eq!((name, is_truncated), ("MANIFEST", true)),
+                Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}"),
+            }
+            assert!(files(folder.path()) == before, "{name}, truncated: {is_truncated}");
+
+            fs::write(path, content).unwrap();
+            let index = open().unwrap();
+            index.flush().unwrap();
+            assert_eq!(index.get(b"key").unwrap().unwrap(), "value");
+        }
+    }
+}
+
+#[test]
+fn verification_finds_corruption_behind_the_block_cache() {
+    for name in ["CURRENT", "MANIFEST", ".sst"] {
+        let folder = tempfile::tempdir().unwrap();
+        let index = with_one_table(folder.path());
+        index.get(b"key").unwrap();
+        index.verify_files().unwrap();
+        let (path, mut content) = file(folder.path(), name);
+        content[10] ^= 1;
+        fs::write(path, content).unwrap();
+        let error = index.verify_files().unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
+    }
 }
 
 fn open(folder: &Path) -> Arc<RocksIndex> {

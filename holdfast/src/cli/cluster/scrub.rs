@@ -1,4 +1,4 @@
-//! `holdfast cluster scrub`: has every node verify its journal, waits, and prints the results.
+//! `holdfast cluster scrub`: has every node verify its data, waits, and prints the results.
 
 use http::Request;
 use net::rt;
@@ -44,11 +44,18 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
 
 /// Succeeds if every node has finished the scrub that this command started, and has no corruption left.
 fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
-    let is_corrupt = |node: &&NodeScrub| matches!(node.state, ScrubState::Finished(report) if report.corrupt > 0);
-    if let Some(NodeScrub { node, .. }) = scrub.nodes.iter().find(is_corrupt) {
-        let message = format!(
-            "node {node} has corrupt records that no reachable replica can repair: see docs/monitoring.md#a-journal-is-corrupt"
-        );
+    for NodeScrub { node, state } in &scrub.nodes {
+        let problem = match state {
+            ScrubState::Finished(report) if report.index_corrupt => "a corrupt index",
+            ScrubState::Finished(report) if report.without_copy > 0 => {
+                "corrupt records of which no node has an intact copy"
+            }
+            ScrubState::Finished(report) if report.corrupt > 0 => {
+                "corrupt records that are not repaired yet, but a copy may exist"
+            }
+            _ => continue,
+        };
+        let message = format!("node {node} has {problem}: see docs/recovery.md#corruption");
         return Err(Failure::refused("corrupt", message));
     }
     let is_verified = |node: &NodeScrub| matches!(node.state, ScrubState::Finished(_)) && started.contains(&node.node);

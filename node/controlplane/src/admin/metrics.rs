@@ -45,11 +45,12 @@ const METRICS: &[Metric<Node>] = metric_table! {
     Gauge "holdfast_disk_refuses_appends" "1 while the disk is nearly full; the node then transfers leadership or rejects appends."
         |node| u8::from(node.journal().is_short_of_space());
 
-    Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not yet repaired." |node| node.integrity.corrupt;
+    Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not yet repaired; a corrupt index counts as one."
+        |node| node.integrity.corrupt;
     Counter "holdfast_journal_corruptions_total" "Corrupt records detected." |node| node.integrity.found;
     Counter "holdfast_journal_repairs_total" "Corrupt records repaired from an intact copy." |node| node.integrity.repaired;
     Counter "holdfast_scrub_bytes_total" "Journal bytes verified by scrubs." |node| node.integrity.scrubbed_bytes;
-    Counter "holdfast_scrub_passes_total" "Completed scrubs of the journal." |node| node.integrity.scrub_passes;
+    Counter "holdfast_scrub_passes_total" "Completed scrubs." |node| node.integrity.scrub_passes;
     Gauge "holdfast_scrub_age_seconds" "Time since the last completed scrub; absent before the first."
         |node| Samples::optional(node.integrity.since_last_pass.map(|age| age.as_secs_f64()));
 

@@ -26,6 +26,9 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(250);
 /// The folder that damaged data is moved to.
 pub const FOLDER: &str = "damaged";
 
+/// An empty file that records across restarts that the index is corrupt.
+const INDEX_MARKER: &str = "index.corrupt";
+
 /// Why corrupt data stays in place.
 #[derive(Debug, thiserror::Error)]
 pub enum QuarantineError {
@@ -43,15 +46,12 @@ impl ClusterMembership {
     /// # Errors
     /// When the data must stay, or the disk fails.
     pub async fn order_quarantine(&self, peers: &Peers) -> Result<(), QuarantineError> {
-        let disk = self.0.disk.clone();
-        let listed = rt::offload(async move { disk.list(FOLDER).await }).await;
-        let quarantined = listed.map_err(io::Error::other).flatten().map_err(IdentityError::Io)?;
-        let has_quarantine = quarantined.iter().any(|name| name == NAME);
+        let data = self.corrupt_data().await?;
         let began = Instant::now();
         let mut responses = Responses::default();
         loop {
             responses.waited = began.elapsed();
-            match self.next_step(Data::Corrupt { has_quarantine }, &responses) {
+            match self.next_step(data, &responses) {
                 Step::ConfirmQuorum => responses.quorum = Some(self.confirm_quorum(peers).await?),
                 Step::Quarantine => break,
                 Step::Keep(denied) => return Err(denied.into()),
@@ -63,7 +63,26 @@ impl ClusterMembership {
         Ok(marked.map_err(IdentityError::Io)?)
     }
 
-    /// Asks all other members, of which there is at least one. Returns the first confirmation, or the last reason against it.
+    /// Checks on a running node that [`ClusterMembership::order_quarantine`] would succeed now.
+    ///
+    /// # Errors
+    /// When the data must stay, or the disk fails.
+    pub async fn check_quarantine(&self, peers: &Peers) -> Result<(), QuarantineError> {
+        match self.next_step(self.corrupt_data().await?, &Responses::default()) {
+            Step::ConfirmQuorum => Ok(ask_for_quorum(peers).await.map_err(Denied::Unconfirmed)?),
+            Step::Keep(denied) => Err(denied.into()),
+            step => Err(refusal(step).into()),
+        }
+    }
+
+    async fn corrupt_data(&self) -> Result<Data, IdentityError> {
+        let has_quarantine = has_file(self.0.disk.clone(), FOLDER, NAME)
+            .await
+            .map_err(IdentityError::Io)?;
+        Ok(Data::Corrupt { has_quarantine })
+    }
+
+    /// Connects to the other members, and asks them to confirm a quorum.
     async fn confirm_quorum(&self, peers: &Peers) -> Result<Result<(), String>, IdentityError> {
         self.persist().await?;
         if let Some(record) = self.bootstrap_record() {
@@ -73,20 +92,58 @@ impl ClusterMembership {
         if let Some(excluded) = self.excluded() {
             return Err(IdentityError::Rejected(excluded.into()));
         }
-        let ask = |member| {
-            Box::pin(async move {
-                let response = peers
-                    .request(member, Message::ConfirmQuorum, GroupId(0), Vec::new(), CONFIRM_DEADLINE)
-                    .await;
-                response.map_err(|error| format!("node {}: {error}", member.node()))
-            })
-        };
-        let confirmed = select_ok(peers.known().into_keys().map(ask)).await.map(drop);
+        let confirmed = ask_for_quorum(peers).await;
         if confirmed.is_err() {
             // This node does not listen, so members that have moved cannot tell it.
             self.find_moved(peers, self.0.settings.other_routes()).await;
         }
         Ok(confirmed)
+    }
+}
+
+/// Returns the first confirmation of a peer, or the last reason against it.
+async fn ask_for_quorum(peers: &Peers) -> Result<(), String> {
+    let ask = |member| {
+        Box::pin(async move {
+            let response = peers
+                .request(member, Message::ConfirmQuorum, GroupId(0), Vec::new(), CONFIRM_DEADLINE)
+                .await;
+            response.map_err(|error| format!("node {}: {error}", member.node()))
+        })
+    };
+    let members = peers.known();
+    if members.is_empty() {
+        return Err("no peer is known yet".to_owned());
+    }
+    select_ok(members.into_keys().map(ask)).await.map(drop)
+}
+
+async fn has_file(disk: Arc<dyn Disk>, folder: &'static str, name: &str) -> io::Result<bool> {
+    let listed = rt::offload(async move { disk.list(folder).await }).await;
+    Ok(listed.map_err(io::Error::other)??.iter().any(|file| file == name))
+}
+
+/// Whether the index is recorded as corrupt.
+///
+/// # Errors
+/// If the disk fails.
+pub async fn is_index_marked(disk: Arc<dyn Disk>) -> io::Result<bool> {
+    has_file(disk, "", INDEX_MARKER).await
+}
+
+/// Records durably whether the index is corrupt. Calls the disk, so it must run where that may block.
+///
+/// # Errors
+/// If the disk fails.
+pub async fn mark_index(disk: Arc<dyn Disk>, is_corrupt: bool) -> io::Result<()> {
+    let (changed, unchanged) = if is_corrupt {
+        (disk.create(INDEX_MARKER).await.map(drop), io::ErrorKind::AlreadyExists)
+    } else {
+        (disk.remove(INDEX_MARKER).await, io::ErrorKind::NotFound)
+    };
+    match changed {
+        Err(error) if error.kind() != unchanged => Err(error),
+        _ => disk.sync_dir("").await,
     }
 }
 
@@ -110,6 +167,7 @@ pub async fn set_aside(disk: Arc<dyn Disk>) -> io::Result<()> {
     let Ok(Some(damaged)) = Identity::read(&*disk).await else {
         return Ok(());
     };
+    mark_index(disk.clone(), false).await?;
     let aside = format!("{FOLDER}/{JOURNAL}");
     for segment in disk.list(JOURNAL).await? {
         disk.rename(&format!("{JOURNAL}/{segment}"), &format!("{aside}/{segment}"))

@@ -11,6 +11,9 @@ const UNKNOWN_KIND: &str = "are not known here";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotExecuted(pub String);
 
+/// The reason of a rejection that a retry may overcome.
+pub(super) const OVERLOADED: &str = "too many concurrent requests from one peer";
+
 impl NotExecuted {
     /// The rejection of a request whose kind this version does not know.
     pub(super) fn unknown_kind(kind: u8) -> Self {
@@ -119,6 +122,12 @@ impl PeerError {
     #[must_use]
     pub fn is_rejection(&self) -> bool {
         matches!(self.kind, PeerErrorKind::NotExecuted(_))
+    }
+
+    /// Whether the peer rejected the request because it is serving too many.
+    #[must_use]
+    pub fn is_overload(&self) -> bool {
+        matches!(&self.kind, PeerErrorKind::NotExecuted(reason) if reason == OVERLOADED)
     }
 
     /// Whether the peer rejected the request because its version does not know the kind.

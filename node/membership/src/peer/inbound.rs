@@ -139,7 +139,7 @@ impl<'a, IO: AsyncRead + AsyncWrite + Unpin> InboundConnection<'a, IO> {
             _ => self.options.serving_calls_max,
         };
         if *calls >= calls_max || (*held > 0 && *held + bytes > self.options.serving_bytes_max) {
-            return self.refuse(header, "too many concurrent requests from one peer");
+            return self.refuse(header, super::error::OVERLOADED);
         }
         *calls += 1;
         *held += bytes;

@@ -73,7 +73,7 @@ impl Copies {
         let key = (group, Item::Chunk { incarnation, end });
         for machine in self.of_group(group) {
             let read = read_bytes(&machine, incarnation, end, located.chunk.len).await;
-            let copy = read.map(|pieces| pieces.concat());
+            let copy = read.ok().map(|pieces| pieces.concat());
             if let Some(copy) = copy.filter(|copy| crc32c::crc32c(copy) == located.chunk.crc32c) {
                 return Some(self.supplied().entry(key).or_insert(copy.into()).clone());
             }

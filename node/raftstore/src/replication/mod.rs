@@ -15,7 +15,7 @@
 //! | access | `read/`, `transport/` | [`GroupView`] of rows and bytes; payloads and calls to peers |
 //! | state | `state_machine/` | the rows of a replica in the index |
 //! | log | `log/` | entries and votes, in the journal that all groups share |
-//! | base | `adapter/`, `cluster_info`, `error`, `fatal`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
+//! | base | `adapter/`, `cluster_info`, `error`, `fatal`, `monitored_index`, `observer`, `settings`, `suspects`, `tail_cache` | types and runtime for openraft, and what several layers share |
 //!
 //! Below `group/` there is no `Group`, so recovery, repair and recall work before openraft runs. Below `groups/` there is no [`Groups`]:
 //! a task is given the groups that it works on. A layer may add methods to a type of a lower one, which must not call them.
@@ -46,6 +46,7 @@ mod leadership;
 mod log;
 mod maintenance;
 mod membership;
+mod monitored_index;
 mod network;
 mod observer;
 mod placement;

@@ -14,6 +14,7 @@ use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, JournalError, MonotonicClock, Needed, Opened};
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
+use crate::cluster::quarantine;
 use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
@@ -29,6 +30,7 @@ use crate::replication::{
     leadership::heartbeat,
     log::{GroupLog, codec::next_index, recovery::Recovery},
     maintenance::{Maintenance, expiry},
+    monitored_index::Monitored,
     observer::Observer,
     placement::{self, announcements},
     recall::{ObjectReferences, leave_cold_store},
@@ -104,17 +106,15 @@ impl OpenedGroups {
         Box::pin(Self::recover(settings, dependencies))
     }
 
-    async fn recover(settings: Settings, dependencies: Dependencies) -> Result<Self, StartError> {
+    async fn recover(settings: Settings, mut dependencies: Dependencies) -> Result<Self, StartError> {
         let began = Instant::now();
-        let flushing = dependencies.index.clone();
-        // What an ended process left unflushed may still be lost: it must be durable before anything relies on it.
-        rt::blocking(move || flushing.flush())
-            .await
-            .map_err(io::Error::other)??;
-        check_layout(&*dependencies.index)?;
+        let suspects = Arc::new(Suspects::default());
+        let (inner, health) = (dependencies.index, suspects.index.clone());
+        health.set_inherited(quarantine::is_index_marked(dependencies.disk.clone()).await?);
+        dependencies.index = Arc::new(Monitored { inner, health });
 
         let fatal = Arc::new(FatalLatch::default());
-        let recovered = recover_logs(&settings, &dependencies, &fatal, began).await?;
+        let recovered = recover_logs(&settings, &dependencies, &fatal, &suspects, began).await?;
         let tail = Arc::new(TailCache::new(bytes(settings.cache.tail)));
         let maintenance_due = Arc::new(Notify::new());
         let machines = open_machines(&settings, &dependencies, &recovered, &tail, &maintenance_due).await?;
@@ -124,7 +124,7 @@ impl OpenedGroups {
             journal: recovered.journal,
             transport: dependencies.transport,
             deadline: settings.raft.rpc_deadline,
-            suspects: recovered.suspects,
+            suspects,
             scrubbing: tokio::sync::Mutex::default(),
         };
         Ok(Self {
@@ -221,9 +221,13 @@ impl OpenedGroups {
                     body_bytes.clone(),
                 )
                 .await;
-                groups.push(started.map_err(|error| StartError::Group {
-                    group,
-                    because: error.to_string(),
+                groups.push(started.map_err(|error| {
+                    let because = error.to_string();
+                    // openraft keeps only the text of an error.
+                    if self.repairer.suspects.index.is_found() {
+                        return StartError::Index(io::Error::new(io::ErrorKind::InvalidData, because));
+                    }
+                    StartError::Group { group, because }
                 })?);
             }
             Ok(groups)
@@ -302,7 +306,6 @@ struct RecoveredLogs {
     commit_loop: rt::JoinHandle<()>,
     /// By group.
     logs: Vec<GroupLog>,
-    suspects: Arc<Suspects>,
     references: ObjectReferences,
     /// How many entries were replayed.
     entries: u64,
@@ -315,22 +318,40 @@ async fn recover_logs(
     settings: &Settings,
     dependencies: &Dependencies,
     fatal: &Arc<FatalLatch>,
+    suspects: &Arc<Suspects>,
     began: Instant,
 ) -> Result<RecoveredLogs, StartError> {
     let Dependencies { disk, index, cold, .. } = dependencies;
+    let migration = check_layout(&**index)?;
     let count = settings.groups.max(1);
     let applied = GroupId::all(count).map(|group| Ok(AppliedPosition::load(&**index, group)?.applied));
     let applied = applied.collect::<io::Result<Vec<_>>>()?;
     let needed = replay::needed(&applied, settings.raft.keep_bytes);
     let (opened, mut recovery, references, skipped) =
         open_journal(disk.clone(), settings, needed, began, cold.is_none()).await?;
-    let suspects = Arc::new(report_corruptions(&recovery)?);
+    report_corruptions(&recovery, suspects)?;
     let mut uncertain = Vec::new();
     for group in GroupId::all(count) {
         uncertain.push(recovery.purge_uncertain(group, applied[group.index()])?);
     }
     let entries = recovery.entries();
     let mut recovered = recovery.finish()?;
+    for (group, applied) in GroupId::all(count).zip(applied) {
+        let next = next_index(applied);
+        let first = next_index(recovered.get(&group).and_then(|log| log.purged));
+        if next < first {
+            return Err(StartError::IndexLost { group, next, first });
+        }
+    }
+    // The index matches the journal, so its files may change from here on. What an earlier process left unflushed must
+    // be durable before anything relies on it.
+    let flushing = index.clone();
+    rt::blocking(move || flushing.flush())
+        .await
+        .map_err(io::Error::other)??;
+    if !migration.is_empty() {
+        index.write(migration)?;
+    }
     let (journal, commit_loop, is_new) = (opened.journal, opened.commit_loop, opened.fresh);
     let failing = fatal.clone();
     let commit_loop = rt::dedicated("journal", async move {
@@ -357,7 +378,6 @@ async fn recover_logs(
         journal,
         commit_loop,
         logs,
-        suspects,
         references,
         entries,
         skipped,
@@ -407,21 +427,16 @@ async fn open_machines(
         left.map_err(StartError::Recall)?;
     }
     let mut machines = Vec::with_capacity(logs.len());
-    for (group, log) in (0..).map(GroupId).zip(logs) {
+    for log in logs {
         let machine = Arc::new(open(log, cold)?.in_cluster(cluster.clone()));
-        let next = next_index(machine.flush_point().applied);
-        let first = next_index(machine.log.state().purged);
-        if next < first {
-            return Err(StartError::IndexLost { group, next, first });
-        }
         machine.note_digest();
         machines.push(machine);
     }
     Ok(machines)
 }
 
-/// The corruption that recovery has found, as suspects.
-fn report_corruptions(recovery: &Recovery) -> Result<Suspects, JournalError> {
+/// Reports the corruption that recovery has found.
+fn report_corruptions(recovery: &Recovery, suspects: &Suspects) -> Result<(), JournalError> {
     if let Some(corruption) = recovery.corruptions().get(SUSPECTS_MAX) {
         return Err(JournalError::Damaged {
             segment: corruption.extent.from.segment,
@@ -429,11 +444,10 @@ fn report_corruptions(recovery: &Recovery) -> Result<Suspects, JournalError> {
             what: format!("more than {SUSPECTS_MAX} records are corrupt"),
         });
     }
-    let suspects = Suspects::default();
     for corruption in recovery.corruptions() {
         suspects.report_corruption(*corruption, Finder::Start);
     }
-    Ok(suspects)
+    Ok(())
 }
 
 /// Opens the journal, and reads the logs of all groups from it. Finding their references to objects decodes every command. Also returns
@@ -485,10 +499,11 @@ async fn open_journal(
     Ok((opened, recovery, references, skipped))
 }
 
-fn check_layout(index: &dyn Index) -> Result<(), StartError> {
+/// Returns the changes that bring the index to the current layout.
+fn check_layout(index: &dyn Index) -> Result<Batch, StartError> {
     let key = Key::Version.encode();
     match index.get(&key)?.as_deref() {
-        Some([LAYOUT_VERSION]) => return Ok(()),
+        Some([LAYOUT_VERSION]) => return Ok(Batch::default()),
         None => {}
         Some([from @ LAYOUT_VERSION_MIN..LAYOUT_VERSION]) => {
             tracing::info!(
@@ -505,7 +520,7 @@ fn check_layout(index: &dyn Index) -> Result<(), StartError> {
     }
     let mut batch = Batch::default();
     batch.put(key, vec![LAYOUT_VERSION]);
-    Ok(index.write(batch)?)
+    Ok(batch)
 }
 
 fn bytes(number: u64) -> usize {
@@ -524,6 +539,9 @@ mod tests {
         let (mut recovery, kind) = (Recovery::default(), CorruptionKind::Gap);
         let extent = Extent::new(Position { segment: 1, offset: 64 }, 8);
         (0..=SUSPECTS_MAX).for_each(|_| recovery.visit_scanned(&Scanned::Corrupt(Corruption { extent, kind })));
-        assert_fails(report_corruptions(&recovery), "records are corrupt");
+        assert_fails(
+            report_corruptions(&recovery, &Suspects::default()),
+            "records are corrupt",
+        );
     }
 }

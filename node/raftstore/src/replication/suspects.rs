@@ -1,6 +1,7 @@
 //! Suspects: ranges of the journal that may be corrupt, from their report until nothing corrupt in them is needed any more.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant, Mutex, MutexGuard};
@@ -10,6 +11,7 @@ use tokio::sync::Notify;
 use crate::decision_row::DecisionRow;
 use crate::ids::GroupId;
 use crate::replication::adapter::types::{LogId, log_id};
+use crate::replication::monitored_index::IndexHealth;
 
 /// The most suspects that are tracked. Further ones are dropped, and found again by the next read or scrub.
 pub(crate) const SUSPECTS_MAX: usize = 1 << 14;
@@ -21,11 +23,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// How long a read waits for an attempt.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The integrity of a node's journal. The counters begin when the node starts.
+/// The integrity of a node's journal and index. The counters begin when the node starts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct IntegrityStatus {
     /// Corrupt records that are still needed, and not repaired yet. Adjacent records without valid headers count as one.
+    /// So does a corrupt index.
     pub corrupt: u64,
+    /// Those of which every other node has responded that it has no intact copy.
+    pub without_copy: u64,
+    /// Whether the index is corrupt.
+    pub is_index_corrupt: bool,
     /// Corrupt records that were found, including those that nothing refers to.
     pub found: u64,
     /// Corrupt records that were repaired.
@@ -78,8 +85,10 @@ pub(crate) enum Finder {
 pub(crate) enum Outcome {
     /// Everything that is needed is intact now. `repaired`: something was rewritten for that.
     Intact { repaired: bool },
-    /// Something that is needed is still corrupt.
+    /// Something that is needed is still corrupt, but a copy may exist.
     Corrupt,
+    /// Something that is needed is still corrupt, and every other node has responded without a copy.
+    NoCopy,
     /// The disk or the index failed.
     Unknown,
 }
@@ -89,6 +98,7 @@ struct Tracked {
     finder: Finder,
     /// Whether it is counted as found.
     is_confirmed: bool,
+    last_outcome: Option<Outcome>,
     failures: u32,
     failed_at: Option<Instant>,
     due: Instant,
@@ -101,6 +111,8 @@ struct State {
     counted: BTreeSet<Position>,
     /// Groups whose followers need something that this node cannot read; with the entry, if it is one.
     unreadable: BTreeMap<GroupId, Option<u64>>,
+    /// For each group, the entry up to which its log is purged instead of repaired.
+    abandoned: BTreeMap<GroupId, u64>,
     counters: IntegrityStatus,
     last_pass: Option<Instant>,
 }
@@ -108,6 +120,7 @@ struct State {
 /// The suspects of a node.
 #[derive(Default)]
 pub(crate) struct Suspects {
+    pub(crate) index: Arc<IndexHealth>,
     state: Mutex<State>,
     /// There is work for the worker.
     reported: Notify,
@@ -159,6 +172,7 @@ impl Suspects {
             suspect,
             finder,
             is_confirmed,
+            last_outcome: None,
             failures: 0,
             failed_at: None,
             due: Instant::now(),
@@ -178,7 +192,27 @@ impl Suspects {
         if self.state().tracked.get(&extent).is_some_and(is_recent) {
             return false;
         }
-        rt::timeout(READ_TIMEOUT, self.attempt_now(extent)).await == Ok(true)
+        let ended = rt::race(self.attempt_now(extent), self.wait_until_abandoned(suspect));
+        matches!(rt::timeout(READ_TIMEOUT, ended).await, Ok(rt::Either::Left(true)))
+    }
+
+    /// Fails the reads that wait for entries up to `index`. openraft does not purge entries while it reads them.
+    pub(crate) fn abandon_entries(&self, group: GroupId, index: u64) {
+        self.state().abandoned.insert(group, index);
+        self.attempted.notify_waiters();
+    }
+
+    async fn wait_until_abandoned(&self, suspect: Suspect) {
+        let Some((group, (id, _))) = suspect.group.zip(suspect.entry) else {
+            return std::future::pending().await;
+        };
+        loop {
+            let attempted = self.attempted.notified();
+            if self.state().abandoned.get(&group) >= Some(&id.index) {
+                return;
+            }
+            attempted.await;
+        }
     }
 
     /// Makes a suspect the next to be attempted, and waits for that. Returns whether it is no longer a suspect.
@@ -234,7 +268,7 @@ impl Suspects {
         let state = &mut *guard;
         if let Some(mut tracked) = state.tracked.remove(&extent) {
             let is_found = match outcome {
-                Outcome::Corrupt | Outcome::Intact { repaired: true } => true,
+                Outcome::Corrupt | Outcome::NoCopy | Outcome::Intact { repaired: true } => true,
                 Outcome::Intact { repaired: false } => {
                     tracked.finder == Finder::Scrub && !state.counted.contains(&extent.from)
                 }
@@ -245,7 +279,7 @@ impl Suspects {
             }
             match outcome {
                 Outcome::Intact { repaired } => state.close(&tracked, repaired),
-                Outcome::Corrupt | Outcome::Unknown => state.retry_later(tracked),
+                Outcome::Corrupt | Outcome::NoCopy | Outcome::Unknown => state.retry_later(tracked, outcome),
             }
         } else if outcome == (Outcome::Intact { repaired: true }) {
             // It became part of a larger suspect during the attempt, whose own attempt may find nothing left to repair.
@@ -279,8 +313,13 @@ impl Suspects {
 
     pub(crate) fn status(&self) -> IntegrityStatus {
         let state = self.state();
+        let count = |holds: fn(&&Tracked) -> bool| state.tracked.values().filter(holds).count() as u64;
+        let is_index_corrupt = self.index.is_corrupt();
         IntegrityStatus {
-            corrupt: state.tracked.values().filter(|tracked| tracked.is_confirmed).count() as u64,
+            corrupt: count(|tracked| tracked.is_confirmed) + u64::from(is_index_corrupt),
+            without_copy: count(|tracked| tracked.last_outcome == Some(Outcome::NoCopy)),
+            is_index_corrupt,
+            found: state.counters.found + u64::from(self.index.is_found()),
             since_last_pass: state.last_pass.map(Instant::elapsed),
             ..state.counters
         }
@@ -307,15 +346,24 @@ impl State {
         }
     }
 
-    fn retry_later(&mut self, mut tracked: Tracked) {
+    fn retry_later(&mut self, mut tracked: Tracked, outcome: Outcome) {
         let extent = tracked.suspect.extent;
-        if tracked.is_confirmed && tracked.failures == 0 {
-            tracing::error!(
+        let Position { segment, offset } = extent.from;
+        let is_new = tracked.last_outcome.replace(outcome) != Some(outcome);
+        match outcome {
+            Outcome::NoCopy if is_new => tracing::error!(
                 event = "repair_failed",
-                segment = extent.from.segment,
-                offset = extent.from.offset,
-                "no reachable replica has an intact copy of the corrupt data; retrying. Start any nodes that are down"
-            );
+                segment,
+                offset,
+                "no other node has an intact copy of the corrupt data; retrying"
+            ),
+            Outcome::Corrupt if is_new => tracing::warn!(
+                event = "repair_delayed",
+                segment,
+                offset,
+                "corrupt data is not repaired yet, but a copy may exist; retrying. Start any nodes that are down"
+            ),
+            _ => {}
         }
         let now = Instant::now();
         tracked.due = now + PAUSE_MAX.min(PAUSE_MIN * (1 << tracked.failures.min(8)));

@@ -5,6 +5,7 @@
 //! | `survey` | collects a fresh report from every member |
 //! | `verdict` | judges the reports: pure |
 //! | `agreement` | settings and object stores that differ between members: pure |
+//! | `routes` | configured nodes that have not joined |
 //! | `outage` | which groups accept no writes, and whether only this node is affected: pure |
 //! | `placement` | tolerated zone failures, and the progress of moves: pure |
 //! | `metrics` | placement in `/metrics` |
@@ -17,6 +18,7 @@ mod metrics;
 mod outage;
 mod placement;
 mod report;
+mod routes;
 mod survey;
 #[cfg(test)]
 mod tests;

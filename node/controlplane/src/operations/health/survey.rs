@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
 use net::rt::{self, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::agreement::Configuration;
+use super::routes::Routes;
 use crate::ids::{GroupId, MemberId};
 use crate::{
     admin_api::DiskCondition,
@@ -55,6 +56,9 @@ pub(super) struct MemberReport {
     pub(super) disk_bytes: Option<u64>,
     /// Corrupt records that are not repaired yet.
     pub(super) corrupt_records: Option<u64>,
+    /// It also counts as one corrupt record, which earlier versions understand.
+    pub(super) is_index_corrupt: bool,
+    pub(super) routes: Routes,
     pub(super) is_shutting_down: bool,
     /// The members that did not respond to its probes.
     pub(super) unreachable: BTreeSet<MemberId>,
@@ -263,7 +267,9 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
         let committed = request.committed.get(group.index()).copied().flatten();
         own_replica(service, group, committed, deadline)
     });
-    let (replicas, unreachable) = join(join_all(replicas), unreachable_peers(service)).await;
+    let routes = Routes::probe(service, PROBE_TIMEOUT);
+    let (replicas, unreachable, routes) = join3(join_all(replicas), unreachable_peers(service), routes).await;
+    let integrity = groups.integrity();
     let journal = groups.journal();
     let disk = if journal.is_out_of_space() || journal.is_full() {
         DiskCondition::Full
@@ -279,7 +285,9 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
         disk,
         free_bytes: journal.space().map(|space| space.free),
         disk_bytes: journal.space().map(|space| space.total),
-        corrupt_records: Some(groups.integrity().corrupt),
+        corrupt_records: Some(integrity.corrupt),
+        is_index_corrupt: integrity.is_index_corrupt,
+        routes,
         is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
         unreachable,
         configuration: Configuration::of(service),

@@ -8,7 +8,7 @@ use super::{
     verdict::{ClusterHealth, quorum_without, verdict},
 };
 use crate::admin_api::{DiskCondition, OutageScope, PlacementReport};
-use crate::cluster::roster::{AdminRequest, Move, MoveReason, Role, Roster, testing::roster};
+use crate::cluster::roster::{AdminRequest, Move, MoveReason, OperationState, Role, Roster, testing::roster};
 use crate::ids::{MemberId, NodeId};
 
 type Change = fn(&mut Cluster);
@@ -140,7 +140,11 @@ fn a_healthy_cluster_tolerates_what_its_voters_allow() {
 
 #[test]
 fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
-    let table: [(Change, &str); 9] = [
+    let table: [(Change, &str); 10] = [
+        (
+            |it| (it.report(3).corrupt_records, it.report(3).is_index_corrupt) = (Some(1), true),
+            "node 3 has a corrupt index: see docs/recovery.md#corruption",
+        ),
         (|it| it.stop(3), "node 3 is unreachable"),
         (
             |it| it.report(3).replicas[1].applied -= 1,
@@ -179,6 +183,34 @@ fn every_defect_of_a_voter_is_a_problem_and_costs_a_failure() {
             assert_eq!(health.tolerated_failures, tolerated, "{problem}");
         }
     }
+}
+
+#[test]
+fn a_configured_node_is_missed_unless_it_has_joined_or_was_removed() {
+    let mut cluster = Cluster::new(4, 3);
+    let routes = &mut cluster.report(2).routes;
+    (routes.members, routes.vacant) = (3, ["old:1".to_owned()].into());
+    assert!(cluster.health().is_healthy, "node 4 may have changed its address");
+
+    let (node, lost) = (NodeId(4), true);
+    cluster
+        .roster
+        .order(AdminRequest::Remove { node, lost }, None, 1)
+        .unwrap();
+    assert_eq!(
+        cluster.health().problems,
+        ["operation 1 (remove 4 --lost) is not finished"]
+    );
+    cluster.roster.set_state(1, OperationState::Done, 2).unwrap();
+    assert!(cluster.health().is_healthy);
+
+    // As after a restore.
+    cluster.roster.operations.clear();
+    let problems = cluster.health().problems;
+    assert!(
+        problems[0].contains("3 of the 4 nodes that node 2") && problems[0].contains("old:1"),
+        "{problems:?}"
+    );
 }
 
 #[test]

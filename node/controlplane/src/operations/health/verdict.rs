@@ -61,7 +61,13 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
             .map(|(number, operation)| format!(": operation {number} ({})", operation.order));
         let operation = operation.unwrap_or_default();
         problems.push(format!("the membership change of {groups} is not finished{operation}"));
+    } else if let Some((number, operation)) = roster.open().filter(|(_, it)| it.order.changes_members()) {
+        problems.push(format!("operation {number} ({}) is not finished", operation.order));
+    } else if let Some((group, _)) = roster.moves().next() {
+        problems.push(format!("the move of group {group} is not finished"));
     }
+    let mut reports = survey.reports.iter();
+    problems.extend(reports.find_map(|(member, report)| report.routes.problem(member.node(), roster)));
     if let Some((number, _)) = roster.restart() {
         problems.push(format!("operation {number} is restarting nodes"));
     }
@@ -188,7 +194,9 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
     };
     let behind = groups_where(survey, |group| lag_of_node(survey, roster, node, group) > Some(0));
     let lag = total_lag(survey, roster, node).unwrap_or_default();
-    let corrupt = report.corrupt_records.filter(|records| *records > 0);
+    let corrupt = report
+        .corrupt_records
+        .filter(|records| *records > u64::from(report.is_index_corrupt));
     let diverged = report
         .diverged
         .iter()
@@ -200,6 +208,9 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
     let defects = [
         report.is_shutting_down.then(|| "is shutting down".to_owned()),
         disk.map(str::to_owned),
+        report
+            .is_index_corrupt
+            .then(|| "has a corrupt index: see docs/recovery.md#corruption".to_owned()),
         corrupt.map(|records| format!("has unrepaired corrupt records: {records}")),
         behind.map(|groups| format!("has not caught up in {groups} (lag {lag})")),
     ];

@@ -208,6 +208,7 @@ impl Groups {
                 tracing::warn!(%error, "failed to mark the data directory as diverged");
             }
         }
+        self.mark_index_if_corrupt().await;
         reason
     }
 
@@ -245,6 +246,7 @@ impl Groups {
         if let Err(error) = flushed.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "failed to flush the index at shutdown; the next start replays the journal");
         }
+        self.mark_index_if_corrupt().await;
     }
 }
 

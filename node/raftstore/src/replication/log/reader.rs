@@ -68,6 +68,7 @@ impl LogReader {
             };
             // An entry that is corrupt again after its repair counts as a failure.
             let is_new = last_corrupt.replace(id) != Some(id);
+            deadline = deadline.filter(|_| !is_new);
             let suspect = Suspect::entry(self.log.shared.group, id, location);
             if self.log.suspects.repair(suspect).await && is_new {
                 continue;

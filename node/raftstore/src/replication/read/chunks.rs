@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::convert::identity;
 use std::io;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use net::rt::{self, Quantum};
+use net::rt::{self, Instant, Quantum};
 use storage::journal::{Extent, Journal, JournalError, Position};
 
 use super::error::ReadError;
@@ -33,6 +34,10 @@ const GAP_BYTES: u64 = 4 << 10;
 
 /// The most that is read at once, if it is not a single chunk.
 const TOGETHER_BYTES: Quantum = Quantum::new(512..=256 << 10);
+
+/// The chunks of the first step of [`StateMachine::read_prefix`], and the time after which no further step begins.
+const FIRST_STEP_CHUNKS: usize = 256;
+const STEPS_WITHIN: Duration = Duration::from_millis(500);
 
 /// What a read does about corrupt bytes in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,6 +129,33 @@ impl StateMachine {
             .try_collect()
             .await?;
         Ok(read.into_iter().flatten().collect())
+    }
+
+    /// Reads chunks in growing steps, and returns early if that is slow. Each may take a disk read, so all of them could
+    /// exceed the deadline of a request, and of each of its retries.
+    pub(crate) async fn read_prefix(
+        &self,
+        on_corruption: OnCorruption,
+        read_ahead: ReadAhead,
+        mut chunks: &[ChunkRef],
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let (began, mut count, mut pieces) = (Instant::now(), FIRST_STEP_CHUNKS, Vec::new());
+        loop {
+            let (step, rest) = chunks.split_at(count.min(chunks.len()));
+            let read = self
+                .read_chunks_or(on_corruption, read_ahead, Division::Joined, step)
+                .await?;
+            debug_assert_eq!(
+                read.iter().map(Bytes::len).sum::<usize>(),
+                step.iter().map(|chunk| chunk.len as usize).sum::<usize>(),
+                "the bytes read do not match their chunks"
+            );
+            pieces.extend(read);
+            if rest.is_empty() || began.elapsed() >= STEPS_WITHIN {
+                return Ok(pieces);
+            }
+            (chunks, count) = (rest, count * 4);
+        }
     }
 
     /// Reads one chunk from the cold store, or any number from the journal.

@@ -13,7 +13,7 @@ use crate::objects::ReadAhead;
 use crate::replication::{
     log::codec::next_index,
     read::{
-        chunks::{Division, OnCorruption},
+        chunks::OnCorruption,
         error::ReadError,
         lookup::{CHUNKS, ChunkLookup, READ_BYTES},
     },
@@ -265,21 +265,12 @@ impl GroupView {
                 }
                 continue;
             }
-            let mut pieces = match self
-                .machine
-                .read_chunks_or(on_corruption, read_ahead, Division::Joined, &chunks)
-                .await
-            {
+            let mut pieces = match self.machine.read_prefix(on_corruption, read_ahead, &chunks).await {
                 Ok(pieces) => pieces,
                 // A snapshot may have replaced the rows meanwhile.
                 Err(ReadError::Gone) => continue,
                 Err(error) => return Err(error),
             };
-            debug_assert_eq!(
-                pieces.iter().map(Bytes::len).sum::<usize>(),
-                chunks.iter().map(|chunk| chunk.len as usize).sum::<usize>(),
-                "the bytes read do not match their chunks"
-            );
             let mut at = start.0;
             for piece in &mut pieces {
                 let end = at + piece.len() as u64;

@@ -36,12 +36,17 @@ pub(super) struct Findings {
     pub(super) has_unapplied: bool,
     /// Whether bytes of streams are still corrupt.
     pub(super) has_chunks: bool,
+    /// Whether no other node has a copy of some of those entries or bytes.
+    pub(super) lacks_copy: bool,
     /// The result of the latest request.
     pub(super) peers: Option<Peers>,
 }
 
 impl Findings {
     pub(super) fn outcome(&self) -> Outcome {
+        if self.lacks_copy {
+            return Outcome::NoCopy;
+        }
         if self.has_unapplied || self.has_chunks || !self.applied.is_empty() {
             return Outcome::Corrupt;
         }
@@ -110,7 +115,7 @@ impl Repairer {
                     is_intact |= location.extent().contains(suspect.extent);
                 }
                 Stored::Freed => {}
-                Stored::CorruptPayload { .. } | Stored::CorruptHeader => {
+                stored @ (Stored::CorruptPayload { .. } | Stored::CorruptHeader) => {
                     let slot = machine.log.state().slot(id.index);
                     if slot.is_none_or(|slot| slot.location != location) {
                         continue;
@@ -119,6 +124,8 @@ impl Repairer {
                         last_applied = Some((machine.group, id));
                     } else {
                         findings.has_unapplied = true;
+                        findings.lacks_copy |=
+                            matches!(stored, Stored::CorruptPayload { .. }) && self.have_all_responded(findings);
                     }
                 }
             }
@@ -200,12 +207,17 @@ impl Repairer {
             let corrupt: Vec<Wanted> = corrupt.map(|(wanted, _)| wanted).collect();
             if !corrupt.is_empty() && !self.restore(machine.group, &corrupt, findings).await? {
                 findings.has_chunks = true;
+                findings.lacks_copy |= self.have_all_responded(findings);
             }
         }
         if machine.state().generation != generation {
             return Err(io::Error::other("a Raft snapshot was installed during the scan"));
         }
         Ok(())
+    }
+
+    fn have_all_responded(&self, findings: &Findings) -> bool {
+        findings.peers == Some(Peers::Responded) || self.transport.peers().is_empty()
     }
 
     /// Fetches copies, and writes those that are verified. Returns whether all were.

@@ -4,21 +4,22 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use net::rt::{self, Quantum};
+use net::rt::{self, Instant, Quantum};
 use serde::{Deserialize, Serialize};
 use storage::journal::{JournalError, Position, with_padding};
 
 use super::Repairer;
-use crate::ids::GroupId;
-use crate::peer::{Message, NotExecuted};
+use crate::ids::{GroupId, MemberId};
+use crate::peer::{Message, NotExecuted, PeerError};
 use crate::replication::{
     adapter::types::log_id,
     error::RequestError,
     log::codec::encode_entry,
-    read::{chunks::OnCorruption, view::GroupView},
+    read::{chunks::OnCorruption, error::ReadError, view::GroupView},
     state_machine::StateMachine,
     suspects::{Finder, Suspect},
     transport::{transmission_time, wire},
@@ -28,6 +29,9 @@ use crate::stream::Offset;
 /// The most items of one request, and their bytes. A single item may be larger.
 pub(super) const REQUEST_ITEMS: Quantum = Quantum::new(1..=4096);
 pub(super) const REQUEST_BYTES: u64 = 4 << 20;
+
+/// The items of the first request to a peer, which may need a disk read for each.
+const FIRST_ITEMS: usize = 16;
 
 /// What corrupt bytes are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +65,8 @@ impl Wanted {
     }
 }
 
-/// The head of a response: for each item the length of its copy in the tail, if there is one. Items at the end may be missing.
+/// The head of a response: for each item the length of its copy in the tail, if there is one. It ends early
+/// at an item that the peer cannot provide now.
 type Lengths = Vec<Option<u32>>;
 
 /// How the other nodes responded.
@@ -71,51 +76,109 @@ pub(super) enum Peers {
     Unable,
     /// None responded, but one might later.
     Unreachable,
+    /// Some responded, but not all of them for every item.
+    Incomplete,
+    /// All responded for every item that is still missing.
     Responded,
 }
 
+/// How far one peer has been asked.
+struct Cursor {
+    peer: MemberId,
+    /// The first item that it has not responded for.
+    next: usize,
+    /// The most items of its next request.
+    window: usize,
+}
+
+/// A completed request.
+struct Exchange {
+    cursor: Cursor,
+    /// The numbers of its items.
+    asked: Vec<usize>,
+    took: Duration,
+    response: Result<Bytes, PeerError>,
+}
+
 impl Repairer {
-    /// Asks all other nodes, and returns the first verified copy of each item.
+    /// Asks all other nodes, and returns the first verified copy of each item. Continues while any of them responds:
+    /// the requests to each grow while it is fast, and shrink to one item after a timeout.
     pub(super) async fn fetch(&self, group: GroupId, wanted: &[Wanted]) -> (Vec<Option<Bytes>>, Peers) {
-        let items: Vec<Item> = wanted.iter().map(|wanted| wanted.item).collect();
-        let request = wire::encode(&items, Vec::new());
-        let deadline = self.deadline + transmission_time(wanted.iter().map(|wanted| wanted.len as usize).sum());
-        let call = |peer| {
-            self.transport
-                .request(peer, Message::Repair, group, request.clone(), deadline)
+        let ask = |cursor: Cursor, copies: &[Option<Bytes>]| {
+            let missing = (cursor.next..wanted.len()).filter(|at| copies[*at].is_none());
+            let asked: Vec<usize> = missing.take(cursor.window).collect();
+            (!asked.is_empty()).then(|| self.exchange(group, wanted, cursor, asked))
         };
-        let mut calls: FuturesUnordered<_> = self.transport.peers().into_iter().map(call).collect();
         let mut copies = vec![None; wanted.len()];
-        let mut peers = Peers::Unable;
-        while copies.contains(&None)
-            && let Some(response) = calls.next().await
-        {
-            match response {
-                Ok(response) => {
-                    peers = Peers::Responded;
-                    take_verified(wanted, &response, &mut copies);
-                }
-                Err(error) if peers == Peers::Unable && !error.is_rejection() => {
-                    peers = Peers::Unreachable;
-                }
-                Err(_) => {}
-            }
+        let mut calls = FuturesUnordered::new();
+        for peer in self.transport.peers() {
+            let (next, window) = (0, FIRST_ITEMS);
+            calls.extend(ask(Cursor { peer, next, window }, &copies));
         }
+        let (mut has_response, mut may_respond, mut is_complete) = (false, false, true);
+        while copies.contains(&None)
+            && let Some(exchange) = calls.next().await
+        {
+            let (mut cursor, asked) = (exchange.cursor, exchange.asked);
+            match exchange.response {
+                Ok(response) => {
+                    let covered = take_verified(wanted, &asked, &response, &mut copies);
+                    has_response = true;
+                    // An item that the peer cannot read now must not block those after it.
+                    is_complete &= covered > 0;
+                    cursor.next = asked[covered.saturating_sub(1)] + 1;
+                    if exchange.took < self.deadline / 4 {
+                        cursor.window = 2 * covered.max(1);
+                    }
+                }
+                Err(error) if error.sent && !error.is_rejection() && asked.len() > 1 => cursor.window = 1,
+                Err(error) => {
+                    may_respond |= !error.is_rejection() || error.is_overload();
+                    is_complete = false;
+                    continue;
+                }
+            }
+            calls.extend(ask(cursor, &copies));
+        }
+        let peers = match has_response {
+            true if is_complete => Peers::Responded,
+            true => Peers::Incomplete,
+            false if may_respond => Peers::Unreachable,
+            false => Peers::Unable,
+        };
         (copies, peers)
+    }
+
+    async fn exchange(&self, group: GroupId, wanted: &[Wanted], cursor: Cursor, asked: Vec<usize>) -> Exchange {
+        let items: Vec<Item> = asked.iter().map(|at| wanted[*at].item).collect();
+        let deadline = self.deadline + transmission_time(asked.iter().map(|at| wanted[*at].len as usize).sum());
+        let (request, began) = (wire::encode(&items, Vec::new()), Instant::now());
+        let response = self
+            .transport
+            .request(cursor.peer, Message::Repair, group, request, deadline)
+            .await;
+        Exchange {
+            cursor,
+            asked,
+            took: began.elapsed(),
+            response,
+        }
     }
 }
 
-fn take_verified(wanted: &[Wanted], response: &Bytes, copies: &mut [Option<Bytes>]) {
+/// Returns how many of the items that were asked for the response covers.
+fn take_verified(wanted: &[Wanted], asked: &[usize], response: &Bytes, copies: &mut [Option<Bytes>]) -> usize {
     let Ok((lengths, mut tail)) = wire::decode::<Lengths>("repair response", response) else {
-        return;
+        return 0;
     };
-    for ((wanted, copy), len) in wanted.iter().zip(copies).zip(lengths) {
+    for (&at, &len) in asked.iter().zip(&lengths) {
         let Some(len) = len else { continue };
         let bytes = tail.split_to(tail.len().min(len as usize));
-        if copy.is_none() {
-            *copy = wanted.verify(bytes);
+        if copies[at].is_none() {
+            copies[at] = wanted[at].verify(bytes);
         }
     }
+    lengths.len().min(asked.len())
 }
 
 /// Serves other nodes' repairs from this node's data, whether or not its groups run. Clones are the same.
@@ -145,7 +208,12 @@ pub(in crate::replication) async fn respond(
     for item in items.into_iter().take(REQUEST_ITEMS.get()) {
         let copy = match item {
             Item::Entry { term, index } => read_entry(machine, term, index).await,
-            Item::Bytes { incarnation, end, len } => read_bytes(machine, incarnation, end, len).await,
+            Item::Bytes { incarnation, end, len } => match read_bytes(machine, incarnation, end, len).await {
+                Ok(pieces) => Some(pieces),
+                Err(ReadError::Gone | ReadError::Damaged { .. }) => None,
+                // The copy may be intact.
+                Err(_) => break,
+            },
         };
         let len = copy.as_ref().map(|pieces| pieces.iter().map(Bytes::len).sum::<usize>());
         let is_first = total == 0;
@@ -184,32 +252,29 @@ pub(in crate::replication) async fn read_bytes(
     incarnation: u64,
     end: u64,
     len: u32,
-) -> Option<Vec<Bytes>> {
+) -> Result<Vec<Bytes>, ReadError> {
     if u64::from(len) > REQUEST_BYTES {
-        return None;
+        return Err(ReadError::Gone);
     }
     let machine = machine.clone();
     let view = GroupView { machine };
-    let mut at = end.checked_sub(len.into())?;
+    let mut at = end.checked_sub(len.into()).ok_or(ReadError::Gone)?;
     let mut pieces = Vec::new();
     while at < end {
         let read = view.read_or(OnCorruption::Report, incarnation, Offset(at), Offset(end));
-        let read = read.await.ok()?;
+        let read = read.await?;
         at += read.iter().map(|piece| piece.len() as u64).sum::<u64>();
         pieces.extend(read);
     }
-    Some(pieces)
+    Ok(pieces)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures_util::future::{BoxFuture, ready};
 
     use super::*;
-    use crate::ids::MemberId;
-    use crate::peer::{PeerError, PeerErrorKind};
+    use crate::peer::PeerErrorKind;
     use crate::replication::{state_machine::apply::tests::with_log_async, tests::LossyIndex, transport::Transport};
 
     const ENTRY: Item = Item::Entry { term: 2, index: 300 };
@@ -252,12 +317,13 @@ mod tests {
         for (lengths, tail, expected) in table {
             let response = wire::encode(&lengths, vec![tail.into()]).concat().into();
             let mut copies = [None, None];
-            take_verified(&wanted, &response, &mut copies);
+            take_verified(&wanted, &[0, 1], &response, &mut copies);
             assert_eq!(copies, expected.map(|copy| copy.map(Bytes::from)), "{tail:?}");
         }
     }
 
-    /// One peer for each letter: it answers without a copy (`a`), rejects the request (`r`), or is unreachable (`u`).
+    /// One peer for each letter: it has no copy (`a`), cannot read it now (`e`),
+    /// rejects the request (`r`), or is unreachable (`u`).
     struct Scripted(&'static str);
 
     impl Transport for Scripted {
@@ -275,7 +341,8 @@ mod tests {
         ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
             let unsent = |kind| Err(PeerError { sent: false, kind });
             Box::pin(ready(match self.0.as_bytes()[to.0 as usize] {
-                b'a' => Ok(wire::encode(&Lengths::new(), Vec::new()).concat().into()),
+                b'a' => Ok(wire::encode(&vec![None::<u32>], Vec::new()).concat().into()),
+                b'e' => Ok(wire::encode(&Lengths::new(), Vec::new()).concat().into()),
                 b'r' => unsent(PeerErrorKind::NotExecuted("rejected".into())),
                 _ => unsent(PeerErrorKind::NoAddress),
             }))
@@ -283,11 +350,12 @@ mod tests {
     }
 
     #[test]
-    fn the_most_promising_response_counts_in_any_order() {
-        let table: [(&[&str], Peers); 3] = [
+    fn no_response_is_distinguished_from_no_copy() {
+        let table: [(&[&str], Peers); 4] = [
             (&["", "r", "rr"], Peers::Unable),
             (&["u", "ru", "ur"], Peers::Unreachable),
-            (&["a", "au", "ua", "ar", "ra"], Peers::Responded),
+            (&["au", "ua", "ar", "ra", "e", "ae"], Peers::Incomplete),
+            (&["a", "aa"], Peers::Responded),
         ];
         with_log_async(LossyIndex::new(), &[], async |machine, _| {
             let wanted = Wanted {

@@ -6,12 +6,14 @@
 //! | `exchange` | the request to other replicas, and its response |
 //! | `worker` | makes the attempts of a running node; purges unreadable entries; transfers leadership |
 //! | `startup` | makes those until the groups have started, and decides whether they can |
-//! | `scrubber` | verifies the whole journal, in the background and on demand |
+//! | `scrubber`, `index_scrub`, `pace` | verify the journal and the index, in the background and on demand |
 //!
 //! Readers and the scrubber only report [suspects](super::suspects). One task repairs them, so that each is fetched once.
 
 mod attempt;
 pub(super) mod exchange;
+mod index_scrub;
+mod pace;
 pub(super) mod scrubber;
 pub(super) mod startup;
 pub(super) mod worker;

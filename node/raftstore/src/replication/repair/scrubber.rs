@@ -1,29 +1,25 @@
-//! Scrubber: verifies every record of the journal, so that corruption is repaired before a second copy fails.
+//! Scrubber: verifies the index and the journal, so that corruption is repaired before a second copy fails.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::rt::{self, Quantum};
+use net::rt;
 use serde::{Deserialize, Serialize};
 use storage::journal::{Journal, JournalError, Position, SegmentInfo};
 
 use super::Repairer;
+use super::pace::Pace;
 use crate::replication::suspects::Finder;
 use crate::ticks::Ticks;
 
 /// The pause between background passes, and after a start that has verified the whole journal.
 const PASS_PAUSE: Duration = Duration::from_secs(30);
 
-/// The most bytes of one step. A step takes a second's worth of the rate, so that an idle node wakes rarely.
-const STEP_BYTES: Quantum = Quantum::new(8 << 10..=4 << 20);
-
-/// How long a pass waits for one attempt. The attempt continues afterwards.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// How often the journal repeats its checkpoint while it is written to.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 
-/// The result of one pass over a node's journal.
+/// The result of one pass over a node's index and journal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
     /// Segments that were verified.
@@ -34,14 +30,20 @@ pub struct ScrubReport {
     pub found: u64,
     /// Corrupt records that were repaired during the pass.
     pub repaired: u64,
-    /// Records that are needed, and still corrupt after the pass.
+    /// Records that are needed, and still corrupt after the pass. A corrupt index counts as one.
     pub corrupt: u64,
+    /// Those of which every other node has responded that it has no intact copy.
+    #[serde(default)]
+    pub without_copy: u64,
+    /// Whether the index is corrupt.
+    #[serde(default)]
+    pub index_corrupt: bool,
 }
 
-/// A part of the journal could not be verified.
+/// A part of the index or the journal could not be verified.
 #[derive(Debug, thiserror::Error)]
 #[error("the scrub is incomplete: {0}. Check the disk")]
-pub struct ScrubError(JournalError);
+pub struct ScrubError(io::Error);
 
 /// Scrubs again and again, at `rate` bytes per second. `resume_at_ms` is the wall clock, if the start has skipped segments: then the first
 /// pass begins at once, and where an uninterrupted scrubber would be by now.
@@ -52,8 +54,8 @@ pub(in crate::replication) async fn run(repairer: Arc<Repairer>, rate: u64, resu
         None => rt::sleep(PASS_PAUSE).await,
     }
     loop {
-        if let Err(error) = repairer.scrub_from(first, Some(rate)).await {
-            tracing::warn!(event = "scrub_failed", %error, "background scrub failed to read part of the journal");
+        if let Err(error) = repairer.scrub_from(first, Pace::BytesPerSecond(rate)).await {
+            tracing::warn!(event = "scrub_failed", %error, "background scrub failed to read part of the data");
         }
         rt::sleep(PASS_PAUSE).await;
     }
@@ -83,20 +85,20 @@ pub(in crate::replication) async fn repeat_checkpoints(journal: Journal, ticks: 
 }
 
 impl Repairer {
-    /// One pass over what is durable now, at `rate` bytes per second if there is one.
-    pub(crate) async fn scrub(&self, rate: Option<u64>) -> Result<ScrubReport, ScrubError> {
-        self.scrub_from(0, rate).await
+    /// One pass over what is durable now, without a rate limit.
+    pub(crate) async fn scrub(&self) -> Result<ScrubReport, ScrubError> {
+        self.scrub_from(0, Pace::Unlimited).await
     }
 
     /// The same, beginning at segment `first`. The earlier ones come last.
-    async fn scrub_from(&self, first: u64, rate: Option<u64>) -> Result<ScrubReport, ScrubError> {
+    async fn scrub_from(&self, first: u64, pace: Pace) -> Result<ScrubReport, ScrubError> {
         let mut segments = self.journal.segments();
         segments.sort_by_key(|segment| segment.id < first);
         let before = self.suspects.status();
         let mut report = ScrubReport::default();
-        let mut first_error = None;
+        let mut first_error = self.scrub_index(pace).await.err().map(ScrubError);
         for segment in segments {
-            match self.scrub_segment(segment.id, segment.bytes, rate).await {
+            match self.scrub_segment(segment.id, segment.bytes, pace).await {
                 Ok(bytes) => report.bytes += bytes,
                 Err(error) => first_error = first_error.or(Some(error)),
             }
@@ -111,31 +113,31 @@ impl Repairer {
             found: after.found - before.found,
             repaired: after.repaired - before.repaired,
             corrupt: after.corrupt,
+            without_copy: after.without_copy,
+            index_corrupt: after.is_index_corrupt,
             ..report
         })
     }
 
     /// Verifies a segment up to `end`, and returns how many bytes it read.
-    async fn scrub_segment(&self, segment: u64, end: u64, rate: Option<u64>) -> Result<u64, ScrubError> {
-        let step = rate.unwrap_or(STEP_BYTES.get_u64()).min(STEP_BYTES.get_u64());
+    async fn scrub_segment(&self, segment: u64, end: u64, pace: Pace) -> Result<u64, ScrubError> {
+        let step = pace.step_bytes();
         let mut bytes = 0;
         let mut next = Some(0);
         while let Some(offset) = next.filter(|offset| *offset < end) {
             let journal = self.journal.clone();
             let scrubbed = rt::offload(async move { journal.scrub(Position { segment, offset }, step).await }).await;
             let scrubbed = scrubbed.unwrap_or(Err(JournalError::Closed));
-            let scrubbed = scrubbed.map_err(ScrubError)?;
+            let scrubbed = scrubbed.map_err(|error| ScrubError(io::Error::other(error)))?;
             for corruption in scrubbed.corruptions {
                 if let Some(extent) = self.suspects.report_corruption(corruption, Finder::Scrub) {
-                    let _attempted = rt::timeout(ATTEMPT_TIMEOUT, self.suspects.attempt_now(extent)).await;
+                    self.suspects.attempt_now(extent).await;
                 }
             }
             self.suspects.count_scrubbed(scrubbed.bytes);
             bytes += scrubbed.bytes;
             next = scrubbed.next;
-            if let Some(rate) = rate {
-                rt::sleep(Duration::from_secs_f64(scrubbed.bytes as f64 / rate as f64)).await;
-            }
+            pace.pause_after(scrubbed.bytes).await;
         }
         Ok(bytes)
     }

@@ -50,10 +50,14 @@ fn next_step(findings: &Findings, waited: Duration, without_copy: WithoutCopy) -
         // No request was made: without its header, a copy could not be verified.
         None if findings.has_unapplied => Step::Fail("the header of an unapplied entry is corrupt"),
         _ if findings.has_unapplied && waited >= UNAPPLIED_TIMEOUT => {
-            Step::Fail("an unapplied entry is corrupt, and no reachable node has a copy")
+            Step::Fail("an unapplied entry is corrupt, and no node has provided a copy")
         }
         _ if findings.has_unapplied => Step::Retry,
-        Some(Peers::Unreachable) if findings.outcome() == Outcome::Corrupt && waited < APPLIED_TIMEOUT => Step::Retry,
+        Some(Peers::Unreachable)
+            if !matches!(findings.outcome(), Outcome::Intact { .. }) && waited < APPLIED_TIMEOUT =>
+        {
+            Step::Retry
+        }
         _ => Step::Start,
     }
 }
@@ -93,7 +97,7 @@ impl Repairer {
             });
             sweeping.await.map_err(std::io::Error::other)??;
         }
-        let began = Instant::now();
+        let mut last_progress = Instant::now();
         let mut done: Vec<(Suspect, Findings)> = Vec::new();
         // Once no peer is reachable, each further request would wait for its deadline.
         let mut may_ask = true;
@@ -102,7 +106,10 @@ impl Repairer {
                 let known = (!may_ask).then_some(Peers::Unreachable);
                 let findings = self.attempt(suspect, known).await?;
                 may_ask = findings.peers != Some(Peers::Unreachable);
-                let step = next_step(&findings, began.elapsed(), without_copy);
+                if findings.repaired {
+                    last_progress = Instant::now();
+                }
+                let step = next_step(&findings, last_progress.elapsed(), without_copy);
                 row_of(step, &findings).record();
                 match step {
                     Step::Start => done.push((suspect, findings)),
@@ -201,6 +208,7 @@ mod tests {
         for (corrupt, peers, waited, expected) in table {
             let findings = Findings {
                 repaired: false,
+                lacks_copy: false,
                 applied: Vec::from_iter((corrupt == "applied").then(|| (GroupId(0), log_id(1, 1)))),
                 has_unapplied: corrupt == "unapplied",
                 has_chunks: corrupt == "chunk",

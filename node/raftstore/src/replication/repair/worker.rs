@@ -88,7 +88,9 @@ impl Worker {
             } else if reported > index {
                 machine.retention.stop_sending_below(index + 1);
                 group.purge_requested.fetch_max(index + 1, Ordering::Relaxed);
-                group.raft.trigger().purge_log(index).await
+                let triggered = group.raft.trigger().purge_log(index).await;
+                self.repairer.suspects.abandon_entries(group.number, index);
+                triggered
             } else {
                 group.raft.trigger().snapshot().await
             };
@@ -104,7 +106,8 @@ impl Worker {
     /// Transfers the leadership of a group that cannot send a follower what it needs. Returns whether there was a successor.
     async fn transfer(&self, group: GroupId, entry: Option<u64>) -> bool {
         let group = &self.groups[group.index()];
-        if group.leading_term().is_none() {
+        let is_purged = entry.is_some_and(|entry| entry < group.machine.log.state().first);
+        if is_purged || group.leading_term().is_none() {
             return false;
         }
         // If no quorum has the entry, no follower can catch up, and nothing commits until another node leads.

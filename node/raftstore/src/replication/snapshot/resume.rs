@@ -2,12 +2,21 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use net::rt::{Instant, Quantum};
 use storage::journal::Position;
 
 use crate::keys::{Chunk, ChunkRef, Location};
 use crate::replication::{read::chunks::verify, state_machine::StateMachine, transport::runs::Run};
 use crate::stream::Offset;
+
+/// How long the runs of one offer are verified. The rest are sent again, so that a slow disk cannot make every offer
+/// miss its deadline.
+const VERIFY_FOR: Duration = Duration::from_secs(5);
+
+/// Runs that are verified between two checks of the time.
+const VERIFY_RUNS: Quantum = Quantum::new(4..=128);
 
 /// A run that the journal has.
 pub(crate) struct FoundRun {
@@ -33,7 +42,14 @@ impl StateMachine {
             .iter()
             .map(|found| ChunkRef::from(&found.run.chunk(found.position)))
             .collect();
-        let mut is_valid = verify(&self.journal, &chunks).await.into_iter();
+        let (began, mut is_valid) = (Instant::now(), Vec::new());
+        for part in chunks.chunks(VERIFY_RUNS.get()) {
+            is_valid.extend(verify(&self.journal, part).await);
+            if began.elapsed() >= VERIFY_FOR {
+                break;
+            }
+        }
+        let mut is_valid = is_valid.into_iter();
         found.retain(|_| is_valid.next().unwrap_or(false));
         Ok(found)
     }

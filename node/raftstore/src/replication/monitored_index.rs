@@ -1,0 +1,114 @@
+//! Detection of index corruption: whichever operation meets it, the node records it.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use storage::disk::Fut;
+use storage::index::{Batch, Index, Page, View};
+use tokio::sync::Notify;
+
+/// What is known about corruption of the index. Takes no lock, because the index is used under others.
+#[derive(Default)]
+pub(crate) struct IndexHealth {
+    /// This process has found corruption.
+    is_found: AtomicBool,
+    /// An earlier process has, and no scrub has verified the index since.
+    is_inherited: AtomicBool,
+    changed: Notify,
+}
+
+impl IndexHealth {
+    pub(crate) fn is_found(&self) -> bool {
+        self.is_found.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_corrupt(&self) -> bool {
+        self.is_found() || self.is_inherited.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_inherited(&self, is_inherited: bool) {
+        self.is_inherited.store(is_inherited, Ordering::Release);
+        self.changed.notify_waiters();
+    }
+
+    /// Records an error that indicates corruption.
+    pub(crate) fn observe<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        result.inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData && !self.is_found.swap(true, Ordering::AcqRel) {
+                tracing::error!(event = "data_damaged", %error, "index corruption detected; check the disk");
+                self.changed.notify_waiters();
+            }
+        })
+    }
+
+    pub(crate) async fn wait_until_corrupt(&self) {
+        loop {
+            let changed = self.changed.notified();
+            if self.is_corrupt() {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+/// An index or a view whose errors are observed.
+pub(crate) struct Monitored<T> {
+    pub(crate) inner: T,
+    pub(crate) health: Arc<IndexHealth>,
+}
+
+impl View for Monitored<Box<dyn View>> {
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.health.observe(self.inner.scan(from, to, limit))
+    }
+}
+
+impl Index for Monitored<Arc<dyn Index>> {
+    fn write(&self, batch: Batch) -> io::Result<()> {
+        self.health.observe(self.inner.write(batch))
+    }
+
+    fn is_full(&self) -> bool {
+        self.inner.is_full()
+    }
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        self.health.observe(self.inner.get(key))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.health.observe(self.inner.scan(from, to, limit))
+    }
+
+    fn scan_stored(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
+        self.health.observe(self.inner.scan_stored(from, to, limit))
+    }
+
+    fn verify_files(&self) -> io::Result<()> {
+        self.health.observe(self.inner.verify_files())
+    }
+
+    fn view(&self) -> io::Result<Box<dyn View>> {
+        let (inner, health) = (self.health.observe(self.inner.view())?, self.health.clone());
+        Ok(Box::new(Monitored { inner, health }))
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<(Bytes, Bytes)>> {
+        self.health.observe(self.inner.last(from, to))
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.health.observe(self.inner.flush())
+    }
+
+    fn flush_async(&self) -> Fut<'_, io::Result<()>> {
+        Box::pin(async { self.health.observe(self.inner.flush_async().await) })
+    }
+
+    fn approximate_bytes(&self) -> u64 {
+        self.inner.approximate_bytes()
+    }
+}
