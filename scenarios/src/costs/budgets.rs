@@ -19,7 +19,7 @@ const MESSAGE_STEPS: u64 = 4;
 const ENTRY_STEPS: u64 = 18;
 
 /// The reads of the index for an entry other than an append, on one replica.
-const ENTRY_INDEX_READS: u64 = 4;
+const ENTRY_INDEX_READS: u64 = 5;
 
 /// The most messages that a node sends to another in a second regardless of groups: pings, announcements and polls.
 const PEER_MESSAGES: u64 = 5;
