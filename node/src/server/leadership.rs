@@ -1,5 +1,4 @@
-//! Placement of leaders: spreads them over the nodes, and moves them off a node whose disk is stalled or nearly full, or whose object
-//! store is the wrong one.
+//! Placement of leaders: spreads them over the nodes, and moves them off a node that cannot do its work.
 
 use std::{sync::Arc, time::Duration};
 
@@ -44,7 +43,8 @@ pub(super) async fn balance(service: Arc<Service>, lifecycle: Arc<Lifecycle>, mu
     }
 }
 
-/// Transfers the groups that this node leads while its disk is stalled or nearly full, and tells the others to transfer none to it.
+/// Transfers the groups that this node leads while its disk is stalled or nearly full, its object store is the wrong
+/// one, or other voters are fitter. Tells the others to transfer none to it.
 pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
     let every = service.config.raft.heartbeat;
     let mut watch = DiskStallDetector::new(&service.config.raft);
@@ -77,8 +77,11 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
         let is_corrupt = service.groups.integrity().corrupt > 0;
         // Its groups would be neither tiered nor backed up.
         let has_wrong_store = service.store_check.state().fault().is_some();
+        let fitness = service.fitness.verdict();
         let notice = match state {
-            DiskState::Healthy if was_full || is_corrupt || has_wrong_store => DiskState::Recovering,
+            DiskState::Healthy if was_full || is_corrupt || has_wrong_store || fitness.is_impaired => {
+                DiskState::Recovering
+            }
             state => state,
         };
         if announced != (notice, is_full) {
@@ -102,6 +105,8 @@ pub(super) async fn watch_disk(service: Arc<Service>, lifecycle: Arc<Lifecycle>)
             }
         } else if has_wrong_store {
             service.groups.transfer_to_healthy(&unavailable);
+        } else if !fitness.successors.is_empty() {
+            service.groups.transfer_to_one_of(&fitness.successors, &unavailable);
         }
     }
 }

@@ -41,6 +41,7 @@ impl PeerRequests {
                 Message::Reach => answer_reach(&service, operations.followed().as_deref(), &payload).await,
                 Message::Health => answer_health(&service, &payload).await,
                 Message::Capacity => Ok(operations.answer_capacity()),
+                Message::Fitness => Ok(service.fitness.answer(&payload).await),
                 Message::FindMark => service.store_check.answer(&payload).await,
                 Message::Scrub => service.scrubs.answer(&payload),
                 Message::ConfirmQuorum => match operations.confirm_quorum_without(from).await {

@@ -73,6 +73,7 @@ fn spawn_for_object_store(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>, st
 /// The tasks that watch peers, leaders and the disk.
 fn spawn_monitors(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>) {
     spawn_until_shutdown(service, "reachability", tasks::watch_reachability(service));
+    spawn_until_shutdown(service, "fitness", tasks::watch_fitness(service));
     spawn_until_shutdown(service, "stalled disk", watch_disk(service.clone(), lifecycle.clone()));
     drop(rt::spawn("notices", repeat_notice(service.clone(), lifecycle.clone())));
     spawn_until_shutdown(service, "events", control_tasks::report_events(service));

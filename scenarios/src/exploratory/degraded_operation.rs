@@ -24,6 +24,15 @@ pub(super) fn degraded_operation(source: &RngSource) -> Scenario {
     with_light_load("degraded-operation", shape, procedures)
 }
 
+pub(super) fn impaired_leader(source: &RngSource) -> Scenario {
+    let nodes = source.stream("impaired leader").random_range(3..=4);
+    let shape = Shape::of(nodes, 3).with_cold();
+    Scenario {
+        fault_phase: millis(40_000),
+        ..with_light_load("impaired-leader", shape, vec![Fault::ImpairLeader])
+    }
+}
+
 pub(super) fn tiering_thresholds() -> Scenario {
     let mut shape = Shape::of(3, 1).with_cold();
     let cold = &mut shape.config.cold;

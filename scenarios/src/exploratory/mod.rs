@@ -211,6 +211,8 @@ scenarios! {
         "a forced recovery, in some seeds from two directories with different corrupt records";
     "impeded-joins" = |_| misconfiguration::impeded_joins(),
         "nodes join while all disks are below their reserve, and after another has failed while it joined";
+    "impaired-leader" = degraded_operation::impaired_leader,
+        "a leader with a slow disk or without the object store hands over, unless all nodes share the fault";
     "load-balancer" = load_balancer::load_balancer,
         "a load balancer routes by /readyz/serving while nodes and links fail, and an evictor obeys a disruption budget";
     "tiering-thresholds" = |_| degraded_operation::tiering_thresholds(),

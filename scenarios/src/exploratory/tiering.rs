@@ -12,7 +12,7 @@ use jepsen::workload::{
 use net::rng::RngSource;
 use node::config::Config;
 use rand::RngExt;
-use sim::fault::Fault;
+use sim::fault::{Fault, Target};
 
 use crate::nemesis::{Schedule, faults, inject_and_heal, millis};
 use crate::scenario::{Loss, Scenario};
@@ -152,6 +152,10 @@ pub(super) fn sample_reference(config: &mut Config, rng: &mut impl RngExt) {
 pub(super) fn object_store_faults(rng: &mut impl RngExt) -> Vec<Fault> {
     vec![
         Fault::ColdOut,
+        Fault::RevokeStore {
+            whom: Target::Anyone,
+            only_writes: rng.random_bool(0.5),
+        },
         Fault::SlowCold {
             by: millis(rng.random_range(50..2500)),
         },

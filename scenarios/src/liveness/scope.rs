@@ -94,9 +94,11 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::CorruptRecord(whom)
         | Fault::DamageJournal(whom) => Scope::Records(whom),
         Fault::ClockSkew { .. } | Fault::ClockDrift { .. } | Fault::ClockJump { .. } => Scope::Clocks,
-        Fault::ColdOut | Fault::SlowCold { .. } | Fault::ColdFails { .. } | Fault::ColdLies { .. } => {
-            Scope::ObjectStore
-        }
+        Fault::ColdOut
+        | Fault::RevokeStore { .. }
+        | Fault::SlowCold { .. }
+        | Fault::ColdFails { .. }
+        | Fault::ColdLies { .. } => Scope::ObjectStore,
         Fault::LyingSync(_) | Fault::OlderDisk(_) => Scope::RestOfRun,
         Fault::RebuildNode(whom) => Scope::Records(whom),
         Fault::ReplaceDisk(_)
@@ -128,6 +130,7 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::InterruptRemoval(_)
         | Fault::AwaitRepair(_)
         | Fault::StallLeader
+        | Fault::ImpairLeader
         | Fault::SlowCatchUp { .. }
         | Fault::RestartWithSlowDns { .. }
         | Fault::StopMajority

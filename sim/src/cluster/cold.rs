@@ -81,6 +81,10 @@ impl Cluster {
 
     /// Ends all faults of the cold store.
     pub(crate) fn repair_cold(&self) {
+        self.0
+            .machines
+            .iter()
+            .for_each(|machine| machine.store_access.restore());
         self.change_cold(|faults| *faults = ColdFaults::default());
         #[cfg(feature = "sdk")]
         if let Some(s3) = &self.0.s3 {

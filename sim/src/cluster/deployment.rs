@@ -172,7 +172,9 @@ impl Cluster {
     fn object_store(&self, machine: &Machine, config: &Config) -> Option<Arc<dyn ColdStore>> {
         let other = machine.state().other_store.as_ref().map(SimulatedColdStore::mount);
         match config.cold.backend {
-            ColdBackend::S3 => other.or_else(|| Some(self.mount_cold(machine.clock.mount()))),
+            ColdBackend::S3 => {
+                other.or_else(|| Some(machine.store_access.guard(self.mount_cold(machine.clock.mount()))))
+            }
             ColdBackend::Local => {
                 machine.disk.touch(LOCAL_STORE);
                 Some(machine.local_store().mount())

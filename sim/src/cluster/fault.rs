@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     /// Every fault, and every form of those that have several.
-    const ALL: [&str; 108] = [
+    const ALL: [&str; 115] = [
         "crash leader-of-3",
         "power-loss everyone",
         "stop follower-of-0",
@@ -183,6 +183,7 @@ mod tests {
         "kill-when-healthy n1",
         "strand-leader",
         "stall-leader",
+        "impair-leader",
         "lose-zone n1,n4",
         "stale-roster n1",
         "add-node",
@@ -206,6 +207,7 @@ mod tests {
         "clock-jump n1,n3 by 5000ms",
         "mend-clock n1,n3",
         "cold-out",
+        "revoke-store n1 only-writes",
         "slow-cold by 300ms",
         "cold-fails before 1000ppm after 200ppm",
         "cold-lies 500ppm",

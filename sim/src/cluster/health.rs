@@ -58,7 +58,7 @@ pub struct Health {
     pub downtimes: Vec<Downtime>,
     /// By node id and condition: the periods in which it was observed, each from the observation before.
     pub conditions: BTreeMap<(u32, Condition), Vec<Range<u64>>>,
-    /// The network faults that the operator has caused, and the repairs, each with its time.
+    /// The faults that the operator has caused, and the repairs, each with its time.
     pub actions: Vec<(u64, Fault)>,
     /// By the id of a machine that was spare: from when on which node has received its requests.
     stand_ins: BTreeMap<u32, Vec<(u64, u32)>>,

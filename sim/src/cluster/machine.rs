@@ -12,6 +12,7 @@ use node::{Ending, Node};
 
 use super::Cluster;
 use super::damage::DiskFault;
+use super::store_access::StoreAccess;
 use crate::clock::SimulatedClock;
 use crate::cold::SimulatedColdStore;
 use crate::disk::{DiskCopy, PowerLoss, SimulatedDisk};
@@ -40,6 +41,7 @@ pub(crate) struct Machine {
     pub(crate) disk: SimulatedDisk,
     pub(crate) index: SimulatedIndex,
     pub(crate) clock: SimulatedClock,
+    pub(crate) store_access: StoreAccess,
     pub(super) rng: RngSource,
     state: Arc<ThreadBound<State>>,
 }
@@ -109,6 +111,7 @@ impl Machine {
             disk: SimulatedDisk::new(&rng, events.clone()),
             index: SimulatedIndex::new(&rng, events.clone()),
             clock: SimulatedClock::new(move || truth.now_ns(), events),
+            store_access: StoreAccess::default(),
             rng,
             state: Arc::default(),
         }

@@ -46,6 +46,7 @@ mod rare;
 mod replicas;
 mod restore;
 mod spans;
+mod store_access;
 mod subscriptions;
 mod upgrade;
 mod watch;

@@ -539,6 +539,13 @@ impl Journal {
         self.shared().state().sync_stats.times
     }
 
+    /// The median duration of the latest syncs within this time, if there were several.
+    pub fn median_sync(&self, within: Duration) -> Option<Duration> {
+        let shared = self.shared();
+        let since = shared.options.clock.now().saturating_sub(within);
+        shared.state().sync_stats.median_since(since)
+    }
+
     /// The first sync that began within the last `within`, for traces: how long ago, and how long it took.
     pub fn first_sync(&self, within: Duration) -> Option<(Duration, Duration)> {
         let shared = self.shared();

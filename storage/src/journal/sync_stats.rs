@@ -76,6 +76,14 @@ impl SyncStats {
         self.recent.iter().find(|(began, _)| *began >= time).copied()
     }
 
+    /// The lower median of the last syncs that began at this time or later. A single sync has none.
+    pub(super) fn median_since(&self, time: Duration) -> Option<Duration> {
+        let recent = self.recent.iter().filter(|(began, _)| *began >= time);
+        let mut durations: Vec<Duration> = recent.map(|(_, took)| *took).collect();
+        durations.sort_unstable();
+        (durations.len() > 1).then(|| durations[(durations.len() - 1) / 2])
+    }
+
     /// Adds a sync. Returns whether it was slow.
     pub(super) fn add(&mut self, began: Duration, took: Duration) -> bool {
         if self.recent.len() == RECENT {

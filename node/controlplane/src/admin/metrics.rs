@@ -44,6 +44,8 @@ const METRICS: &[Metric<Node>] = metric_table! {
         |node| Samples::optional(node.journal().space().map(|space| space.total));
     Gauge "holdfast_disk_refuses_appends" "1 while the disk is nearly full; the node then transfers leadership or rejects appends."
         |node| u8::from(node.journal().is_short_of_space());
+    Gauge "holdfast_leader_impaired" "1 while the node avoids leadership, because its peers have a faster disk or a working object store."
+        |node| u8::from(node.service.fitness.verdict().is_impaired);
 
     Gauge "holdfast_journal_corrupt_records" "Corrupt records that are not yet repaired; a corrupt index counts as one."
         |node| node.integrity.corrupt;

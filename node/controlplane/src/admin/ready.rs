@@ -93,6 +93,7 @@ fn facts(service: &Service, roster: Option<&Roster>) -> Facts {
     let mut defects = local_reasons(service);
     defects.extend(leaders.out_of_space());
     defects.extend(service.store_check.lacks_cold_data());
+    defects.extend(service.fitness.unready_reason());
     let peers: BTreeSet<_> = service.peers.known().into_keys().collect();
     // Only the roster tells a member that joined after the bootstrap whether groups wait for its vote.
     let lacks_roster = roster.is_none() && member.epoch() > 0 && !peers.is_empty();

@@ -22,6 +22,7 @@
 //! | `register` | versioned values in reserved streams |
 //! | `reservations` | what requests hold |
 //! | `scrub` | scrubs that an operator requests |
+//! | `fitness` | whether other voters could lead better than this node |
 //! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
 //! | `subscriptions` | subscriptions, and the tasks that wake their workers |
 //! | `tasks` | the background tasks of all parts |
@@ -38,6 +39,7 @@ pub mod catch_up;
 mod coalesce;
 pub(crate) mod early_appends;
 pub mod error;
+pub mod fitness;
 pub mod follow;
 mod fork_chain;
 pub mod forks;
@@ -95,6 +97,7 @@ use crate::{
     webhook::{Sender, Webhooks},
 };
 use buckets::{Buckets, Missing};
+use fitness::FitnessMonitor;
 use forks::Forks;
 use leaders::Leaders;
 use log_format::UpgradeUnfinished;
@@ -134,6 +137,7 @@ pub struct Service {
     pub quotas: Arc<Quotas>,
     pub scrubs: Arc<Scrubs>,
     pub store_check: Arc<StoreCheck>,
+    pub fitness: Arc<FitnessMonitor>,
     pub subscriptions: Arc<Subscriptions>,
 }
 
@@ -181,6 +185,8 @@ impl Service {
         let views = Arc::new(Views::new(&leaders, &base.membership, &queries, base.clock.now_ms()));
         let mirrors = Arc::new(Mirrors::new(leaders.clone(), views.clone(), base.waiters.clone()));
         let store_check = StoreCheck::new(leaders.clone(), base.membership.clone(), base.cold.clone());
+        let store_check = Arc::new(store_check);
+        let fitness = Arc::new(FitnessMonitor::new(leaders.clone(), store_check.clone()));
         let uploads = Uploads::new(&config, base.cold.clone(), base.names.clone(), base.membership.clone());
         let writer = Arc::new(Writer::new(
             leaders.clone(),
@@ -226,7 +232,8 @@ impl Service {
             reader,
             forks,
             quotas,
-            store_check: Arc::new(store_check),
+            store_check,
+            fitness,
             scrubs,
             subscriptions,
         }

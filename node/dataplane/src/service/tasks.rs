@@ -31,6 +31,10 @@ pub fn check_store(service: &Service) -> Task {
     Box::pin(service.store_check.clone().run())
 }
 
+pub fn watch_fitness(service: &Service) -> Task {
+    Box::pin(service.fitness.clone().run())
+}
+
 pub fn watch_reachability(service: &Service) -> Task {
     Box::pin(reachability::watch(service.leaders.clone()))
 }

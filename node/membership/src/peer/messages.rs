@@ -97,6 +97,8 @@ messages! {
     Refill = 0x4c, Ordinary, "the sender's member id" => "empty, after the transfer";
     /// Asks for the free space of a node and the sizes of its replicas, to plan moves.
     Capacity = 0x4d, Ordinary, "empty" => "JSON, see `operations`";
+    /// Asks how well the receiver could lead.
+    Fitness = 0x4f, Ordinary, "one byte, 1 to probe the object store first" => "JSON, see `service::fitness`";
     /// Asks whether the receiver's object store has a mark.
     FindMark = 0x50, Ordinary, "a `Mark` or null, as JSON" => "JSON, see `service::store_check`";
     /// A piece of a Raft snapshot.
@@ -144,8 +146,8 @@ mod tests {
         assert_eq!(
             kinds.collect::<Vec<_>>().join(" "),
             "AppendEntries=01 Vote=02 PreVote=03 TransferLeader=04 Compare=05 ReadIndex=40 Clock=41 Notice=42 Usage=43 Announce=44 \
-             Reach=47 Health=48 Scrub=49 ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d FindMark=50 SnapshotPiece=81 SnapshotOffer=82 Repair=83 \
-             Forward=c0 Query=c1 Wait=c2"
+             Reach=47 Health=48 Scrub=49 ConfirmQuorum=4a Release=4b Refill=4c Capacity=4d Fitness=4f FindMark=50 \
+             SnapshotPiece=81 SnapshotOffer=82 Repair=83 Forward=c0 Query=c1 Wait=c2"
         );
     }
 

@@ -67,7 +67,7 @@ impl Store {
                 },
                 Ok(Ok(Err(error))) => StoreError::failed(error),
                 Ok(Err(error)) => StoreError::failed(error),
-                Err(rt::Elapsed) => return Err(StoreError::TimedOut),
+                Err(rt::Elapsed) => return Err(self.count_failure(StoreError::TimedOut)),
             };
             count(&self.traffic.failures, 1);
             if !backoff.wait().await {

@@ -4,6 +4,8 @@
 //! mark-DATA-START      outside of any cluster's prefix, since a node puts it before it joins one
 //! ```
 
+use std::time::Duration;
+
 use net::rt::Instant;
 
 use super::envelope::Kind;
@@ -14,6 +16,9 @@ use crate::identity::Mark;
 
 /// What the names of all marks begin with.
 pub const MARK_PREFIX: &str = "mark-";
+
+/// How long a probe retries its write.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const MARK: Kind = Kind {
     magic: b"HFMK",
@@ -45,6 +50,16 @@ impl Store {
             let _removed = self.remove_unowned(earlier).await;
         }
         Ok(())
+    }
+
+    /// Tests the permissions to write, read and list. A put of the existing mark changes nothing, and reads it back.
+    ///
+    /// # Errors
+    /// If the object store is unreachable, or rejects a request.
+    pub async fn probe_with_mark(&self, mark: Mark) -> Result<(), StoreError> {
+        let until = Instant::now() + self.options.patience.min(PROBE_TIMEOUT);
+        self.put_unowned(&key_of(mark), &packed(MARK, &()), until).await?;
+        self.put_mark(mark).await
     }
 
     /// Whether a mark is in this store.

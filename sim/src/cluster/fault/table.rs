@@ -26,9 +26,18 @@ const NOTHING: &[Fault] = &[];
 /// The folder of the journal on a node's disk.
 const JOURNAL: &str = "journal";
 
+const KIND_COUNT: usize = {
+    let (mut count, mut row) = (0, 0);
+    while row < ROWS.len() {
+        count += !matches!(ROWS[row].1, [Property::Repair]) as usize;
+        row += 1;
+    }
+    count
+};
+
 /// The words of all faults that break something.
-pub const KINDS: [&str; 92] = {
-    let (mut kinds, mut next, mut row) = ([""; 92], 0, 0);
+pub const KINDS: [&str; KIND_COUNT] = {
+    let (mut kinds, mut next, mut row) = ([""; KIND_COUNT], 0, 0);
     while row < ROWS.len() {
         if !matches!(ROWS[row].1, [Property::Repair]) {
             kinds[next] = ROWS[row].0;
@@ -36,7 +45,6 @@ pub const KINDS: [&str; 92] = {
         }
         row += 1;
     }
-    assert!(next == kinds.len(), "there are fewer faults");
     kinds
 };
 
@@ -465,6 +473,10 @@ faults! { |cluster|
     /// The disk of a leader stalls. The other nodes must accept writes.
     StallLeader = "stall-leader", healed by NOTHING, Procedure => cluster.queue("stall a leader", cluster.clone().stall_leader());
 
+    /// All nodes have a slow disk or lose the object store, and then only a leader. Only then must leadership move.
+    ImpairLeader = "impair-leader", healed by NOTHING, Procedure
+        => cluster.queue("impair a leader", cluster.clone().impair_leader());
+
     /// A node misses writes to all groups, and must catch up behind a bottleneck.
     SlowCatchUp {
         /// The node.
@@ -537,6 +549,14 @@ faults! { |cluster|
 
     /// The object store is unreachable.
     ColdOut = "cold-out", healed by COLD_STORE => cluster.change_cold(|faults| faults.out = true);
+
+    /// The object store rejects the credentials of a node.
+    RevokeStore {
+        /// The nodes.
+        whom: Target = "{}",
+        /// Whether they can still read and list.
+        only_writes: bool = "only-writes",
+    } = "revoke-store", healed by COLD_STORE => cluster.each(whom, |it| it.store_access.revoke(*only_writes));
 
     /// Object store requests take longer.
     SlowCold {

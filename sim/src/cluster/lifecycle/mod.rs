@@ -16,6 +16,7 @@
 //! | `older_copy.rs` | a copy of a directory that predates a restart of its node |
 //! | `admin_drill.rs` | admin requests that must be accepted or rejected; pause, resume, cancel, leadership transfer |
 //! | `availability.rs` | failures that must not cause an outage |
+//! | `impairment.rs` | a leader with a slow disk, or without access to the object store |
 //! | `self_repair.rs` | a node that stays down until its replicas are rebuilt |
 //! | `slow_network.rs` | catch-up behind a bottleneck, and a restart with slow name lookups |
 //! | `outage.rs` | a temporary loss of the quorum |
@@ -27,6 +28,7 @@
 mod admin_drill;
 mod availability;
 mod configuration;
+mod impairment;
 mod impeded_join;
 mod inspection;
 mod membership;

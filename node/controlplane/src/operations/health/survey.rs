@@ -60,6 +60,10 @@ pub(super) struct MemberReport {
     pub(super) is_index_corrupt: bool,
     pub(super) routes: Routes,
     pub(super) is_shutting_down: bool,
+    /// Why it cannot use the object store.
+    pub(super) store_error: Option<String>,
+    /// Whether it avoids leadership, because its peers are fitter.
+    pub(super) is_impaired: bool,
     /// The members that did not respond to its probes.
     pub(super) unreachable: BTreeSet<MemberId>,
     /// The members that reached another state than this one by the same entries.
@@ -289,6 +293,8 @@ async fn own_report(service: &Service, request: &Request) -> MemberReport {
         is_index_corrupt: integrity.is_index_corrupt,
         routes,
         is_shutting_down: service.shutdown.is_begun() || journal.poisoned().is_some(),
+        store_error: service.fitness.store_error(),
+        is_impaired: service.fitness.verdict().is_impaired,
         unreachable,
         configuration: Configuration::of(service),
         diverged: groups.diverged_replicas().iter().map(|replica| replica.node).collect(),

@@ -334,6 +334,18 @@ fn an_outage_is_partial_total_or_the_isolation_of_this_node() {
 }
 
 #[test]
+fn a_slow_disk_is_a_warning_and_an_unusable_object_store_a_problem() {
+    let mut cluster = Cluster::new(3, 3);
+    cluster.report(2).is_impaired = true;
+    let health = cluster.health();
+    assert!(health.is_healthy && health.warnings[0].starts_with("node 2 avoids leadership"));
+    cluster.report(2).store_error = Some("AccessDenied".into());
+    let health = cluster.health();
+    assert_eq!(health.problems, ["node 2 cannot use the object store: AccessDenied"]);
+    assert_eq!((health.tolerated_failures, health.warnings.len()), (1, 0));
+}
+
+#[test]
 fn a_member_of_an_earlier_version_is_judged_by_its_log() {
     let mut cluster = Cluster::new(3, 3);
     *cluster.report(2) = MemberReport {

@@ -207,6 +207,10 @@ fn defects(survey: &Survey, roster: &Roster, node: &RosterNode) -> Vec<String> {
     });
     let defects = [
         report.is_shutting_down.then(|| "is shutting down".to_owned()),
+        report
+            .store_error
+            .as_ref()
+            .map(|error| format!("cannot use the object store: {error}")),
         disk.map(str::to_owned),
         report
             .is_index_corrupt
@@ -236,5 +240,10 @@ fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
     let few_voters = groups_where(survey, has_few_voters).filter(|_| roster.nodes.len() > 1);
     let few_voters =
         few_voters.map(|groups| format!("fewer than three nodes vote in {groups}: writes stop if one of them fails"));
-    few_voters.into_iter().chain(earlier).collect()
+    let impaired = survey.members_where(|report| report.is_impaired && report.store_error.is_none());
+    let impaired = impaired.into_iter().map(|member| {
+        let number = member.node();
+        format!("node {number} avoids leadership: its disk is slow, or it has recently lacked the object store")
+    });
+    few_voters.into_iter().chain(earlier).chain(impaired).collect()
 }

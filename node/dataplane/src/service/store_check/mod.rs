@@ -122,6 +122,17 @@ impl StoreCheck {
             .map(|fault| format!("this node {fault}"))
     }
 
+    /// How many requests to the S3 bucket have failed since the start.
+    pub(super) fn failed_requests(&self) -> u64 {
+        self.store.as_ref().map_or(0, |store| store.traffic().now().failures)
+    }
+
+    /// Tests the access to the S3 bucket, if there is one.
+    pub(super) async fn probe(&self) -> Result<(), StoreError> {
+        let Some(store) = &self.store else { return Ok(()) };
+        store.probe_with_mark(self.membership.mark()).await
+    }
+
     /// Verifies the store again and again, until it is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         let Some(store) = &self.store else { return };

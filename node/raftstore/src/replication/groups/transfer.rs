@@ -111,6 +111,17 @@ impl Groups {
         });
     }
 
+    /// Transfers the groups that this node leads to those of these members that can store appends, without waiting.
+    pub fn transfer_to_one_of(&self, members: &BTreeSet<MemberId>, unavailable: &Unavailable) {
+        let voters = self.led_here().flat_map(|group| group.voters());
+        let mut gone = &unavailable.gone | &unavailable.full;
+        gone.extend(voters.filter(|voter| !members.contains(voter)));
+        self.give_up_leadership(&Unavailable {
+            gone,
+            ..unavailable.clone()
+        });
+    }
+
     /// One step towards every member leading as many groups as the others: transfers at most one group to its preferred leader. Returns
     /// whether it did.
     pub async fn balance(&self, unavailable: &Unavailable) -> bool {

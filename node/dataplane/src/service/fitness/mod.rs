@@ -1,0 +1,146 @@
+//! Fitness to lead: a node whose object store requests fail, or whose syncs are slow, compares itself with its peers.
+//!
+//! A node without such symptoms sends no message and no probe. `rule` decides, and `server::leadership` transfers.
+
+mod rule;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use net::rt::{Instant, Mutex};
+
+use super::{leaders::Leaders, store_check::StoreCheck};
+use crate::ids::{GroupId, MemberId};
+use crate::peer::Message;
+pub use rule::Verdict;
+use rule::{CONFIRM_AFTER, Fitness, Hysteresis};
+
+/// The pause between two comparisons, and how long the result of a probe is reused.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The age up to which syncs count. It ends before a single burst of slow syncs could be confirmed.
+const SYNC_WINDOW: Duration = CONFIRM_AFTER.saturating_sub(INTERVAL);
+
+/// Measures this node, and compares it with the other voters of its groups.
+pub struct FitnessMonitor {
+    leaders: Arc<Leaders>,
+    store_check: Arc<StoreCheck>,
+    /// When the last probe ended. Locked during a probe, so that concurrent requests share it.
+    probed_at: tokio::sync::Mutex<Option<Instant>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Why the last probe failed.
+    store_error: Option<String>,
+    /// Whether a successor can use the object store.
+    successor_has_store: bool,
+    verdict: Verdict,
+}
+
+impl FitnessMonitor {
+    pub(super) fn new(leaders: Arc<Leaders>, store_check: Arc<StoreCheck>) -> Self {
+        Self {
+            leaders,
+            store_check,
+            probed_at: tokio::sync::Mutex::default(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Whether this node should lead, and who should instead.
+    pub fn verdict(&self) -> Verdict {
+        self.state.acquire().verdict.clone()
+    }
+
+    /// Why this node cannot use the object store, whether or not its peers can.
+    pub fn store_error(&self) -> Option<String> {
+        self.state.acquire().store_error.clone()
+    }
+
+    /// Why a load balancer should prefer another node. A fault that all nodes share is no reason.
+    pub fn unready_reason(&self) -> Option<String> {
+        let state = self.state.acquire();
+        let reason = "this node cannot use the object store, but other nodes can";
+        (state.store_error.is_some() && state.successor_has_store).then(|| reason.to_owned())
+    }
+
+    /// Responds to [`Message::Fitness`].
+    pub async fn answer(&self, payload: &[u8]) -> Vec<Bytes> {
+        // An idle node would not have noticed an outage.
+        if payload.first() == Some(&1) {
+            self.probe_store().await;
+        }
+        vec![serde_json::to_vec(&self.own()).unwrap_or_default().into()]
+    }
+
+    /// Compares periodically, until it is dropped.
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut hysteresis, mut failures) = (Hysteresis::default(), 0);
+        loop {
+            self.leaders.groups.ticks().wait(INTERVAL).await;
+            if self.store_check.failed_requests() > failures || self.store_error().is_some() {
+                self.probe_store().await;
+                failures = self.store_check.failed_requests();
+            }
+            let own = self.own();
+            let peers = if own.is_suspect() {
+                self.ask_voters().await
+            } else {
+                BTreeMap::new()
+            };
+            let verdict = hysteresis.observe(Instant::now(), own, &peers);
+            let mut state = self.state.acquire();
+            match (state.verdict.is_impaired, verdict.is_impaired) {
+                (false, true) => tracing::warn!(
+                    event = "leader_impaired",
+                    store_error = state.store_error,
+                    sync_ms = own.sync_ms,
+                    "the object store or the disk works better on other nodes; transferring leadership to them"
+                ),
+                (true, false) => {
+                    tracing::info!(event = "leader_eligible", "this node is eligible for leadership again")
+                }
+                _ => {}
+            }
+            state.successor_has_store = verdict.successors.iter().any(|peer| !peers[peer].store_fails);
+            state.verdict = verdict;
+        }
+    }
+
+    fn own(&self) -> Fitness {
+        let sync = self.leaders.groups.journal().median_sync(SYNC_WINDOW);
+        Fitness {
+            store_fails: self.store_error().is_some() || self.store_check.state().fault().is_some(),
+            sync_ms: sync.map(|sync| sync.as_millis() as u64),
+        }
+    }
+
+    async fn probe_store(&self) {
+        let mut probed_at = self.probed_at.lock().await;
+        if probed_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
+            let error = self.store_check.probe().await.err();
+            self.state.acquire().store_error = error.map(|error| error.to_string());
+            *probed_at = Some(Instant::now());
+        }
+    }
+
+    /// The fitness of the voters that share a group with this node. Earlier versions do not respond.
+    async fn ask_voters(&self) -> BTreeMap<MemberId, Fitness> {
+        let (config, groups, peers) = (&self.leaders.config, &self.leaders.groups, &self.leaders.peers);
+        let local = groups.ids().filter(|group| groups.is_local(*group));
+        let mut voters: BTreeSet<_> = local.flat_map(|group| groups.voter_sets(group)).flatten().collect();
+        voters.retain(|voter| *voter != groups.member_id() && peers.is_connected(*voter));
+        let request = Bytes::from(vec![u8::from(self.store_error().is_some())]);
+        let deadline = config.cold.patience + config.raft.rpc_deadline;
+        let responses = voters.into_iter().map(|voter| {
+            let asking = peers.request(voter, Message::Fitness, GroupId(0), vec![request.clone()], deadline);
+            async move { Some((voter, serde_json::from_slice::<Fitness>(&asking.await.ok()?).ok()?)) }
+        });
+        join_all(responses).await.into_iter().flatten().collect()
+    }
+}
