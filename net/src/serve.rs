@@ -3,6 +3,7 @@
 //! One port serves clients, peers and operators: [`sniff`] detects the protocol by the first bytes, [`serve_connection`] serves
 //! HTTP/1.1 and cleartext HTTP/2. [`Client`] sends requests.
 
+mod abort;
 mod chunked;
 mod client;
 mod connection;
@@ -17,6 +18,7 @@ mod sniff;
 mod stalled;
 mod unread;
 
+pub use abort::{Abort, AbortSignal};
 pub use client::{CallError, CallErrorKind, Client, ClientOptions, Duplex, Pieces, Secure};
 pub use connection::{Protocol, Windows, serve_connection, serve_connection_with};
 pub use error::ServeError;

@@ -86,25 +86,30 @@ pub(crate) async fn long_streams(lengths: [usize; 3]) {
 /// Compares `clients` that follow `streams` on one connection each with as many that have one SSE connection per stream.
 pub(crate) async fn follow(clients: usize, streams: usize) {
     let separate: Vec<_> = (0..streams)
-        .map(|at| format!("/v1/stream/rooms/{at}?offset=now&live=sse"))
+        .map(|at| (format!("GET /v1/stream/rooms/{at}?offset=now&live=sse"), ""))
         .collect();
     let (sse_kib, sse_us) = deliver(&separate, clients, streams).await;
-    let (kib, us) = deliver(&["/v1/follow?prefix=rooms/&offset=now".to_owned()], clients, streams).await;
+    let get = ("GET /v1/follow?prefix=rooms/&offset=now".to_owned(), "");
+    let (kib, us) = deliver(&[get], clients, streams).await;
+    let post = ("POST /v1/follow?offset=now".to_owned(), r#"{"prefix":"rooms/"}"#);
+    let (post_kib, _) = deliver(&[post], clients, streams).await;
     report(
         "follow",
         &format!(
             "{streams} streams per client: {kib:.0} KiB and {us:.1} µs of CPU per delivered message on one connection, \
-             {sse_kib:.0} KiB and {sse_us:.1} µs on {streams}; ratios {:.2} and {:.2}",
+             {sse_kib:.0} KiB and {sse_us:.1} µs on {streams}; ratios {:.2} and {:.2}; \
+             POST needs {:.2} times the memory of GET",
             kib / sse_kib,
-            us / sse_us
+            us / sse_us,
+            post_kib / kib
         ),
-        json!({ "kib": kib, "sse_kib": sse_kib, "cpu_us": us, "sse_cpu_us": sse_us }),
+        json!({ "kib": kib, "post_kib": post_kib, "sse_kib": sse_kib, "cpu_us": us, "sse_cpu_us": sse_us }),
     );
 }
 
-/// Each client opens all `paths`, and receives ten messages per stream. Returns the memory per client in KiB, and the CPU time per
+/// Each client sends all `requests`, and receives ten messages per stream. Returns the memory per client in KiB, and the CPU time per
 /// delivered message in µs, which includes the appends.
-async fn deliver(paths: &[String], clients: usize, streams: usize) -> (f64, f64) {
+async fn deliver(requests: &[(String, &str)], clients: usize, streams: usize) -> (f64, f64) {
     let folder = tempfile::tempdir().expect("a folder");
     let server = processes::start(folder.path(), "data", 1, "").remove(0);
     let client = connection();
@@ -115,13 +120,17 @@ async fn deliver(paths: &[String], clients: usize, streams: usize) -> (f64, f64)
     let before_kib = server.memory_kib().0;
     let received = Arc::new(AtomicUsize::new(0));
     let mut readers = Vec::new();
-    for path in paths.iter().cycle().take(paths.len() * clients) {
+    for (line, body) in requests.iter().cycle().take(requests.len() * clients) {
         let mut socket = rt::TcpStream::connect(&server.authority).await.expect("a connection");
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", server.authority);
+        let request = format!(
+            "{line} HTTP/1.1\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            server.authority,
+            body.len()
+        );
         socket.write_all(request.as_bytes()).await.expect("a request");
         let mut buffer = vec![0; 8 << 10];
         let head = socket.read(&mut buffer).await.expect("a response");
-        assert!(buffer[..head].starts_with(b"HTTP/1.1 200"), "{path} was rejected");
+        assert!(buffer[..head].starts_with(b"HTTP/1.1 200"), "{line} was rejected");
         let received = received.clone();
         readers.push(rt::spawn("reader", async move {
             while let Ok(read @ 1..) = socket.read(&mut buffer).await {

@@ -78,6 +78,8 @@ struct Item {
     error: Option<String>,
     #[serde(rename = "closeReason")]
     close_reason: Option<String>,
+    #[serde(rename = "snapshotOffset")]
+    snapshot: Option<String>,
 }
 
 /// Prints until a failure is permanent.
@@ -150,6 +152,7 @@ fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), 
         stream,
         error,
         close_reason,
+        snapshot,
     } = serde_json::from_slice(item).map_err(|_| invalid_event())?;
     let name = stream.as_deref().unwrap_or("a stream").escape_debug();
     if let Some(error) = error {
@@ -162,6 +165,11 @@ fn print_item(item: &[u8], json: bool, printer: &mut Printer<'_>) -> Result<(), 
         let _ = writeln!(printer.io.stderr, "holdfast: {name} {what}");
     }
     printer.report_close(&name, close_reason.as_deref());
+    if snapshot.is_some() {
+        printer.io.warn(format_args!(
+            "{name} has earlier data in its snapshot: use `holdfast stream read --offset snapshot`"
+        ));
+    }
     let label = format!("{name} ");
     match json_member(item, "data") {
         None => Ok(()),

@@ -153,7 +153,7 @@ enum StreamCommand {
     Read {
         #[command(flatten)]
         source: SourceArgs,
-        /// Start offset: -1 for the beginning, or an offset that the server returned.
+        /// Start offset: -1 for the beginning, snapshot, or an offset that the server returned.
         #[arg(long, default_value = "-1", allow_hyphen_values = true)]
         offset: String,
         #[command(flatten)]
@@ -163,7 +163,7 @@ enum StreamCommand {
     Tail {
         #[command(flatten)]
         source: SourceArgs,
-        /// Start offset: now, -1 for the beginning, or an offset that the server returned.
+        /// Start offset: now, -1 for the beginning, snapshot, or an offset that the server returned.
         #[arg(long, default_value = "now", allow_hyphen_values = true)]
         offset: String,
         /// Live read mode. long-poll preserves every byte; sse needs fewer requests, but normalizes the line breaks of text to LF.

@@ -91,6 +91,24 @@ impl<'a> Printer<'a> {
         }
     }
 
+    /// Prints a snapshot: the elements of a JSON array like messages without a time or an offset, other JSON like one
+    /// such message, and other bytes as they are.
+    pub(super) fn print_snapshot(&mut self, json: bool, body: &[u8]) -> Result<(), Failure> {
+        if !json {
+            return self.print(body);
+        }
+        let (open, close) = match (self.columns.need_envelope() && self.json, self.columns) {
+            (true, _) => (r#"{"offset":null,"time":null,"value":"#.to_owned(), "}\n"),
+            (false, Columns { timestamps, offsets }) => {
+                ("- ".repeat(usize::from(timestamps) + usize::from(offsets)), "\n")
+            }
+        };
+        for message in json_messages(body).unwrap_or_else(|| vec![body.trim_ascii()]) {
+            self.print(&[open.as_bytes(), message, close.as_bytes()].concat())?;
+        }
+        Ok(())
+    }
+
     /// Prints each message of an array on a line that begins with `label`.
     pub(super) fn print_messages(&mut self, label: &str, array: &[u8]) -> Result<(), Failure> {
         let invalid = || Failure::invalid_response("the response for a JSON stream is not an array");

@@ -2,13 +2,14 @@
 //!
 //! Bytes at an offset never change. So a truncated response is requested again from where it began, and the bytes that were
 //! printed already are skipped. Where offsets count bytes, as Holdfast's do, the new request begins behind them: the stream may
-//! have been trimmed meanwhile.
+//! have been trimmed meanwhile. A snapshot can be replaced, so it is printed only when it is complete.
 
 use http::HeaderMap;
 
 use super::{
     client::{Server, header, is_json, is_true, next_chunk},
     failure::Failure,
+    manage,
     printer::Printer,
     retry::Retry,
     source::Position,
@@ -34,6 +35,25 @@ pub(super) async fn catch_up(
     }
 }
 
+/// Warns if the response to a read from the beginning omits trimmed data that a snapshot covers.
+async fn warn_of_snapshot(
+    server: &Server,
+    position: &Position,
+    headers: &HeaderMap,
+    printer: &mut Printer<'_>,
+) -> Result<(), Failure> {
+    let start = header(headers, "stream-offset").and_then(|start| start.parse::<u64>().ok());
+    if position.offset == "-1" && start > Some(0) {
+        let head = manage::head(server, position.target(), printer.io).await?;
+        if head.headers().contains_key("stream-snapshot-offset") {
+            printer
+                .io
+                .warn("the beginning of this stream is only in its snapshot: read it with --offset snapshot");
+        }
+    }
+    Ok(())
+}
+
 /// The byte position at which a response begins, if its headers say so.
 fn first_byte(headers: &HeaderMap) -> Option<u64> {
     let next = header(headers, "stream-next-offset").filter(|next| next.len() == 20 && !is_json(headers))?;
@@ -56,17 +76,21 @@ async fn print_response(
                 let (head, mut body) = response.into_parts();
                 printer.check_support(&head.headers)?;
                 position.bind(&head.headers);
+                warn_of_snapshot(server, position, &head.headers, printer).await?;
+                let is_snapshot = position.offset == "snapshot" && head.headers.contains_key("stream-snapshot-offset");
                 let json = is_json(&head.headers);
-                let (mut array, mut skip) = (Vec::new(), printed);
+                let (mut whole, mut skip) = (Vec::new(), printed);
                 let failure = loop {
                     match next_chunk(&mut body).await {
                         Ok(None) => {
-                            if json {
-                                printer.print_body(true, &array)?;
+                            if is_snapshot {
+                                printer.print_snapshot(json, &whole)?;
+                            } else if json {
+                                printer.print_body(true, &whole)?;
                             }
                             return Ok(head.headers);
                         }
-                        Ok(Some(chunk)) if json => array.extend_from_slice(&chunk),
+                        Ok(Some(chunk)) if json || is_snapshot => whole.extend_from_slice(&chunk),
                         Ok(Some(chunk)) => {
                             let skipped = skip.min(chunk.len());
                             skip -= skipped;

@@ -22,6 +22,7 @@ impl Stream {
             _ => {}
         }
         self.snapshot = Some((at, Arc::new(blob.to_vec())));
+        self.had_snapshot = true;
         self.covered = self.covered.max(at);
         self.renew(moment.span);
         refused(204, "")
@@ -56,9 +57,18 @@ impl Stream {
         }
     }
 
-    /// The response to `offset=snapshot`; `None` if there is no snapshot.
+    /// The rejection after retention has deleted the snapshot. It is optional, because a cluster records only the
+    /// snapshots that are published with log format 10.
+    fn lost_snapshot(&self, reply: &Reply) -> Option<Expected> {
+        (self.had_snapshot && self.snapshot.is_none() && reply.status == 410)
+            .then(|| Expected::refused(410, "offset_trimmed"))
+    }
+
+    /// The response to `offset=snapshot`; `None` if it reads from the beginning.
     pub(super) fn read_snapshot(&self, reply: &Reply) -> Option<Expected> {
-        let (at, blob) = self.snapshot.as_ref()?;
+        let Some((at, blob)) = &self.snapshot else {
+            return self.lost_snapshot(reply);
+        };
         let objection = first([
             (reply.body != **blob, Mismatch::SnapshotContent),
             (reply.up_to_date, Mismatch::UpToDate),
@@ -79,6 +89,9 @@ impl Stream {
     pub(super) fn bootstrap(&self, Exchange { reply, moment, .. }: Exchange<'_>) -> Expected {
         let Some(reply) = reply else { return Expected::default() };
         let newest = self.snapshot.as_ref().map(|(at, _)| *at);
+        if let Some(rejection) = self.lost_snapshot(reply) {
+            return rejection;
+        }
         let content_type = reply.content_type.as_deref().unwrap_or_default();
         let boundary = content_type
             .strip_prefix("multipart/mixed; boundary=")

@@ -72,6 +72,8 @@ pub(crate) struct Stream {
     pub(crate) producers: BTreeMap<String, (u64, u64)>,
     /// The newest snapshot.
     pub(crate) snapshot: Option<(u64, Arc<Vec<u8>>)>,
+    /// Whether a snapshot was ever published.
+    pub(crate) had_snapshot: bool,
     /// Snapshots allow to delete what lies before this.
     pub(super) covered: u64,
     /// The latest request that has certainly renewed its TTL.
@@ -104,6 +106,7 @@ impl Stream {
             seq: None,
             producers: BTreeMap::new(),
             snapshot: None,
+            had_snapshot: false,
             covered: 0,
             used: at,
         }

@@ -30,14 +30,13 @@ pub(super) struct Framing {
 }
 
 impl Framing {
-    /// The framing that a request allows. `None` if hyper must send the response, because it may still read the request.
+    /// The framing that a request allows. `None` if its response has no body.
     pub(super) fn of_request(request: &Request<impl Body>) -> Option<Self> {
         let framing = Self {
             is_chunked: true,
             keeps_alive: true,
         };
-        (request.method() == Method::GET && request.body().is_end_stream())
-            .then(|| framing.limited_by(request.version(), request.headers()))
+        (request.method() != Method::HEAD).then(|| framing.limited_by(request.version(), request.headers()))
     }
 
     /// The framing of the response to that request. `None` if its length is known, or it chooses a framing itself.

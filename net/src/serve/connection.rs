@@ -102,7 +102,10 @@ where
             let service = service_fn(move |request| {
                 let watch = watches.watch_next();
                 let response = service.call(request);
-                response.map_ok(|response| response.map(|body| WatchedBody::new(body, watch)))
+                response.map_ok(|mut response| {
+                    watch.abort.fill(&mut response);
+                    response.map(|body| WatchedBody::new(body, watch))
+                })
             });
             let connection = http2::Builder::new(streams.clone())
                 .timer(HyperTimer::new())

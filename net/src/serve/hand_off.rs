@@ -16,6 +16,7 @@ use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::abort::AbortSlot;
 use super::chunked::{Framing, Rest};
 use crate::rt::forward_writes;
 
@@ -27,6 +28,7 @@ struct Shared<B> {
     /// Whether hyper has flushed the connection since the body was left. It does so only when its own buffer is empty.
     is_flushed: AtomicBool,
     is_left: AtomicBool,
+    abort: AbortSlot,
 }
 
 impl<B> Clone for HandOff<B> {
@@ -41,7 +43,12 @@ impl<B> HandOff<B> {
             rest: Mutex::new(None),
             is_flushed: AtomicBool::new(false),
             is_left: AtomicBool::new(false),
+            abort: AbortSlot::default(),
         }))
+    }
+
+    pub(super) fn abort(&self) -> &AbortSlot {
+        &self.0.abort
     }
 
     /// The connection for hyper.
@@ -59,7 +66,7 @@ impl<B> HandOff<B> {
         }
     }
 
-    /// Runs hyper's connection until it ends, or has nothing left to do for a body that it has handed off.
+    /// Runs hyper's connection until it ends, is aborted, or has nothing left to do for a body that it has handed off.
     pub(super) fn run<C>(&self, connection: &mut C) -> impl Future<Output = Result<Option<Rest<B>>, hyper::Error>>
     where
         C: Future<Output = Result<(), hyper::Error>> + Unpin,
@@ -67,6 +74,7 @@ impl<B> HandOff<B> {
         poll_fn(move |cx| match Pin::new(&mut *connection).poll(cx) {
             Poll::Ready(ended) => Poll::Ready(ended.map(|()| None)),
             Poll::Pending if self.0.is_flushed.load(Ordering::Relaxed) => Poll::Ready(Ok(self.replace(None))),
+            Poll::Pending if self.0.abort.is_aborted(cx) => Poll::Ready(Ok(None)),
             Poll::Pending => Poll::Pending,
         })
     }

@@ -1,6 +1,7 @@
 //! HTTP/1 connections. hyper serves them, except for the response bodies that are [handed off](super::hand_off).
 
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -67,7 +68,16 @@ where
             (io, service.service)
         };
         let keeps_alive = response.framing.keeps_alive;
-        response.send(&mut io).await.map_err(ServeError)?;
+        {
+            let mut sending = pin!(response.send(&mut io));
+            let is_sent = poll_fn(|cx| match sending.as_mut().poll(cx) {
+                Poll::Pending if hand_off.abort().is_aborted(cx) => Poll::Ready(Ok(false)),
+                polled => polled.map_ok(|()| true),
+            });
+            if !is_sent.await.map_err(ServeError)? {
+                return Ok(());
+            }
+        }
         if !keeps_alive || shutdown.is_begun() {
             return io.shutdown().await.map_err(|error| ServeError(error.into()));
         }
@@ -109,12 +119,15 @@ where
     type Future = Offering<S::Future, B>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        // Requests with other methods don't wait for long.
+        // An extension allocates, and few other requests need it.
         if request.method().is_safe() {
             request.extensions_mut().insert(self.end.clone());
         }
         Offering {
-            offer: Framing::of_request(&request).map(|framing| (framing, self.hand_off.clone())),
+            framing: Framing::of_request(&request),
+            has_body: !request.body().is_end_stream(),
+            end: self.end.clone(),
+            hand_off: self.hand_off.clone(),
             response: self.service.call(request),
         }
     }
@@ -125,7 +138,10 @@ pin_project! {
     struct Offering<F, B> {
         #[pin]
         response: F,
-        offer: Option<(Framing, HandOff<B>)>,
+        framing: Option<Framing>,
+        has_body: bool,
+        end: InputEnd,
+        hand_off: HandOff<B>,
     }
 }
 
@@ -134,11 +150,18 @@ impl<F: Future<Output = Result<Response<B>, E>>, B: Body, E> Future for Offering
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let response = ready!(this.response.poll(cx))?;
-        let offer = this.offer.take();
-        let offer = offer.and_then(|(framing, hand_off)| Some((framing.of_response(&response)?, hand_off)));
-        Poll::Ready(Ok(response.map(|body| match offer {
-            Some((framing, hand_off)) => hand_off.offer(body, framing),
+        let mut response = ready!(this.response.poll(cx))?;
+        this.hand_off.abort().fill(&mut response);
+        let end = response.extensions_mut().remove::<InputEnd>();
+        // Only hyper can read the rest of a request body.
+        let has_request_ended = !*this.has_body || end.is_some();
+        if let Some(end) = end {
+            this.end.forward_to(end);
+        }
+        let framing = this.framing.filter(|_| has_request_ended);
+        let framing = framing.and_then(|framing| framing.of_response(&response));
+        Poll::Ready(Ok(response.map(|body| match framing {
+            Some(framing) => this.hand_off.clone().offer(body, framing),
             None => OfferedBody::Kept { body },
         })))
     }

@@ -8,8 +8,8 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
@@ -25,6 +25,9 @@ const AHEAD_BYTES_MAX: usize = 4 * 1024;
 ///
 /// Requests with a safe method have it in their extensions, over HTTP/1. One request is processed at a time, so there is one
 /// waiter at a time.
+///
+/// A service that has read the body of any request to its end may put a new one into the extensions of the response.
+/// The connection then signals that one, and releases its buffers while the response waits.
 #[derive(Clone, Debug, Default)]
 pub struct InputEnd(Arc<Inner>);
 
@@ -32,6 +35,7 @@ pub struct InputEnd(Arc<Inner>);
 struct Inner {
     reached: AtomicBool,
     waiter: AtomicWaker,
+    of_response: Mutex<Option<InputEnd>>,
 }
 
 impl InputEnd {
@@ -58,6 +62,18 @@ impl InputEnd {
     fn set_reached(&self) {
         self.0.reached.store(true, Ordering::Release);
         self.0.waiter.wake();
+        let of_response = self.0.of_response.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(end) = of_response {
+            end.set_reached();
+        }
+    }
+
+    /// Signals `end` together with this one. Only the task of the connection calls it.
+    pub(super) fn forward_to(&self, end: Self) {
+        *self.0.of_response.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
+        if self.is_reached() {
+            self.set_reached();
+        }
     }
 }
 

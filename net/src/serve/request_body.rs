@@ -15,6 +15,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
+use super::input_end::InputEnd;
 use crate::rt;
 
 /// How long the rest of a body is read and discarded: a client that is still sending a refused body should receive the response,
@@ -68,6 +69,7 @@ impl<B: Body<Data = Bytes> + Unpin> RequestBody<B> {
         if self.progress != Progress::Ended && self.version <= Version::HTTP_11 {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
+            response.extensions_mut().remove::<InputEnd>();
         }
     }
 }

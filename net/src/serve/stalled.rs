@@ -18,6 +18,7 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 
+use super::abort::AbortSlot;
 use crate::rt;
 
 /// The most bytes of a chunk.
@@ -58,6 +59,7 @@ impl Drop for StreamCount {
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     holds_since: AtomicU64,
+    pub(super) abort: AbortSlot,
 }
 
 impl Streams {
@@ -137,7 +139,7 @@ impl<F: Future<Output = ()>> Future for Stream<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.project();
-        if this.future.poll(cx).is_ready() {
+        if this.future.poll(cx).is_ready() || this.watch.abort.is_aborted(cx) {
             return Poll::Ready(());
         }
         loop {
@@ -183,7 +185,8 @@ impl<B: Body<Data = Bytes>> Body for WatchedBody<B> {
         let mut this = self.project();
         // hyper polls again when it has sent the previous chunk.
         this.watch.holds_since.store(0, Ordering::Relaxed);
-        if this.rest.is_empty() {
+        let is_new_frame = this.rest.is_empty();
+        if is_new_frame {
             let frame = match ready!(this.body.as_mut().poll_frame(cx)) {
                 Some(Ok(frame)) => frame,
                 end => return Poll::Ready(end),
@@ -194,7 +197,11 @@ impl<B: Body<Data = Bytes>> Body for WatchedBody<B> {
             }
         }
         let last = this.body.is_end_stream();
-        let chunk = this.rest.split_to(chunk_len(this.rest.len(), last));
+        let mut chunk = this.rest.split_to(chunk_len(this.rest.len(), last));
+        if this.rest.is_empty() && !is_new_frame {
+            // This chunk may outlive the task, and must not keep the whole frame in memory.
+            (chunk, *this.rest) = (Bytes::copy_from_slice(&chunk), Bytes::new());
+        }
         this.watch
             .holds_since
             .store(rt::Instant::now().as_nanos().max(1), Ordering::Relaxed);

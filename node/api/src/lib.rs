@@ -16,5 +16,5 @@ use node_controlplane::{admin, operations};
 use node_dataplane::{admin_api, service};
 use node_membership::{identity, peer};
 use node_model::{stream, timestamp};
-use node_policy::{access, config};
+use node_policy::{access, budget, config};
 use node_raftstore::replication;

@@ -12,5 +12,5 @@ pub mod service;
 
 use node_membership::{cluster, identity, peer};
 use node_model::{ids, lock_labels, stream};
-use node_policy::{access, config, webhook};
+use node_policy::{access, budget, config, webhook};
 use node_raftstore::{objects, replication};

@@ -60,7 +60,10 @@ fn responses_to_tokens_are_private_and_those_to_cookies_cannot_be_embedded() {
                         let case = format!("{method} {path} with {}: {headers:?}", sent.0);
                         assert_eq!(response.status(), status, "{case}");
                         let caching = header(headers, "cache-control");
-                        assert!(caching == "no-store" || caching.starts_with("private, "), "{case}");
+                        assert!(
+                            caching.starts_with("no-store") || caching.starts_with("private, "),
+                            "{case}"
+                        );
                         assert!(!caching.contains("public"), "{case}");
                         assert!(header(headers, "vary").contains("authorization, cookie"), "{case}");
                         assert_eq!(header(headers, "cross-origin-resource-policy"), policy, "{case}");

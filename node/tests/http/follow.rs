@@ -216,7 +216,7 @@ fn reading_continues_after_trimmed_data() {
         change(server, "PUT", "/v1/retention/s?offset=5", &[], b"").await;
         let trimmed = json!({
             "stream": "s", "incarnation": token, "offset": offset(2), "streamNextOffset": offset(5),
-            "error": "offset_trimmed",
+            "snapshotOffset": offset(5), "error": "offset_trimmed",
         });
         let rest = [item("s", &token, 5, 7, "56")];
         for id in ["", &follower.id] {

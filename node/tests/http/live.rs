@@ -51,9 +51,9 @@ impl Events {
         assert_eq!(header(answer.headers(), "content-type"), "text/event-stream");
         let is_authenticated = header(answer.headers(), "vary").contains("authorization");
         let caching = if is_authenticated {
-            "private, no-cache"
+            "private, no-cache, no-transform"
         } else {
-            "no-cache"
+            "no-cache, no-transform"
         };
         assert_eq!(header(answer.headers(), "cache-control"), caching);
         // Without this header, nginx buffers events.

@@ -35,6 +35,7 @@ mod access;
 mod admin;
 mod authorization;
 mod buckets;
+mod budgets;
 mod catch_up;
 mod cluster;
 mod cold_data;

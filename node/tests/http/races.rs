@@ -184,7 +184,7 @@ fn a_live_read_ends_when_its_stream_is_kept_only_for_forks_or_has_expired() {
             assert_eq!(created.status(), 201);
             let query = Query::new(name(path), ReadPosition::Now, false, deadline());
             let mut reading = server.node.read(query).await.expect("a stream");
-            let watch = service.mirrors.watch(&name(path)).expect("a waiter");
+            let watch = service.mirrors.watch(&name(path));
             if expected == ReadError::Gone {
                 let from = [("stream-forked-from", "/v1/stream/deleted")];
                 assert_eq!(server.call("PUT", "fork", &from, b"").await.status(), 201);

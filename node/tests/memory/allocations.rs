@@ -79,32 +79,48 @@ fn an_append_to_three_nodes_stays_within_its_budget() {
 
 #[test]
 fn a_waiting_reader_stays_within_its_budget() {
-    const READERS: usize = 200;
     let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     for (live, budget) in [("sse", SSE_BYTES_MAX), ("long-poll", LONG_POLL_BYTES_MAX)] {
-        let bytes = with_server(async |server: &Server| {
-            server.create("s").await;
-            let request = format!("GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: test\r\n\r\n");
-            let mut readers = Vec::with_capacity(READERS * 2);
-            let mut least = usize::MAX;
-            for _ in 0..2 {
-                let region = Region::new(ALLOCATOR);
-                for _ in 0..READERS {
-                    let mut reader = server.connect().await;
-                    reader.write_all(request.as_bytes()).await.expect("a request");
-                    readers.push(reader);
-                }
-                while server.node.service().waiters.count() < readers.len() {
-                    rt::sleep(Duration::from_millis(10)).await;
-                }
-                let change = region.change();
-                least = least.min(change.bytes_allocated.saturating_sub(change.bytes_deallocated));
-            }
-            least / READERS
-        });
+        let bytes = bytes_per_reader(&format!(
+            "GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: test\r\n\r\n"
+        ));
         println!("{live}: {bytes} bytes per reader");
         assert!((1..=budget).contains(&bytes), "{live}: {bytes}");
     }
+}
+
+#[test]
+fn a_post_follower_needs_about_the_memory_of_a_get_follower() {
+    let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let get = bytes_per_reader("GET /v1/follow?offset=-1&stream=s HTTP/1.1\r\nHost: test\r\n\r\n");
+    let post = bytes_per_reader(
+        "POST /v1/follow HTTP/1.1\r\nHost: test\r\nContent-Length: 22\r\n\r\n{\"streams\":{\"s\":null}}",
+    );
+    println!("follow: {get} bytes per reader with GET, {post} with POST");
+    assert!((1..=get * 11 / 10).contains(&post), "{post} against {get}");
+}
+
+fn bytes_per_reader(request: &str) -> usize {
+    const READERS: usize = 200;
+    with_server(async |server: &Server| {
+        server.create("s").await;
+        let mut readers = Vec::with_capacity(READERS * 2);
+        let mut least = usize::MAX;
+        for _ in 0..2 {
+            let region = Region::new(ALLOCATOR);
+            for _ in 0..READERS {
+                let mut reader = server.connect().await;
+                reader.write_all(request.as_bytes()).await.expect("a request");
+                readers.push(reader);
+            }
+            while server.node.service().waiters.count() < readers.len() {
+                rt::sleep(Duration::from_millis(10)).await;
+            }
+            let change = region.change();
+            least = least.min(change.bytes_allocated.saturating_sub(change.bytes_deallocated));
+        }
+        least / READERS
+    })
 }
 
 /// Their number, and their bytes.

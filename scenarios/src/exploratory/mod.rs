@@ -134,6 +134,7 @@ scenarios! {
     "combined-faults" = combined_faults::combined_faults, "two or three simultaneous faults on one node, such as a slow link and a suspended process";
     "overload" = |_| overload::overload(),
         "readers, request bodies and connections exceed the limits of the nodes";
+    "greedy-tenant" = |_| overload::greedy_tenant(), "one tenant exhausts the budgets of a node, and another must be served";
     "unauthorized-requests" = |_| unauthorized_requests::unauthorized_requests(),
         "requests with a missing or insufficient token";
     "access-control" = |_| access_control::access_control(),

@@ -77,6 +77,7 @@ pub(super) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::Bottleneck { whom, .. }
         | Fault::SlowAccept { whom, .. }
         | Fault::SlowDns { whom, .. }
+        | Fault::GreedyTenant(whom)
         | Fault::Overload(whom) => Scope::Nodes(whom, Kind::Links),
         Fault::Mute(whom) => Scope::Clients(whom),
         Fault::SlowDisk { whom, .. }

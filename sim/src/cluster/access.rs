@@ -16,6 +16,10 @@ pub const OPERATOR: &str = "of the operator";
 /// The token of a monitoring system.
 pub const WATCHER: &str = "of the watcher";
 
+/// The tokens of the two tenants of the fault `greedy-tenant`.
+pub(super) const GREEDY: &str = "of the greedy tenant";
+pub(super) const MODEST: &str = "of the modest tenant";
+
 /// The HMAC secret of every node with rules. It is no setting of a scenario, because written parameters mask secrets.
 pub const JWT_SECRET: &str = "secret-of-the-simulated-backend-0123456789";
 
@@ -49,6 +53,8 @@ pub fn rules() -> String {
         format!("[[bucket]]\nname = \"_default\"\nstreams = 1000000\nstored = \"1TiB\"\n{limits}"),
         token("users", USER, &all, &[]),
         limits.to_owned(),
+        token("greedy", GREEDY, &all, &[]),
+        token("modest", MODEST, &all, &[]),
         token("watcher", WATCHER, &[Right::Metrics], &[]),
         token("operator", OPERATOR, &[Right::Operate], &[]),
         token("stranger", "of a stranger", &all, &elsewhere),

@@ -128,6 +128,7 @@ mod tests {
         "slow-catch-up n1 at 64000Bps",
         "restart-with-slow-dns by 5000ms",
         "overload n1,n3",
+        "greedy-tenant n2",
         "reset-connections n1,n3",
         "heal",
         "slow-disk n1,n3 by 20ms",

@@ -8,7 +8,7 @@
 //! | `lifecycle/` | procedures and mistakes of an operator |
 //! | `chunks.rs` | corruption of single records; whether every chunk can be read |
 //! | `machine.rs` | start, stop and restart of nodes |
-//! | `inject.rs`, `overload.rs` | fault injection; more clients than a node has room for |
+//! | `inject.rs`, `overload.rs`, `greedy.rs` | fault injection; more clients than a node has room for; a greedy tenant |
 //! | `cold.rs`, `forks.rs` | checks of the cold store and of forks |
 //! | `subscriptions.rs`, `webhooks.rs` | leaks of subscriptions; entropy, and the way to webhook receivers |
 //! | `upgrade.rs` | nodes of an earlier version |
@@ -31,6 +31,7 @@ mod durability;
 mod exemptions;
 pub mod fault;
 mod forks;
+mod greedy;
 mod health;
 mod inject;
 mod leases;

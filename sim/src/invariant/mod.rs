@@ -21,6 +21,7 @@
 //! | [`at_most_one_cluster`] | at most one cluster is bootstrapped |
 //! | [`mod@quarantine_safety`] | a directory is quarantined only while a quorum has its data |
 //! | [`readiness_accuracy`] | no request that some node could serve is lost to readiness |
+//! | [`mod@fair_share`] | a tenant within its share of a budget is served |
 //! | [`mod@garbage_collection_liveness`] | garbage is collected without a later deletion |
 //! | [`mod@no_fork_leaks`] | failed forks leave no state behind, at the end of a run |
 //! | [`mod@no_subscription_leaks`] | no watch, change or link outlives its subscription, at the end of a run |
@@ -33,6 +34,7 @@ pub mod catch_up_before_promotion;
 pub mod chunk_readability;
 pub mod commit_durability;
 pub mod commit_immutability;
+pub mod fair_share;
 pub mod flush_durability;
 pub mod garbage_collection_liveness;
 pub mod lease_safety;
@@ -60,6 +62,7 @@ pub use at_most_one_cluster::AtMostOneCluster;
 pub use catch_up_before_promotion::catch_up_before_promotion;
 pub use chunk_readability::{chunk_readability, objects_are_reachable};
 pub use commit_durability::{Durable, commit_durability};
+pub use fair_share::fair_share;
 pub use flush_durability::flush_durability;
 pub use garbage_collection_liveness::garbage_collection_liveness;
 pub use lease_safety::{Confirmed, LeaseSafety};

@@ -142,3 +142,30 @@ fn retention_is_changed_and_removed() {
         }
     });
 }
+
+#[test]
+fn a_read_starts_at_the_snapshot_or_says_what_it_omits() {
+    with_server(async |server| {
+        let event = r#"{"type":"user","key":"ada","value":1,"headers":{"operation":"insert"}}"#;
+        server.succeed("create j -t json", b"").await;
+        server.succeed("append j", event.as_bytes()).await;
+        server.succeed("compact j", b"").await;
+        assert_eq!(server.run("read j", b"").await.err, "");
+        server.succeed("compact j --trim", b"").await;
+        server.succeed("append j", b"2").await;
+        let partial = server.run("read j", b"").await;
+        assert!(
+            partial.code == 0 && partial.err.contains("--offset snapshot"),
+            "{}",
+            partial.err
+        );
+        assert_eq!(text(server, "read j --offset snapshot").await, format!("{event}\n2\n"));
+        let with_offsets = format!("- {event}\n{:020} 2\n", event.len() + 1);
+        assert_eq!(text(server, "read j --offset snapshot --offsets").await, with_offsets);
+
+        server.succeed("append j", b"3").await;
+        server.succeed("update j --retention-bytes 2", b"").await;
+        let lost = server.run("read j --offset snapshot", b"").await;
+        assert!(lost.code == 1 && lost.err.contains("trimmed"), "{}", lost.err);
+    });
+}

@@ -26,24 +26,32 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::Body;
-use net::rt::{self, Either, Instant};
+use net::{
+    rt::{self, Either, Instant},
+    serve::AbortSignal,
+};
 
 use super::errors::{ApiError, ErrorCode};
-use crate::config;
-pub(super) use budget::{Budget, Reservation};
+use crate::{budget::Holder, config, stream::UPLOADS_MAX};
+pub(super) use budget::{Budget, Reservation, Share};
 use coding::{Coding, Decoder};
 
 /// What the request bodies of a node share: their budget and limits.
 pub(super) struct Bodies {
     pub(super) budget: Arc<Budget>,
+    /// By group: the snapshot uploads through this node.
+    pub(super) uploads: Vec<Arc<crate::budget::Budget>>,
     max_bytes: u64,
     stall_timeout: Duration,
 }
 
 impl Bodies {
-    pub(super) fn new(config: &config::Http) -> Self {
+    pub(super) fn new(config: &config::Http, groups: u32) -> Self {
         Self {
-            budget: Budget::new(usize::try_from(config.max_inflight).unwrap_or(usize::MAX)),
+            budget: Budget::new(config.max_inflight),
+            uploads: (0..groups)
+                .map(|_| crate::budget::Budget::new(UPLOADS_MAX as u64, budget::IDLE_AFTER))
+                .collect(),
             max_bytes: config.max_body,
             stall_timeout: config.stall_timeout,
         }
@@ -110,6 +118,9 @@ impl Limits {
 /// long as the tail cache keeps them.
 const COPY_BELOW_BYTES: usize = 8 * 1024;
 
+/// An upload makes progress when so many bytes have arrived. A trickle does not keep it from being idle.
+const PROGRESS_BYTES: u64 = 4 * 1024;
+
 /// Reads a whole body within its limits. The bytes count on the budget until the [`Reservation`] is dropped.
 ///
 /// # Errors
@@ -117,7 +128,7 @@ const COPY_BELOW_BYTES: usize = 8 * 1024;
 pub(super) async fn collect(
     body: impl Body<Data = Bytes>,
     limits: Limits,
-    budget: &Arc<Budget>,
+    budget: Share<'_>,
 ) -> Result<(Bytes, Reservation), ApiError> {
     let body = pin!(body);
     limits.check(&*body)?;
@@ -125,11 +136,11 @@ pub(super) async fn collect(
     let mut held = budget.reserve();
     let mut whole = Pieces::default();
     let mut reader = BodyReader::new(body, limits);
-    while let Some(data) = reader.next(None, budget).await? {
-        held.grow(data.len())?;
+    while let Some(data) = reader.next(None, budget, &mut held).await? {
         if started.elapsed() > limits.stall_timeout {
-            held.mark_slow()?;
+            held.mark_slow(budget);
         }
+        held.grow(data.len()).await?;
         whole.add(data);
     }
     held.mark_complete();
@@ -146,6 +157,10 @@ pub(super) struct BodyReader<'a, B> {
     decoded: u64,
     /// Since when this has waited for bytes without getting any.
     silent_since: Option<Instant>,
+    /// Created when this first waits with reserved bytes.
+    holder: Option<Arc<Holder>>,
+    /// The value of `received` that counts as the next progress.
+    progress_at: u64,
     /// Created with the first bytes of a gzip body.
     decoder: Option<Decoder>,
     /// Decoded bytes that belong to the next part.
@@ -161,9 +176,19 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
             received: 0,
             decoded: 0,
             silent_since: None,
+            holder: None,
+            progress_at: 0,
             decoder: None,
             rest: Bytes::new(),
             ended: false,
+        }
+    }
+
+    /// The same for an upload that has further claims.
+    pub(super) fn held_by(self, holder: Arc<Holder>) -> Self {
+        Self {
+            holder: Some(holder),
+            ..self
         }
     }
 
@@ -171,7 +196,12 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
     ///
     /// # Errors
     /// 413, 408 or 503 by the limit that was exceeded; 400 for a body that broke off or is damaged.
-    async fn next(&mut self, until: Option<Instant>, budget: &Arc<Budget>) -> Result<Option<Bytes>, ApiError> {
+    async fn next(
+        &mut self,
+        until: Option<Instant>,
+        budget: Share<'_>,
+        held: &mut Reservation,
+    ) -> Result<Option<Bytes>, ApiError> {
         let data = loop {
             if let Some(decoder) = &mut self.decoder
                 && !decoder.is_drained()
@@ -185,11 +215,11 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
                 }
                 continue;
             }
-            match self.receive(until, budget).await? {
+            match self.receive(until, budget, held).await? {
                 Received::Data(data) if self.limits.coding == Coding::Gzip => {
                     let decoder = match &mut self.decoder {
                         Some(decoder) => decoder,
-                        none => none.insert(Decoder::new(budget)?),
+                        none => none.insert(Decoder::new(budget).await?),
                     };
                     decoder.feed(data);
                 }
@@ -211,8 +241,29 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
         Ok(Some(data))
     }
 
+    /// Lets other requests revoke what this one holds while it waits for its client.
+    fn make_interruptible(&mut self, held: &mut Reservation, waiting_since: Instant) {
+        if held.is_empty() && self.decoder.is_none() && self.holder.is_none() {
+            return;
+        }
+        let holder = self.holder.get_or_insert_default();
+        if self.received >= self.progress_at {
+            self.progress_at = self.received + PROGRESS_BYTES;
+            holder.set_waiting(Some(waiting_since));
+        }
+        held.set_holder(holder);
+        if let Some(decoder) = &mut self.decoder {
+            decoder.held.set_holder(holder);
+        }
+    }
+
     /// What the client sends next.
-    async fn receive(&mut self, until: Option<Instant>, budget: &Budget) -> Result<Received, ApiError> {
+    async fn receive(
+        &mut self,
+        until: Option<Instant>,
+        budget: Share<'_>,
+        held: &mut Reservation,
+    ) -> Result<Received, ApiError> {
         while !self.ended {
             // Most bodies have arrived already.
             let frame = match poll_fn(|cx| Poll::Ready(self.body.as_mut().poll_frame(cx))).await {
@@ -220,10 +271,14 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
                 Poll::Pending => {
                     let silent_since = *self.silent_since.get_or_insert_with(Instant::now);
                     let deadline = silent_since + self.limits.stall_timeout;
-                    let frame = poll_fn(|cx| self.body.as_mut().poll_frame(cx));
+                    self.make_interruptible(held, silent_since);
+                    let frame = poll_fn(|cx| match &self.holder {
+                        Some(holder) if holder.poll_aborted(cx).is_ready() => Poll::Ready(Err(budget::exhausted())),
+                        _ => self.body.as_mut().poll_frame(cx).map(Ok),
+                    });
                     let frame = rt::timeout_at(until.map_or(deadline, |until| until.min(deadline)), frame);
                     match rt::race(frame, budget.shutdown_grace_over()).await {
-                        Either::Left(Ok(frame)) => frame,
+                        Either::Left(Ok(frame)) => frame?,
                         Either::Left(Err(_elapsed)) if Instant::now() < deadline => return Ok(Received::Nothing),
                         Either::Left(Err(_elapsed)) => return Err(too_slow()),
                         Either::Right(()) => return Err(shutting_down()),
@@ -245,6 +300,9 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
             // Trailers are ignored.
             let Ok(data) = frame.into_data() else { continue };
             self.received += data.len() as u64;
+            if let Some(holder) = self.holder.as_ref().filter(|_| self.received >= self.progress_at) {
+                holder.set_waiting(None);
+            }
             if self.received > self.limits.max_sent() {
                 return Err(self.limits.too_large());
             }
@@ -262,7 +320,7 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
     pub(super) async fn part(
         &mut self,
         bytes: usize,
-        budget: &Arc<Budget>,
+        budget: Share<'_>,
     ) -> Result<Option<(Bytes, Reservation)>, ApiError> {
         let mut held = budget.reserve();
         let mut part = BytesMut::new();
@@ -270,15 +328,16 @@ impl<'a, B: Body<Data = Bytes>> BodyReader<'a, B> {
         while part.len() < bytes && (part.is_empty() || Instant::now() < soon) {
             if self.rest.is_empty() {
                 let until = (!part.is_empty()).then_some(soon);
-                match self.next(until, budget).await? {
+                match self.next(until, budget, &mut held).await? {
                     Some(data) => self.rest = data,
                     None => break,
                 }
             }
             let piece = self.rest.split_to(self.rest.len().min(bytes - part.len()));
-            held.grow(piece.len())?;
+            held.grow(piece.len()).await?;
             part.extend_from_slice(&piece);
         }
+        held.mark_complete();
         Ok((!part.is_empty()).then(|| (part.freeze(), held)))
     }
 }

@@ -2,6 +2,17 @@
 
 use http::request::Parts;
 
+use crate::budget::ClientId;
+
+/// Attributes a request and its connection to a client.
+#[derive(Clone, Copy)]
+pub(crate) struct Origin<'a> {
+    /// The client of a request without a token.
+    pub(crate) address: ClientId,
+    /// Called with the client of a request with a token.
+    pub(crate) on_authenticated: &'a (dyn Fn(ClientId) + Sync),
+}
+
 /// An extension of requests. Absent from those without anything special.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ConnectionInfo {

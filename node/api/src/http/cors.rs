@@ -105,7 +105,7 @@ impl AllowedOrigins {
 /// Whether a cache may keep the response: each one that a cache could keep has `Cache-Control`.
 fn is_cacheable(headers: &HeaderMap) -> bool {
     let caching = headers.get(header::CACHE_CONTROL);
-    caching.is_some_and(|value| value != "no-store")
+    caching.is_some_and(|value| !value.as_bytes().starts_with(b"no-store"))
 }
 
 /// Whether the page is of this server's own origin. Behind a proxy that names another host, only the browser knows.

@@ -13,7 +13,10 @@ use http::{Method, StatusCode, Uri};
 use net::rt::Mutex;
 
 use super::{body::Budget, routes::FOLLOW_PATH};
-use crate::admin::exposition::{self, Metric, Samples, metric_table};
+use crate::{
+    admin::exposition::{self, Metric, Samples, metric_table},
+    budget,
+};
 
 const METRICS: &[Metric<Counts>] = metric_table! {
     Counter "holdfast_http_requests_total" "HTTP requests, by method and response status." |counts| counts.requests();
@@ -21,6 +24,9 @@ const METRICS: &[Metric<Counts>] = metric_table! {
     Counter "holdfast_http_rejections_total" "Requests rejected because of a limit or a server-side failure, by error code."
         |counts| counts.rejections();
     Gauge "holdfast_http_held_bytes" "Bytes of request bodies held in memory." |counts| counts.budget.held();
+    Gauge "holdfast_http_read_memory_bytes" "Bytes that count against http.max_read_memory." |counts| counts.read_memory.held();
+    Counter "holdfast_http_preemptions_total" "Requests that gave way to others because a budget was exhausted."
+        |counts| counts.budget.revocations() + counts.read_memory.revocations() + counts.readers.revocations();
 };
 
 /// Methods with a label of their own.
@@ -44,6 +50,8 @@ pub(super) struct Counts {
     /// By error code, of which there are some dozens.
     rejections: Mutex<BTreeMap<&'static str, u64>>,
     budget: Arc<Budget>,
+    read_memory: Arc<budget::Budget>,
+    readers: Arc<budget::Budget>,
 }
 
 #[derive(Default)]
@@ -54,7 +62,7 @@ struct Times {
 
 impl Counts {
     /// Counts nothing yet. `budget` knows how many bytes of bodies are held.
-    pub(super) fn new(budget: Arc<Budget>) -> Self {
+    pub(super) fn new(budget: Arc<Budget>, read_memory: Arc<budget::Budget>, readers: Arc<budget::Budget>) -> Self {
         Self {
             answers: (0..METHODS.len() * STATUSES).map(|_| AtomicU64::new(0)).collect(),
             writes: Times::default(),
@@ -62,6 +70,8 @@ impl Counts {
             live_reads: Times::default(),
             rejections: Mutex::default(),
             budget,
+            read_memory,
+            readers,
         }
     }
 
@@ -151,7 +161,8 @@ mod tests {
 
     #[test]
     fn answers_are_counted_by_method_status_and_class() {
-        let counts = Counts::new(Budget::new(0));
+        let empty = budget::Budget::new(0, Duration::ZERO);
+        let counts = Counts::new(Budget::new(0), empty.clone(), empty);
         let answered = |method: Method, target, status: u16, us| {
             let status = StatusCode::from_u16(status).expect("a status");
             counts.answered(&method, &Uri::from_static(target), status, Duration::from_micros(us));

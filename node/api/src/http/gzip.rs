@@ -29,11 +29,27 @@ const COMPRESS_FROM_BYTES: u64 = 1024;
 /// Bytes compressed at once: a fraction of a millisecond, then other tasks run.
 const STEP_BYTES: Quantum = Quantum::new(128..=64 * 1024);
 
+/// About the memory of an encoder: its window, tables and buffers.
+const ENCODER_BYTES: usize = 384 * 1024;
+
+fn has_json(response: &HeaderMap) -> bool {
+    let content_type = response.get(header::CONTENT_TYPE);
+    content_type.is_some_and(|value| value.to_str().is_ok_and(is_json)) || response.contains_key(STREAM_MODE)
+}
+
+/// The memory that compression adds to a long response.
+pub(super) fn encoder_bytes(request: &HeaderMap, response: &HeaderMap) -> usize {
+    if has_json(response) && is_accepted(request) {
+        ENCODER_BYTES
+    } else {
+        0
+    }
+}
+
 /// Compresses the response to a GET if it is long JSON and the client `accepts` it.
 pub(super) fn compress(accepts: bool, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
     let status = response.status();
-    let json = (response.headers().get(header::CONTENT_TYPE)).is_some_and(|value| value.to_str().is_ok_and(is_json))
-        || response.headers().contains_key(STREAM_MODE);
+    let json = has_json(response.headers());
     if !(status == StatusCode::NOT_MODIFIED || status == StatusCode::OK && json) {
         return response;
     }

@@ -61,7 +61,7 @@ enum InvalidBody {
 /// # Errors
 /// 400 or 413 for a body that is not JSON or exceeds a limit, 503 if the copy exceeds the budget.
 pub(super) async fn read(body: Bytes, limits: Limits, held: &mut Reservation) -> Result<Bytes, ApiError> {
-    held.grow(body.len())?;
+    held.grow(body.len()).await?;
     let read = if body.len() <= BLOCKING_FROM_BYTES.get() {
         messages(&body, limits)
     } else {
@@ -306,18 +306,19 @@ mod tests {
     #[test]
     fn the_copy_counts_on_the_budget() {
         let budget = super::super::body::Budget::new(100);
+        let budget = budget.of(crate::budget::ClientId::default());
         let read = |body: Bytes, held: &mut Reservation| net_testkit::run(read(body, WIDE, held));
         let mut first = budget.reserve();
-        first.grow(40).unwrap();
+        net_testkit::run(first.grow(40)).unwrap();
         let stored = read(Bytes::from(format!("[{:>38}]", 7)), &mut first).unwrap();
         assert_eq!(stored, "7\n");
         // Only the two stored bytes are held now.
         let mut second = budget.reserve();
-        second.grow(60).unwrap();
+        net_testkit::run(second.grow(60)).unwrap();
         let error = read(Bytes::from(format!("{:>60}", 7)), &mut second).unwrap_err();
         assert_eq!(error.code, "backpressure");
         drop((first, second));
-        assert!(budget.reserve().grow(100).is_ok());
+        assert!(net_testkit::run(budget.reserve().grow(100)).is_ok());
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! | 4: access | `authorization`, `usage` | tokens and permissions; rate limits |
 //! | | `admission` | requests that the listener does not admit |
 //! | 3: responses | `response`, `response_body` | status, headers and body for each outcome |
+//! | | `charged_body` | counts unsent responses against their budget |
 //! | | `refusal` | maps rejections and service errors to error responses |
 //! | | `rewrite` | messages in envelopes, and State Protocol events with offsets |
 //! | | `gzip`, `date`, `counts` | compression; the `Date` header; metrics |
@@ -25,6 +26,7 @@
 mod admission;
 mod authorization;
 mod body;
+mod charged_body;
 mod connection;
 mod console;
 mod cors;
@@ -53,7 +55,7 @@ mod starting;
 mod usage;
 
 pub(crate) use admission::{NotAdmitted, RequestClass};
-pub(crate) use connection::ConnectionInfo;
+pub(crate) use connection::{ConnectionInfo, Origin};
 pub use response_body::ResponseBody;
 pub use server::Http;
 pub(crate) use starting::StartingResponses;

@@ -261,8 +261,22 @@ fn beyond_tail(bound: Bound, tail: Offset) -> ApiError {
 
 /// 410 for bytes that are no longer kept.
 fn trimmed(earliest: Offset) -> ApiError {
+    trimmed_with(
+        earliest,
+        "data at this offset has been trimmed; read from Stream-Earliest-Offset",
+    )
+}
+
+/// 410 for a read of the whole state of a stream that has lost its snapshot.
+pub(super) fn incomplete_state(earliest: Offset) -> ApiError {
+    let message = "retention has deleted the snapshot and data after it; publish a new one, or read the rest from \
+                   Stream-Earliest-Offset";
+    trimmed_with(earliest, message)
+}
+
+fn trimmed_with(earliest: Offset, message: &'static str) -> ApiError {
     ErrorCode::OffsetTrimmed
-        .with_message("data at this offset has been trimmed; read from Stream-Earliest-Offset")
+        .with_message(message)
         .with_field("earliest", earliest.to_string())
         .with_header(STREAM_EARLIEST_OFFSET, value(earliest))
 }
@@ -378,6 +392,11 @@ pub(super) fn read_failed(error: ReadError) -> ApiError {
 /// 503 for a live read beyond `http.max_waiters`.
 pub(super) fn too_many_wait() -> ApiError {
     ErrorCode::Backpressure.with_message("too many waiting readers (http.max_waiters); retry later, or on another node")
+}
+
+/// 503 for a read beyond `http.max_read_memory`.
+pub(super) fn no_read_memory() -> ApiError {
+    ErrorCode::Backpressure.with_message("too many large reads (http.max_read_memory); retry later, or on another node")
 }
 
 /// 400 for an offset inside a message of a JSON stream.

@@ -18,7 +18,7 @@ mod write;
 use http::{HeaderValue, Method, Uri, header, request::Parts};
 
 pub(super) use buckets::{BucketRequest, not_a_stream};
-pub(super) use follow::{FollowOptions, FollowRequest, too_many_positions, too_many_streams};
+pub(super) use follow::{FollowMode, FollowOptions, FollowRequest, too_many_positions, too_many_streams};
 pub(super) use forks::source_incarnation;
 pub(super) use lifecycle::{is_keep_alive, lifecycle};
 pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};

@@ -9,13 +9,14 @@ use net::{clock::Clock, rng::RngSource, rt};
 
 use super::{
     admission::NotAdmitted,
-    authorization::{Credentials, RequestContext, TokenSource, authorize, avoid_forbidden_for_producers},
+    authorization::{Credentials, RequestContext, TokenSource, authorize, avoid_forbidden_for_producers, identify},
+    connection::Origin,
     console,
     cors::AllowedOrigins,
     date::Date,
     errors::ErrorCode,
     framing, gzip,
-    handlers::{self, Context},
+    handlers::{self, Context, Shared},
     headers::vary,
     offsets,
     request::{self, ApiRequest},
@@ -26,6 +27,7 @@ use super::{
 };
 use crate::{
     admin,
+    budget::ClientId,
     config::ReadConsistency,
     operations::Operations,
     service::Service,
@@ -42,7 +44,7 @@ struct Caller {
 
 /// Answers the requests of one node.
 pub struct Http {
-    cx: Context,
+    cx: Arc<Shared>,
     clock: Arc<dyn Clock>,
     traces: Option<Arc<dyn Traces>>,
     origins: AllowedOrigins,
@@ -63,33 +65,54 @@ impl Http {
         Self {
             origins: AllowedOrigins::new(&node.config.http.cors_origin),
             date: Date::new(clock.clone()),
-            cx: Context::new(node, operations, process, clock.clone(), rng),
+            cx: Arc::new(Shared::new(node, operations, process, clock.clone(), rng)),
             clock,
             traces,
         }
     }
 
-    /// Bytes of bodies that requests hold.
-    pub(crate) fn reservations(&self) -> [(&'static str, u64); 2] {
+    /// The memory that requests hold.
+    pub(crate) fn reservations(&self) -> [(&'static str, u64); 3] {
         let budget = &self.cx.bodies.budget;
         [
             ("bytes of request bodies", budget.held() as u64),
             ("bytes of slow request bodies", budget.held_by_slow() as u64),
+            ("bytes of reads", self.cx.read_memory.held() as u64),
         ]
     }
 
     /// Answers one request. Errors are responses, too.
     pub async fn answer(&self, head: &mut Parts, body: impl Body<Data = Bytes> + Unpin) -> Response<ResponseBody> {
+        let origin = Origin {
+            address: ClientId::default(),
+            on_authenticated: &|_| {},
+        };
+        self.answer_from(origin, head, body).await
+    }
+
+    /// The client of a request with a valid token.
+    pub(crate) async fn identify(&self, head: &Parts) -> Option<ClientId> {
+        identify(&self.cx.node.access, &self.clock, head).await
+    }
+
+    /// As [`Http::answer`], for a request of a connection.
+    pub(crate) async fn answer_from(
+        &self,
+        origin: Origin<'_>,
+        head: &mut Parts,
+        body: impl Body<Data = Bytes> + Unpin,
+    ) -> Response<ResponseBody> {
         match &self.traces {
-            None => self.answer_untraced(head, body).await,
+            None => self.answer_untraced(origin, head, body).await,
             // Boxed to keep the future small.
-            Some(traces) => Box::pin(self.answer_traced(&**traces, head, body)).await,
+            Some(traces) => Box::pin(self.answer_traced(&**traces, origin, head, body)).await,
         }
     }
 
     async fn answer_traced(
         &self,
         traces: &dyn Traces,
+        origin: Origin<'_>,
         head: &mut Parts,
         body: impl Body<Data = Bytes> + Unpin,
     ) -> Response<ResponseBody> {
@@ -98,7 +121,7 @@ impl Http {
         let (method, path) = (head.method.to_string(), head.uri.path().to_owned());
         let recorder = Recorder::new();
         head.extensions.insert(recorder.clone());
-        let response = self.answer_untraced(head, body).await;
+        let response = self.answer_untraced(origin, head, body).await;
         let (took, steps) = recorder.finish();
         let status = response.status().as_u16();
         traces.take(RequestTrace {
@@ -112,13 +135,21 @@ impl Http {
         response
     }
 
-    async fn answer_untraced(&self, head: &mut Parts, body: impl Body<Data = Bytes> + Unpin) -> Response<ResponseBody> {
+    async fn answer_untraced(
+        &self,
+        origin: Origin<'_>,
+        head: &mut Parts,
+        body: impl Body<Data = Bytes> + Unpin,
+    ) -> Response<ResponseBody> {
         let started = rt::Instant::now();
         let mut caller = Caller::default();
-        let mut response = self.respond(head, body, &mut caller).await.unwrap_or_else(|error| {
-            self.cx.counts.rejected(error.status, error.code);
-            response::error(error)
-        });
+        let mut response = self
+            .respond(origin, head, body, &mut caller)
+            .await
+            .unwrap_or_else(|error| {
+                self.cx.counts.rejected(error.status, error.code);
+                response::error(error)
+            });
         let method = &head.method;
         if method == Method::GET {
             response = gzip::compress(gzip::is_accepted(&head.headers), response);
@@ -172,6 +203,7 @@ impl Http {
     /// Answers a request, and records who sent it.
     async fn respond(
         &self,
+        origin: Origin<'_>,
         head: &mut Parts,
         body: impl Body<Data = Bytes> + Unpin,
         caller: &mut Caller,
@@ -202,13 +234,20 @@ impl Http {
             context = authorized.map_err(denied)?;
             caller.consumer = context.consumer.take();
         }
-        let qualified = handlers::wants_qualified(&self.cx, &head.uri, &request).await?;
+        if let Some(client) = context.client {
+            (origin.on_authenticated)(client);
+        }
+        let cx = Context {
+            shared: self.cx.clone(),
+            client: context.client.unwrap_or(origin.address),
+        };
+        let qualified = handlers::wants_qualified(&cx, &head.uri, &request).await?;
         let received = AtomicU64::new(0);
         let counted = CountedRequest {
             body,
             received: &received,
         };
-        let mut result = handlers::handle(&self.cx, head, &mut context, request, counted).await;
+        let mut result = handlers::handle(&cx, head, &mut context, request, counted).await;
         if qualified {
             offsets::qualify(&mut result);
         }
@@ -217,7 +256,7 @@ impl Http {
         }
         match result {
             Err(error) if error.code == "stream_not_found" => {
-                Err(Box::pin(handlers::or_no_bucket(&self.cx, error, head, local)).await)
+                Err(Box::pin(handlers::or_no_bucket(&cx, error, head, local)).await)
             }
             result => result,
         }

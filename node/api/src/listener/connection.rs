@@ -2,7 +2,7 @@
 //!
 //! A client beyond `http.max_connections`, or without a required certificate, is restricted. It holds no permit, stays among the
 //! pending connections, and is closed after its first request. That request is served if it is a probe or, depending on the
-//! restriction, an admin request.
+//! restriction, an admin request. At the limit, any other request is served if another connection gives way to it.
 
 use std::{
     convert::Infallible,
@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use http::{HeaderValue, Request, Response, Version, header};
+use http::{HeaderValue, Request, Response, Version, header, request::Parts};
 use hyper::{body::Incoming, service::service_fn};
 use net::{
     conn::Replayed,
@@ -23,11 +23,16 @@ use net::{
 };
 use tokio::{io::AsyncWriteExt, sync::OnceCell};
 
-use super::{pending::PendingConnection, startup::StartingHttp};
+use super::{
+    pending::PendingConnection,
+    slot::{InFlight, InFlightBody, Slot},
+    startup::StartingHttp,
+};
 use crate::{
     admin::connections::{ConnectionCounts, Rejection},
+    budget::{Budget, ClientId},
     config::{ClientCaExempt, Config},
-    http::{ConnectionInfo, NotAdmitted, RequestClass, ResponseBody},
+    http::{ConnectionInfo, Http, NotAdmitted, Origin, RequestClass},
     peer::{Handler, Peers},
 };
 
@@ -38,10 +43,15 @@ const NOT_ENCRYPTED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/pl
 /// The most concurrent requests of a restricted HTTP/2 connection.
 const RESTRICTED_STREAMS_MAX: u32 = 4;
 
+/// A connection without a request for this long is idle.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+
 /// What serves the connections of all listeners.
 pub(super) struct Connections {
     pub(super) http: StartingHttp,
     pub(super) counts: Arc<ConnectionCounts>,
+    /// Decides which connections get the permits.
+    budget: Arc<Budget>,
     /// Begun to accept no more connections, and to close each after its current request.
     pub(super) shutdown: Shutdown,
     /// Begun to close all connections at once.
@@ -63,6 +73,7 @@ pub(super) struct Connections {
 #[derive(Clone, Copy)]
 struct Client {
     address: SocketAddr,
+    id: ClientId,
     info: ConnectionInfo,
 }
 
@@ -107,6 +118,7 @@ impl Connections {
         let window = u32::try_from(http.h2_window).unwrap_or(u32::MAX);
         Self {
             http: StartingHttp::new(config),
+            budget: Budget::new(counts.max.into(), IDLE_AFTER),
             counts,
             shutdown: Shutdown::new(),
             cut: Shutdown::new(),
@@ -171,30 +183,74 @@ impl Connections {
             from_operator,
             is_encrypted: remote.is_some(),
         };
-        let client = Client { address, info };
-        let permit = match remote {
-            Some(Remote::Uncertified) => Err(Restriction::NoCertificate(self.exempt)),
-            _ => (self.counts.permits.try_acquire()).map_err(|_| Restriction::ConnectionLimit),
+        let id = ClientId::of_address(address.ip());
+        let (client, slot) = (Client { address, id, info }, Arc::<Slot>::default());
+        let restriction = match remote {
+            Some(Remote::Uncertified) => Some(Restriction::NoCertificate(self.exempt)),
+            _ => (!self.admit(&slot, id)).then_some(Restriction::ConnectionLimit),
         };
-        let served = match permit {
-            Ok(_permit) => {
+        let served = match restriction {
+            None => {
                 drop(pending);
-                let serving = self.serve_in_full(io, protocol, client);
-                match rt::race(self.cut.begun(), serving).await {
-                    Either::Left(()) => None,
-                    Either::Right(served) => Some(served),
+                self.while_admitted(
+                    &slot,
+                    address,
+                    pin!(self.serve_in_full(io, protocol, client, slot.clone())),
+                )
+                .await
+            }
+            Some(restriction) => {
+                let mut serving = Box::pin(self.serve_restricted(io, protocol, client, slot.clone(), restriction));
+                let restricted = rt::race(pending.await_input(serving.as_mut()), slot.filled.notified());
+                let restricted = self
+                    .while_pending(&pending, address, Box::pin(restricted).as_mut())
+                    .await;
+                drop(pending);
+                match restricted {
+                    Some(Either::Left(served)) => Some(served),
+                    _ if slot.is_filled() => self.while_admitted(&slot, address, serving.as_mut()).await,
+                    _ => None,
                 }
             }
-            Err(restriction) => {
-                let mut serving = Box::pin(self.serve_restricted(io, protocol, client, restriction));
-                self.while_pending(&pending, address, pin!(pending.await_input(serving.as_mut())))
-                    .await
-            }
         };
+        slot.release();
         match served {
             None | Some(Ok(())) => {}
             Some(Err(error)) if error.is_client_fault() => tracing::trace!(%error, "connection closed with an error"),
             Some(Err(error)) => tracing::debug!(%error, "connection closed with an error"),
+        }
+    }
+
+    /// Admits a connection below the limit.
+    fn admit(&self, slot: &Slot, client: ClientId) -> bool {
+        let mut claim = self.budget.claim(client).held_by(&slot.holder);
+        claim.try_resize(1) && slot.fill(claim, &self.counts.permits)
+    }
+
+    /// Admits a connection at the limit, if another one gives way. Only a request shows whose connection it is.
+    async fn admit_at_limit(&self, http: &Http, head: &Parts, slot: &Slot, address: ClientId) -> bool {
+        if slot.is_filled() {
+            return true;
+        }
+        let mut claim = self.budget.claim(http.identify(head).await.unwrap_or(address));
+        claim.resize(1).await.is_ok() && slot.fill(claim, &self.counts.permits)
+    }
+
+    /// Runs `work` until the connection must give way or all connections are cut.
+    async fn while_admitted<F: Future>(
+        &self,
+        slot: &Slot,
+        address: SocketAddr,
+        work: Pin<&mut F>,
+    ) -> Option<F::Output> {
+        match rt::race(self.cut.begun(), rt::race(slot.holder.revoked(), work)).await {
+            Either::Left(()) => None,
+            Either::Right(Either::Left(())) => {
+                let cause = "http.max_connections reached; evicted a connection that is idle, or of the largest client";
+                self.counts.reject(Rejection::Evicted, address, cause);
+                None
+            }
+            Either::Right(Either::Right(output)) => Some(output),
         }
     }
 
@@ -261,10 +317,13 @@ impl Connections {
         io: Replayed<TcpStream>,
         protocol: Protocol,
         client: Client,
+        slot: Arc<Slot>,
     ) -> Result<(), ServeError> {
         let connections = self.clone();
         // Boxed: hyper keeps the memory of the future for as long as the connection lives, and most are idle or in a live read.
-        let service = service_fn(move |request| Box::pin(connections.clone().respond(request, client, None)));
+        let service = service_fn(move |request| {
+            Box::pin(connections.clone().respond(request, client, slot.begin_request(), None))
+        });
         serve::serve_connection_with(io, protocol, service, &self.limits, self.windows, &self.shutdown).await
     }
 
@@ -273,6 +332,7 @@ impl Connections {
         io: Replayed<TcpStream>,
         protocol: Protocol,
         client: Client,
+        slot: Arc<Slot>,
         restriction: Restriction,
     ) -> Result<(), ServeError> {
         let limits = Limits {
@@ -284,7 +344,11 @@ impl Connections {
         let (connections, on_request) = (self.clone(), has_request.clone());
         let service = service_fn(move |request| {
             on_request.begin();
-            Box::pin(connections.clone().respond(request, client, Some(restriction)))
+            Box::pin(
+                connections
+                    .clone()
+                    .respond(request, client, slot.begin_request(), Some(restriction)),
+            )
         });
         serve::serve_connection(io, protocol, service, &limits, &has_request).await
     }
@@ -294,8 +358,9 @@ impl Connections {
         self: Arc<Self>,
         request: Request<Incoming>,
         client: Client,
+        in_flight: InFlight,
         restriction: Option<Restriction>,
-    ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> {
+    ) -> impl Future<Output = Result<Response<InFlightBody>, Infallible>> {
         let (mut head, body) = request.into_parts();
         async move {
             let http = if let Some(http) = self.http.started.get() {
@@ -307,7 +372,7 @@ impl Connections {
                     Ok(http) => http,
                     Err(mut response) => {
                         Box::pin(RequestBody::new(&head, body).finish(&mut response)).await;
-                        return Ok(*response);
+                        return Ok(response.map(|body| in_flight.until_end_of(body)));
                     }
                 }
             };
@@ -316,10 +381,22 @@ impl Connections {
             }
             let budgeted = BudgetedBody::new(&head, body, &self.unread);
             let mut body = RequestBody::new(&head, &budgeted);
-            let mut response = match restriction.filter(|restriction| !restriction.admits(RequestClass::of(&head))) {
+            let slot = &*in_flight.0;
+            let mut rejection = restriction.filter(|restriction| !restriction.admits(RequestClass::of(&head)));
+            // Boxed to keep the future small.
+            if rejection == Some(Restriction::ConnectionLimit)
+                && Box::pin(self.admit_at_limit(http, &head, slot, client.id)).await
+            {
+                rejection = None;
+            }
+            let mut response = match rejection {
                 Some(restriction) => http.reject(&head, self.reject(restriction, client)),
                 None => {
-                    let responding = pin!(http.answer(&mut head, &mut body));
+                    let origin = Origin {
+                        address: client.id,
+                        on_authenticated: &|client| slot.attribute_to(client),
+                    };
+                    let responding = pin!(http.answer_from(origin, &mut head, &mut body));
                     budgeted.supervise(responding).await
                 }
             };
@@ -331,7 +408,7 @@ impl Connections {
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(header::CONNECTION, close);
             }
-            Ok(response)
+            Ok(response.map(|body| in_flight.until_end_of(body)))
         }
     }
 

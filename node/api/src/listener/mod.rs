@@ -8,6 +8,7 @@
 
 mod connection;
 mod pending;
+mod slot;
 mod startup;
 
 use std::{

@@ -1,6 +1,6 @@
 //! Client connections: how many are open, and which were rejected.
 
-use std::{fmt::Display, net::SocketAddr, time::Duration};
+use std::{fmt::Display, net::SocketAddr, sync::Arc, time::Duration};
 
 use net::rt::{Instant, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
@@ -25,7 +25,7 @@ const METRICS: &[Metric<ConnectionCounts>] = metric_table! {
 pub enum Rejection {
     /// `http.max_connections` is reached.
     Limit,
-    /// It was the oldest of too many connections that were not admitted yet.
+    /// It was the oldest of too many connections that were not admitted yet, or it gave way at the limit.
     Evicted,
     /// A client did not use TLS.
     Plaintext,
@@ -62,7 +62,7 @@ impl Rejection {
 /// The connections of all listeners of a node.
 pub struct ConnectionCounts {
     /// One permit for each client connection.
-    pub permits: Semaphore,
+    pub permits: Arc<Semaphore>,
     pub max: u32,
     rejected: Mutex<[Rejected; Rejection::ALL.len()]>,
 }
@@ -90,7 +90,7 @@ impl ConnectionCounts {
     pub fn new(config: &config::Http) -> Self {
         let max = u32::try_from(config.max_connections).unwrap_or(u32::MAX).min(1 << 28);
         Self {
-            permits: Semaphore::new(max as usize),
+            permits: Arc::new(Semaphore::new(max as usize)),
             max,
             rejected: Mutex::default(),
         }

@@ -7,6 +7,7 @@ impl Service {
     pub fn reservations(&self) -> Vec<(&'static str, u64)> {
         let mut all = vec![
             ("waiting readers", self.waiters.count() as u64),
+            ("slots of waiting readers", self.waiters.slots.held() as u64),
             ("streams with waiting readers", self.waiters.topics() as u64),
             ("bytes of shared events", self.waiters.shared_bytes() as u64),
             ("out-of-order producer appends", self.writer.early_appends()),

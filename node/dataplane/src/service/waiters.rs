@@ -23,6 +23,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Poll, Waker},
+    time::Duration,
 };
 
 use net::rt::{Mutex, MutexGuard};
@@ -34,6 +35,7 @@ pub use topic::StreamChange;
 
 use crate::ids::GroupId;
 use crate::{
+    budget::Budget,
     lock_labels,
     replication::Observer,
     stream::{StreamName, StreamRow, group_of},
@@ -44,12 +46,16 @@ use topic::Topic;
 /// Shards of the topics, so that two groups that apply at once seldom contend for a lock.
 const SHARDS: u32 = 64;
 
-/// All waiting readers of a node. Bounded by `http.max_waiters`.
+/// A reader that takes nothing of its response for this long is idle. A slow link needs seconds for one piece.
+pub const READER_IDLE_AFTER: Duration = Duration::from_secs(3);
+
+/// All waiting readers of a node.
 pub struct Waiters {
+    /// `http.max_waiters`. A request claims a slot for each of its waiters.
+    pub slots: Arc<Budget>,
     shards: Vec<Mutex<BTreeMap<StreamName, Watched>>>,
     prefixes: Prefixes,
     count: AtomicUsize,
-    waiters_max: usize,
     /// The waiters of clients' streams, by group modulo [`SHARDS`].
     by_group: Vec<AtomicUsize>,
     /// Bytes of shared events, over all streams.
@@ -83,17 +89,13 @@ pub(crate) struct PrefixWaiter {
     watch: Arc<PrefixWatch>,
 }
 
-/// `http.max_waiters` readers wait already.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TooMany;
-
 impl Waiters {
     pub fn new(waiters_max: usize) -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             prefixes: Prefixes::default(),
             count: AtomicUsize::new(0),
-            waiters_max,
+            slots: Budget::new(waiters_max as u64, READER_IDLE_AFTER),
             by_group: (0..SHARDS).map(|_| AtomicUsize::new(0)).collect(),
             shared_bytes: Arc::default(),
             over: AtomicBool::new(false),
@@ -118,8 +120,8 @@ impl Waiters {
 
     /// Adds a reader of a stream. It reads the stream after this, or it could wait for a change that has happened
     /// already.
-    pub(crate) fn wait(self: &Arc<Self>, group: GroupId, stream: &StreamName) -> Result<Waiter, TooMany> {
-        self.admit()?;
+    pub(crate) fn wait(self: &Arc<Self>, group: GroupId, stream: &StreamName) -> Waiter {
+        self.count.fetch_add(1, Ordering::Relaxed);
         self.of_group(group)
             .fetch_add(usize::from(!stream.is_reserved()), Ordering::Relaxed);
         let mut shard = self.shard(stream);
@@ -131,39 +133,26 @@ impl Waiters {
         let topic = watched.topic.clone();
         drop(shard);
         let (slot, seen) = topic.enter();
-        Ok(Waiter {
+        Waiter {
             waiters: self.clone(),
             topic,
             slot,
             seen,
             listening: false,
-        })
+        }
     }
 
     /// Adds a reader of a prefix, which buffers up to `capacity` names. It must list the streams afterwards, or it could miss one.
-    pub(crate) fn wait_for_prefix(
-        self: &Arc<Self>,
-        bucket: &str,
-        prefix: &str,
-        capacity: usize,
-    ) -> Result<PrefixWaiter, TooMany> {
-        self.admit()?;
-        Ok(PrefixWaiter {
+    pub(crate) fn wait_for_prefix(self: &Arc<Self>, bucket: &str, prefix: &str, capacity: usize) -> PrefixWaiter {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        PrefixWaiter {
             waiters: self.clone(),
             watch: self.prefixes.add(bucket, prefix, capacity),
-        })
+        }
     }
 
     fn of_group(&self, group: GroupId) -> &AtomicUsize {
         &self.by_group[group.index() % self.by_group.len()]
-    }
-
-    fn admit(&self) -> Result<(), TooMany> {
-        if self.count.fetch_add(1, Ordering::Relaxed) >= self.waiters_max {
-            self.count.fetch_sub(1, Ordering::Relaxed);
-            return Err(TooMany);
-        }
-        Ok(())
     }
 
     /// Whether the node is shutting down.

@@ -72,6 +72,8 @@ pub struct LifecycleOptions {
     pub retry_age_s: Option<u32>,
     /// Set by the node that may repeat the command.
     pub request: Option<RequestId>,
+    /// Whether publishing a snapshot sets [`Lifecycle::had_snapshot`](super::Lifecycle::had_snapshot).
+    pub records_snapshot: bool,
 }
 
 /// A body that was uploaded to the object store before its command was proposed.

@@ -93,6 +93,8 @@ pub struct Lifecycle {
     pub closed_by: Option<NonZeroU64>,
     /// Its transient producers.
     pub cohorts: Cohorts,
+    /// Whether a snapshot was published. Without a current one, retention has deleted a part of the state.
+    pub had_snapshot: bool,
 }
 
 impl Lifecycle {

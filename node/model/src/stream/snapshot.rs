@@ -356,6 +356,7 @@ impl Evaluation<'_> {
             snapshot: Some(Box::new(snapshot)),
             ..row.clone()
         };
+        row.lifecycle.had_snapshot |= self.options.lifecycle.records_snapshot;
         if publish.trim {
             row.trim(publish.offset);
         }

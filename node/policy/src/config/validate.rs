@@ -227,6 +227,11 @@ fn sizes(config: &Config, found: &mut Violations) {
     let max_body = config.http.max_body;
     let [body, overhead] = [max_body, RECORD_OVERHEAD].map(show_size);
     // A JSON body is held twice while its messages are parsed.
+    found.add_if(
+        config.http.max_read_memory / 8 < config.cache.read_piece,
+        "http.max_read_memory",
+        || "must be at least eight times cache.read_piece, or a large response could never be sent".to_owned(),
+    );
     found.add_if(config.http.max_inflight / 2 < max_body, "http.max_inflight", || {
         format!("must be at least twice http.max_body ({body}), because parsing a JSON body needs twice its size")
     });

@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{Shared, join_all};
 use net::rt;
@@ -85,15 +85,12 @@ impl Store {
             };
             bytes.slice(at(range.start)..at(range.end))
         };
-        let mut pieces = (first..).zip(&blocks).map(|(number, bytes)| cut(number, bytes));
-        if blocks.len() == 1 {
-            return Ok(pieces.next().unwrap_or_default());
-        }
-        let mut whole = BytesMut::with_capacity((range.end - range.start) as usize);
-        for piece in pieces {
-            whole.extend_from_slice(&piece);
-        }
-        Ok(whole.freeze())
+        let pieces: Vec<Bytes> = (first..)
+            .zip(&blocks)
+            .map(|(number, bytes)| cut(number, bytes))
+            .collect();
+        // Always a copy: a slice would keep all blocks of its call in memory after their eviction.
+        Ok(pieces.concat().into())
     }
 
     /// Waits for a block. The call that a reader joined may be near the end of its timeout: then the block is fetched
@@ -317,6 +314,15 @@ mod tests {
                 assert_eq!(store.traffic().now().gets, gets, "{} ahead", read_ahead);
             });
         }
+    }
+
+    #[test]
+    fn a_range_shares_no_memory_with_its_block() {
+        net_testkit::run(async {
+            let (store, key) = (store(&[7; BLOCK], 0).await, Arc::from("a"));
+            let read = store.range(&key, 10..20, ReadAhead::Never).await.expect("bytes");
+            assert_eq!(read.try_into_mut().map(|own| own.capacity()), Ok(10));
+        });
     }
 
     #[test]

@@ -38,6 +38,12 @@ const MOST_AT_ONCE: u64 = 64;
 /// Calls that read at one time: each is a connection, and holds what has arrived. Others wait for a permit.
 pub const READS_MAX: usize = 256;
 
+/// The calls in flight request about as many bytes as the cache holds, or this many if that is more.
+const READ_BYTES_MIN: usize = 64 << 20;
+
+/// The most permits of one call, so that a large one does not block all others.
+const CALL_PERMITS_MAX: u64 = 32;
+
 /// Whether a read prefetches the blocks after its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadAhead {
@@ -412,8 +418,12 @@ impl Store {
 
     /// One attempt: the first answer of a call, or of a second one that is made when the first is slow.
     async fn hedged(&self, key: &Arc<str>, range: &Range<u64>) -> Result<Bytes, ColdError> {
+        let permit_bytes = (self.options.cache_bytes.max(READ_BYTES_MIN) / READS_MAX) as u64;
+        let permits = (range.end - range.start)
+            .div_ceil(permit_bytes)
+            .clamp(1, CALL_PERMITS_MAX) as u32;
         // The semaphore is never closed.
-        let _permit = self.read_permits.acquire().await;
+        let _permit = self.read_permits.acquire_many(permits).await;
         let mut first = std::pin::pin!(self.call_get(key, range.clone()));
         // A larger call may take longer in proportion.
         let blocks = (range.end - range.start).div_ceil(self.options.block_bytes.max(1));
@@ -422,7 +432,7 @@ impl Store {
             return answer;
         }
         // While others wait, a second call would slow down all.
-        let Ok(_second_permit) = self.read_permits.try_acquire() else {
+        let Ok(_second_permit) = self.read_permits.try_acquire_many(permits) else {
             return first.await;
         };
         count(&self.traffic.hedges, 1);

@@ -57,7 +57,7 @@ impl Follower {
         let response = response.expect("a response");
         assert_eq!(response.status(), 200, "{uri}");
         assert_eq!(header(response.headers(), "content-type"), "text/event-stream");
-        assert_eq!(header(response.headers(), "cache-control"), "no-store");
+        assert_eq!(header(response.headers(), "cache-control"), "no-store, no-transform");
         assert_eq!(header(response.headers(), "x-accel-buffering"), "no");
         Self {
             response,

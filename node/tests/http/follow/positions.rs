@@ -1,5 +1,8 @@
 //! `POST /v1/follow`: clients that track their positions.
 
+use std::time::Duration;
+
+use net::rt::{self, Instant};
 use node::{
     access::{NewToken, Right},
     config::Config,
@@ -155,6 +158,8 @@ fn an_invalid_request_is_rejected() {
         let table = [
             ("", "", "bad_follow"),
             ("stream=a", valid, "bad_query"),
+            ("live=yes", valid, "bad_live"),
+            ("offset=snapshot&tail=1", valid, "bad_query"),
             ("offset=3", valid, "bad_offset"),
             ("", r#"{"streams":{"a":"1"}}"#, "bad_offset"),
             ("", r#"{"streams":{"a":"9"}}"#, "offset_beyond_tail"),
@@ -204,5 +209,110 @@ fn every_stream_in_the_body_needs_the_read_permission_for_as_long_as_it_is_follo
         server.node.access().set_rules(rules(&entry("news")));
         assert_eq!(ask(server, WRITER, "PUT", "/v1/stream/inbox/ann", b"one").await.0, 201);
         follower.ends().await;
+    });
+}
+
+#[test]
+fn a_rejection_names_every_forbidden_stream() {
+    with_rules("", async |server: &Server| {
+        let bearer = format!("Bearer {}", jwt("ann", "read:=inbox/ann"));
+        let body = br#"{"streams":{"inbox/ann":null,"inbox/bob":null,"flat":null}}"#;
+        let response = server
+            .call_at("POST", "/v1/follow", &[("authorization", &bearer)], body)
+            .await;
+        assert_eq!(response.status(), 403);
+        let error: Value = serde_json::from_slice(response.body()).expect("JSON");
+        assert_eq!(error["error"]["streams"], json!(["flat", "inbox/bob"]));
+    });
+}
+
+#[test]
+fn a_poll_ends_after_the_first_event_with_news() {
+    let short = |config: &mut Config| config.http.long_poll_timeout = Duration::from_secs(10);
+    with_config(short, async |server: &Server| {
+        let (open, closed) = (put(server, "a", &JSON, b"1").await, put(server, "b", &CLOSE, b"").await);
+        let known = json!({ "streams": { "a": format!("2~{open}") }, "closed": { "b": closed } });
+        for (query, body, waits) in [
+            ("live=long-poll", &known, true),
+            ("live=false", &known, false),
+            ("live=long-poll&offset=now", &json!({ "streams": { "a": null } }), false),
+            (
+                "live=long-poll",
+                &json!({ "streams": { "b": format!("0~{closed}") } }),
+                false,
+            ),
+        ] {
+            let began = Instant::now();
+            let mut follower = Follower::track(server, query, body, "").await;
+            assert_eq!(follower.event().await.len(), 1, "{query} {body}");
+            follower.ends().await;
+            assert_eq!(began.elapsed().as_secs(), if waits { 10 } else { 0 }, "{query} {body}");
+        }
+        let mut follower = Follower::track(server, "live=long-poll", &known, "").await;
+        follower.event().await;
+        server.call("POST", "a", &JSON, b"2").await;
+        assert_eq!(summary(&follower.event().await), [json!(["a", [2]])]);
+        server.call("POST", "a", &JSON, b"3").await;
+        follower.ends().await;
+    });
+}
+
+#[test]
+fn a_snapshot_is_never_omitted_silently() {
+    with_server(async |server: &Server| {
+        put(server, "a", &JSON, b"[1,2]").await;
+        for body in [b"3", b"4"] {
+            server.call("POST", "a", &JSON, body).await;
+        }
+        for (path, body) in [("/v1/snapshot/a?offset=4", "[3]"), ("/v1/retention/a?offset=2", "")] {
+            assert_eq!(server.call_at("PUT", path, &JSON, body.as_bytes()).await.status(), 204);
+        }
+        let start = async |query: &str, position: &str| {
+            let mut follower = Follower::track(server, query, &json!({ "streams": { "a": position } }), "").await;
+            let items = follower.until(|item| item["upToDate"] == true).await;
+            let (first, last) = (&items[0], &items[items.len() - 1]);
+            json!([first["snapshotOffset"], first["snapshot"], first["error"], last["data"]])
+        };
+        for (query, position, expected) in [
+            ("", "-1", json!([offset(4), null, null, [2, 3, 4]])),
+            ("", "0", json!([offset(4), null, "offset_trimmed", [2, 3, 4]])),
+            ("offset=snapshot", "-1", json!([offset(4), true, null, [3, 4]])),
+            ("offset=snapshot", "0", json!([offset(4), true, null, [3, 4]])),
+            ("offset=snapshot", "2", json!([null, null, null, [2, 3, 4]])),
+        ] {
+            assert_eq!(start(query, position).await, expected, "{query} from {position}");
+        }
+
+        // Retention deletes data after the snapshot, and so the snapshot.
+        server.call("PATCH", "a", &[("stream-retention-bytes", "2")], b"").await;
+        assert_eq!(
+            start("offset=snapshot", "-1").await,
+            json!([null, null, "offset_trimmed", [4]])
+        );
+        for path in ["/v1/stream/a?offset=snapshot", "/v1/bootstrap/a"] {
+            assert_eq!(code(&server.call_at("GET", path, &[], b"").await), "offset_trimmed");
+        }
+        put(server, "never", &[JSON[0], ("stream-retention-bytes", "2")], b"1").await;
+        server.call("POST", "never", &JSON, b"2").await;
+        assert_eq!(server.read("never?offset=snapshot").await, "[2]");
+    });
+}
+
+#[test]
+fn a_closed_connection_frees_its_reader_before_the_next_heartbeat() {
+    with_server(async |server: &Server| {
+        let body = r#"{"prefix":"s/"}"#;
+        for rest in [
+            format!("Content-Length: 15\r\n\r\n{body}"),
+            format!("Transfer-Encoding: chunked\r\n\r\nF\r\n{body}\r\n0\r\n\r\n"),
+        ] {
+            let requests =
+                ["false", "sse"].map(|live| format!("POST /v1/follow?live={live} HTTP/1.1\r\nHost: x\r\n{rest}"));
+            let received = server.raw(requests.concat().as_bytes(), Duration::from_secs(1)).await;
+            assert_eq!(received.matches("event: data").count(), 2, "{received}");
+            rt::timeout(Duration::from_secs(1), until_released(server))
+                .await
+                .expect("a free reader");
+        }
     });
 }

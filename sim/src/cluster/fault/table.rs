@@ -174,6 +174,10 @@ faults! { |cluster|
     /// Readers, request bodies and connections exceed the node's limits.
     Overload(whom: Target) = "overload", healed by NETWORK => cluster.each(whom, |it| cluster.overload(it));
 
+    /// One tenant exhausts a budget of the node: bodies, read memory, readers or connections.
+    GreedyTenant(whom: Target) = "greedy-tenant", healed by NETWORK
+        => cluster.each(whom, |it| cluster.start_greedy_tenant(it));
+
     /// Every open connection is reset.
     ResetConnections(whom: Target) = "reset-connections", healed by NOTHING
         => cluster.each(whom, |it| cluster.links().reset_all_of(it.host));

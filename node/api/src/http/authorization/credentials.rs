@@ -96,8 +96,8 @@ fn private(caching: Option<&HeaderValue>) -> HeaderValue {
     let Some(directives) = caching.and_then(|value| value.to_str().ok()) else {
         return NO_STORE;
     };
-    if directives == "no-store" {
-        return NO_STORE;
+    if let Some(caching) = caching.filter(|_| directives.starts_with("no-store")) {
+        return caching.clone();
     }
     let others = directives
         .trim_start_matches("public, ")

@@ -27,11 +27,12 @@ pub(super) use lease::Lease;
 
 use super::{
     errors::ApiError,
-    request::ApiRequest,
+    request::{ApiRequest, FollowRequest},
     usage::{Consumer, FollowUsage, rate_limited},
 };
 use crate::{
     access::{Access, Grant, Quota, Right, Target},
+    budget::ClientId,
     config::OnSnapshot,
     service::{Service, follow::Selection},
     stream::{StreamName, subscription::Config},
@@ -41,6 +42,8 @@ use permissions::Requirements;
 /// The result of authorization. The default applies to a request that needs none.
 #[derive(Default)]
 pub(super) struct RequestContext {
+    /// The client, if it has a token.
+    pub(super) client: Option<ClientId>,
     /// The accounts that are charged for the request and its response.
     pub(super) consumer: Option<Consumer>,
     /// The quotas that a write counts against.
@@ -71,13 +74,25 @@ impl RequestContext {
         access: &Arc<Access>,
         clock: &Arc<dyn Clock>,
         head: &Parts,
-        selection: &Selection,
+        request: &FollowRequest,
     ) -> Result<Option<(Box<FollowUsage>, Lease)>, ApiError> {
         let Some(grant) = &self.grant else {
             return Ok(None);
         };
-        permissions::check_read(grant, selection)
-            .map_err(|missing| denial::missing_permission(&missing, self.has_token))?;
+        let selection = &request.query.selection;
+        permissions::check_read(grant, selection).map_err(|missing| {
+            let error = denial::missing_permission(&missing, self.has_token);
+            let forbidden = request
+                .paths
+                .iter()
+                .filter(|(stream, _)| !self.may_read(Target::stream(stream)));
+            let paths: Vec<&str> = forbidden.map(|(_, path)| path.as_str()).collect();
+            if paths.is_empty() {
+                error
+            } else {
+                error.with_field("streams", paths)
+            }
+        })?;
         let usage = FollowUsage::new(access, grant, selection).map_err(rate_limited)?;
         let credentials = Credentials::of(head)?;
         let token = credentials.as_ref().and_then(|sent| sent.token_for(Right::Read));
@@ -157,6 +172,7 @@ pub(super) async fn authorize(
         ApiRequest::Subscription(..) | ApiRequest::List(..) | ApiRequest::Follow(_) | ApiRequest::FollowPositions(_)
     );
     Ok(RequestContext {
+        client: ClientId::of_account(&grant.account),
         consumer: Some(consumer),
         quotas: quotas(access, &grant, request),
         lease,
@@ -164,6 +180,18 @@ pub(super) async fn authorize(
         has_token: token.is_some(),
         version,
     })
+}
+
+/// The client of a request with a valid token.
+pub(super) async fn identify(access: &Arc<Access>, clock: &Arc<dyn Clock>, head: &Parts) -> Option<ClientId> {
+    if access.is_open() {
+        return None;
+    }
+    let credentials = Credentials::of(head).ok()??;
+    let grant = access
+        .authenticate(credentials.token_for(Right::Read), clock.now_ms())
+        .await;
+    ClientId::of_account(&grant.ok()?.account)
 }
 
 fn quotas(access: &Access, grant: &Grant, request: &ApiRequest) -> Vec<Quota> {

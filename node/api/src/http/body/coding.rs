@@ -2,7 +2,7 @@
 //!
 //! A small body may decode to gigabytes, so it is decoded in steps, and the bytes of each are counted before the next.
 
-use std::{io::Write, sync::Arc};
+use std::io::Write;
 
 use bytes::{Buf, Bytes};
 use flate2::write::MultiGzDecoder;
@@ -11,7 +11,7 @@ use net::rt::Quantum;
 
 use super::{
     super::errors::{ApiError, ErrorCode},
-    budget::{Budget, Reservation},
+    budget::{Reservation, Share},
 };
 
 /// About the memory of a decoder: the window and the tables of deflate, and a buffer before and after them.
@@ -58,22 +58,22 @@ pub(super) struct Decoder {
     /// Whether any bytes were received. A body without any is empty, and valid.
     started: bool,
     /// The decoder itself takes memory until the body has arrived.
-    _held: Reservation,
+    pub(super) held: Reservation,
 }
 
 impl Decoder {
     /// # Errors
     /// 503 if there is no memory for one more.
-    pub(super) fn new(budget: &Arc<Budget>) -> Result<Self, ApiError> {
+    pub(super) async fn new(budget: Share<'_>) -> Result<Self, ApiError> {
         let mut held = budget.reserve();
-        held.grow(DECODER_BYTES)?;
         // Many that wait must not keep out bodies without a decoder.
-        held.mark_slow()?;
+        held.mark_slow(budget);
+        held.grow(DECODER_BYTES).await?;
         Ok(Self {
             inner: MultiGzDecoder::new(Vec::new()),
             encoded: Bytes::new(),
             started: false,
-            _held: held,
+            held,
         })
     }
 
@@ -146,6 +146,11 @@ pub(super) mod tests {
     use flate2::{Compression, write::GzEncoder};
 
     use super::*;
+    use crate::{budget::ClientId, http::body::Budget};
+
+    fn decoder() -> Decoder {
+        net_testkit::run(Decoder::new(Budget::new(1 << 20).of(ClientId::default()))).unwrap()
+    }
 
     fn gzip(bytes: &[u8]) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
@@ -162,7 +167,7 @@ pub(super) mod tests {
 
     /// Feeds a body in pieces of this many bytes; the largest step that came of it, too.
     fn decode(encoded: &[u8], piece: usize) -> Result<(Vec<u8>, usize), ApiError> {
-        let mut decoder = Decoder::new(&Budget::new(1 << 20)).unwrap();
+        let mut decoder = decoder();
         let (mut decoded, mut largest) = (Vec::new(), 0);
         for piece in encoded.chunks(piece) {
             decoder.feed(Bytes::copy_from_slice(piece));
@@ -192,7 +197,7 @@ pub(super) mod tests {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         encoder.write_all(b"a word").unwrap();
         encoder.flush().unwrap();
-        let mut decoder = Decoder::new(&Budget::new(1 << 20)).unwrap();
+        let mut decoder = decoder();
         decoder.feed(encoder.get_ref().clone().into());
         let mut decoded = Vec::new();
         while !decoder.is_drained() {

@@ -8,6 +8,9 @@ use http_body_util::{Empty, Full, StreamBody};
 use net_testkit::run;
 
 use super::*;
+use crate::budget::ClientId;
+
+const CLIENT: ClientId = ClientId::PEERS;
 
 const LIMITS: Limits = Limits {
     remedy: "split it",
@@ -42,7 +45,7 @@ fn a_body_in_any_pieces_is_joined() {
     for cut in table {
         let expected: String = cut.concat();
         let body = pieces(cut.into_iter().map(Bytes::from).collect());
-        let (bytes, held) = run(collect(body, LIMITS, &budget)).unwrap();
+        let (bytes, held) = run(collect(body, LIMITS, budget.of(CLIENT))).unwrap();
         assert_eq!(bytes, expected);
         assert_eq!(budget.held(), expected.len());
         drop(held);
@@ -54,32 +57,38 @@ fn a_body_in_any_pieces_is_joined() {
 fn a_body_of_exactly_the_bound_passes_and_one_byte_more_is_413() {
     let budget = Budget::new(1000);
     let full = |len: usize| Full::new(Bytes::from(vec![b'x'; len]));
-    let (bytes, _held) = run(collect(full(100), LIMITS, &budget)).unwrap();
+    let (bytes, _held) = run(collect(full(100), LIMITS, budget.of(CLIENT))).unwrap();
     assert_eq!(bytes.len(), 100);
-    assert_eq!(run(collect(full(101), LIMITS, &budget)).unwrap_err().status, 413);
+    assert_eq!(
+        run(collect(full(101), LIMITS, budget.of(CLIENT))).unwrap_err().status,
+        413
+    );
     // Without an announced length it is found out on the way.
     let many = pieces((0..200).map(|_| Bytes::from_static(b"x")).collect());
-    assert_eq!(run(collect(many, LIMITS, &budget)).unwrap_err().status, 413);
+    assert_eq!(run(collect(many, LIMITS, budget.of(CLIENT))).unwrap_err().status, 413);
 }
 
 #[test]
 fn bodies_share_the_budget_until_their_requests_end() {
     let budget = Budget::new(150);
     let full = || Full::new(Bytes::from(vec![b'x'; 100]));
-    let (_, first) = run(collect(full(), LIMITS, &budget)).unwrap();
-    let error = run(collect(full(), LIMITS, &budget)).unwrap_err();
+    let (_, first) = run(collect(full(), LIMITS, budget.of(CLIENT))).unwrap();
+    let error = run(collect(full(), LIMITS, budget.of(CLIENT))).unwrap_err();
     assert_eq!((error.status.as_u16(), error.code), (503, "backpressure"));
     drop(first);
-    assert!(run(collect(full(), LIMITS, &budget)).is_ok());
+    assert!(run(collect(full(), LIMITS, budget.of(CLIENT))).is_ok());
 }
 
 #[test]
 fn only_a_stalled_body_times_out() {
     let budget = Budget::new(1000);
     let endless = StreamBody::new(stream::pending::<Result<Frame<Bytes>, Infallible>>());
-    assert_eq!(run(collect(endless, LIMITS, &budget)).unwrap_err().code, "body_timeout");
+    assert_eq!(
+        run(collect(endless, LIMITS, budget.of(CLIENT))).unwrap_err().code,
+        "body_timeout"
+    );
     // Three times as long as any pause may be.
-    let (bytes, held) = run(collect(drip(LIMITS.stall_timeout / 10, 30), LIMITS, &budget)).unwrap();
+    let (bytes, held) = run(collect(drip(LIMITS.stall_timeout / 10, 30), LIMITS, budget.of(CLIENT))).unwrap();
     assert_eq!(bytes.len(), 30);
     drop(held);
     assert_eq!(budget.held(), 0);
@@ -88,7 +97,7 @@ fn only_a_stalled_body_times_out() {
 #[test]
 fn slow_bodies_cannot_take_the_whole_budget() {
     let budget = Budget::new(40);
-    let slow = run(collect(drip(LIMITS.stall_timeout / 10, 30), LIMITS, &budget));
+    let slow = run(collect(drip(LIMITS.stall_timeout / 10, 30), LIMITS, budget.of(CLIENT)));
     assert_eq!(slow.unwrap_err().code, "backpressure");
     assert_eq!(budget.held(), 0);
 }
@@ -105,12 +114,16 @@ fn parts_of_a_slow_body_are_returned_before_the_stall_timeout() {
         let mut body = pin!(StreamBody::new(chained));
         let mut intake = BodyReader::new(body.as_mut(), LIMITS);
         let began = Instant::now();
-        let (part, _held) = intake.part(100, &budget).await.unwrap().expect("a part");
+        let (part, _held) = intake.part(100, budget.of(CLIENT)).await.unwrap().expect("a part");
         assert_eq!(part.len(), 3);
         assert!(began.elapsed() < LIMITS.stall_timeout * 3 / 4, "{:?}", began.elapsed());
-        let (part, _held) = intake.part(100, &budget).await.unwrap().expect("another part");
+        let (part, _held) = intake
+            .part(100, budget.of(CLIENT))
+            .await
+            .unwrap()
+            .expect("another part");
         assert_eq!(part.len(), 1);
-        assert!(intake.part(100, &budget).await.unwrap().is_none());
+        assert!(intake.part(100, budget.of(CLIENT)).await.unwrap().is_none());
     });
 }
 
@@ -129,7 +142,7 @@ fn a_compressed_body_is_limited_by_its_decoded_length() {
         (1 << 30, Err(413)),
     ] {
         let packed = coding::tests::gzip_zeros(len);
-        let got = run(collect(Full::new(packed.into()), limits, &budget));
+        let got = run(collect(Full::new(packed.into()), limits, budget.of(CLIENT)));
         let got = got.map(|(bytes, _)| bytes.len()).map_err(|error| error.status.as_u16());
         assert_eq!(got, expected, "{len}");
     }
@@ -159,9 +172,9 @@ fn small_bodies_leave_the_read_buffer_and_large_ones_are_not_copied() {
     };
     for (len, copied) in [(100, true), (COPY_BELOW_BYTES, false)] {
         let sent = Bytes::from(vec![b'x'; len]);
-        let (bytes, _held) = run(collect(Full::new(sent.clone()), limits, &budget)).unwrap();
+        let (bytes, _held) = run(collect(Full::new(sent.clone()), limits, budget.of(CLIENT))).unwrap();
         assert_eq!(bytes.as_ptr() != sent.as_ptr(), copied, "{len} bytes");
     }
-    let (none, _held) = run(collect(Empty::new(), limits, &budget)).unwrap();
+    let (none, _held) = run(collect(Empty::new(), limits, budget.of(CLIENT))).unwrap();
     assert!(none.is_empty());
 }

@@ -13,11 +13,12 @@ use crate::{
     config::Config,
     http::{
         live::event::{begin_data, end_event},
+        request::FollowMode,
         usage::FollowUsage,
     },
     service::{
         ReadError, ReadFailure,
-        follow::{FollowError, Follower, Key, POSITIONS_BYTES_MAX, Update},
+        follow::{FollowError, Follower, Key, POSITIONS_BYTES_MAX, Progress, Update},
     },
     stream::StreamName,
 };
@@ -29,6 +30,7 @@ const READ_BYTES_MIN: usize = 4;
 pub(super) struct Events {
     pub(super) follower: Follower,
     format: Format,
+    mode: FollowMode,
     usage: Option<Box<FollowUsage>>,
     event_bytes: usize,
     limit: u64,
@@ -52,13 +54,22 @@ struct Round {
     last: Vec<u8>,
     /// Bytes that the event may still take.
     budget: usize,
+    /// Whether an item does more than confirm a position of the client.
+    has_news: bool,
 }
 
 impl Events {
-    pub(super) fn new(follower: Follower, format: Format, usage: Option<Box<FollowUsage>>, config: &Config) -> Self {
+    pub(super) fn new(
+        follower: Follower,
+        format: Format,
+        mode: FollowMode,
+        usage: Option<Box<FollowUsage>>,
+        config: &Config,
+    ) -> Self {
         Self {
             follower,
             format,
+            mode,
             usage,
             event_bytes: config.cache.read_piece as usize,
             limit: config.http.follow_streams,
@@ -104,8 +115,10 @@ impl Events {
             items: Vec::new(),
             last: Vec::new(),
             budget: self.event_bytes,
+            has_news: false,
         };
         for (token, stream) in self.follower.take_deleted() {
+            round.has_news = true;
             self.format.write_deleted(&mut round.items, stream.as_ref(), token);
             round.items.push(b',');
         }
@@ -137,6 +150,8 @@ impl Events {
         }
         // Deleted streams may have been removed.
         self.is_over |= !self.count_readers();
+        self.follower.release_unused();
+        self.is_over |= self.mode == FollowMode::Once || self.mode == FollowMode::LongPoll && round.has_news;
         self.has_backlog = round.budget == 0;
         (is_first || !round.items.is_empty() || !round.last.is_empty()).then(|| self.frame(&round))
     }
@@ -166,6 +181,7 @@ impl Events {
     async fn visit(&mut self, round: &mut Round, key: Key, want_bytes: usize) -> Result<(), ReadError> {
         let update = self.follower.update(key, want_bytes as u64).await?;
         let before = round.items.len() + round.last.len();
+        round.has_news |= !matches!(update, None | Some(Update::Data(_)));
         match update {
             None => return Ok(()),
             Some(Update::Deleted(token)) => {
@@ -173,17 +189,24 @@ impl Events {
                     .write_deleted(&mut round.items, self.follower.name(key), token);
                 round.items.push(b',');
             }
-            Some(Update::Trimmed { token, from, earliest }) => {
-                let stream = self.name(key)?;
+            Some(Update::Trimmed(gap)) => {
                 self.format
-                    .write_trimmed(&mut round.items, stream, token, (from, earliest));
+                    .write_gap(&mut round.items, self.name(key)?, gap, r#""error":"offset_trimmed""#);
+                round.items.push(b',');
+            }
+            Some(Update::Snapshot(gap)) => {
+                self.format
+                    .write_gap(&mut round.items, self.name(key)?, gap, r#""snapshot":true"#);
                 round.items.push(b',');
             }
             Some(Update::Data(reading)) => {
-                let data = self.format.encode(reading, self.event_bytes).await?;
+                let mut data = self.format.encode(reading, self.event_bytes).await?;
+                data.omitted_snapshot = self.follower.omitted_snapshot(key);
+                let was_known = self.follower.is_known(key);
                 let Some(progress) = self.follower.advance(key, &data.plan, data.next) else {
                     return Ok(());
                 };
+                round.has_news |= !was_known || data.next > data.plan.start || progress == Progress::Closed;
                 let stream = self.name(key)?;
                 let used = data.encoded.len().max(data.plan.len() as usize);
                 round.budget = round.budget.saturating_sub(used);

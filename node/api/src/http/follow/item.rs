@@ -9,7 +9,11 @@ use crate::{
         offsets::PrintedOffset,
         rewrite::{Encoder, Form},
     },
-    service::{ReadFailure, follow::Progress, read::Reading},
+    service::{
+        ReadFailure,
+        follow::{Gap, Progress},
+        read::Reading,
+    },
     stream::{CloseReason, IncarnationToken, Offset, ReadPlan, StreamName},
 };
 
@@ -40,6 +44,8 @@ pub(super) struct Data {
     close_reason: Option<CloseReason>,
     /// The messages that did not fit into `encoded`.
     pub(super) rest: Option<Messages>,
+    /// The offset of a snapshot with data that the client misses.
+    pub(super) omitted_snapshot: Option<Offset>,
 }
 
 /// An array of JSON messages that is encoded in steps.
@@ -82,6 +88,7 @@ impl Format {
             is_base64: encoding == EventEncoding::Base64,
             close_reason: reading.row().close_reason().filter(|_| plan.closed),
             rest: None,
+            omitted_snapshot: None,
         };
         if encoding == EventEncoding::Json {
             let form = Form {
@@ -127,6 +134,7 @@ impl Format {
         if let Some(reason) = data.close_reason {
             write(out, format_args!(r#","closeReason":"{}""#, reason.as_str()));
         }
+        self.write_snapshot_offset(out, data.token, data.omitted_snapshot);
         if data.is_base64 {
             out.extend_from_slice(br#","encoding":"base64""#);
         }
@@ -137,16 +145,18 @@ impl Format {
         }
     }
 
-    /// Writes the item for data that was trimmed.
-    pub(super) fn write_trimmed(
-        &self,
-        out: &mut Vec<u8>,
-        stream: &StreamName,
-        token: IncarnationToken,
-        (from, earliest): (Offset, Offset),
-    ) {
-        self.open(out, stream, token, from, earliest);
-        out.extend_from_slice(br#","error":"offset_trimmed"}"#);
+    /// Writes the item for skipped data. `cause` is its last member.
+    pub(super) fn write_gap(&self, out: &mut Vec<u8>, stream: &StreamName, gap: Gap, cause: &str) {
+        self.open(out, stream, gap.token, gap.from, gap.to);
+        self.write_snapshot_offset(out, gap.token, gap.snapshot);
+        write(out, format_args!(",{cause}}}"));
+    }
+
+    fn write_snapshot_offset(&self, out: &mut Vec<u8>, token: IncarnationToken, offset: Option<Offset>) {
+        if let Some(offset) = offset {
+            let offset = PrintedOffset(offset, self.qualifier(token));
+            write(out, format_args!(r#","snapshotOffset":"{offset}""#));
+        }
     }
 
     fn open(&self, out: &mut Vec<u8>, stream: &StreamName, token: IncarnationToken, from: Offset, to: Offset) {

@@ -27,7 +27,10 @@ use net::{
 
 pub(super) use item::Format;
 
-use super::{authorization::Lease, live::heartbeat::Heartbeats, response_body::ResponseBody, usage::FollowUsage};
+use super::{
+    authorization::Lease, live::heartbeat::Heartbeats, request::FollowMode, response_body::ResponseBody,
+    usage::FollowUsage,
+};
 use crate::{config::Config, service::follow::Follower};
 use events::Events;
 
@@ -38,7 +41,8 @@ const EVENT_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Client {
     pub(super) usage: Option<Box<FollowUsage>>,
     pub(super) lease: Option<Lease>,
-    pub(super) input_end: Option<InputEnd>,
+    pub(super) input_end: InputEnd,
+    pub(super) mode: FollowMode,
     /// The time after which the response ends.
     pub(super) lifetime: Duration,
 }
@@ -62,9 +66,9 @@ enum Due {
 pub(super) fn body(follower: Follower, format: Format, client: Client, config: &Config) -> ResponseBody {
     let now = Instant::now();
     let session = Session {
-        events: Events::new(follower, format, client.usage, config),
+        events: Events::new(follower, format, client.mode, client.usage, config),
         lease: client.lease,
-        heartbeats: Heartbeats::new(now, client.lifetime, config.http.sse_heartbeat, client.input_end),
+        heartbeats: Heartbeats::new(now, client.lifetime, config.http.sse_heartbeat, Some(client.input_end)),
         not_before: now,
     };
     let pieces = stream::unfold(Box::new(session), |mut session| async move {

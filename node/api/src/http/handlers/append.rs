@@ -48,7 +48,7 @@ where
         lifecycle: &conditions::lifecycle(cx, head, false).await?,
         incarnation: conditions::incarnation(cx, head).await?,
     };
-    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
+    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
     if is_keep_alive {
         return Box::pin(post.keep_alive(stream, &body)).await;
     }
@@ -83,7 +83,7 @@ where
     if json_mode {
         conditions::require_upgrade(cx).await?;
     }
-    let (body, _held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
+    let (body, _held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
     let append = request::typed(append, &head.headers, body.len())?;
     match post.append_in_any_mode(&stream, &append, &body).await {
         Err(error) if error.code == "stream_not_found" => {}
@@ -118,7 +118,7 @@ impl Post<'_> {
     /// linearizable read. The state machine rejects the wrong framing; the append is then repeated.
     async fn append_in_any_mode(self, stream: &StreamName, append: &Append, body: &Bytes) -> HttpResult {
         let attempt = |json_mode| async move {
-            let mut held = self.cx.bodies.budget.reserve();
+            let mut held = self.cx.body_budget().reserve();
             self.attempt(stream.clone(), append.clone(), json_mode, body.clone(), &mut held)
                 .await
         };

@@ -1,6 +1,6 @@
 //! The state that all handlers share.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use http::{HeaderValue, header, request::Parts};
 use net::{
@@ -11,20 +11,48 @@ use net::{
 
 use crate::{
     admin::ProcessSource,
+    budget::{Budget, ClientId},
     config::{CacheScope, WriteRouting},
     http::{
-        body::Bodies, counts::Counts, errors::ApiError, json, live::cursor::Cursors, query::cursor::StreamIdentity,
+        body::{Bodies, Share},
+        counts::Counts,
+        errors::ApiError,
+        json,
+        live::cursor::Cursors,
+        query::cursor::StreamIdentity,
         refusal,
     },
     operations::Operations,
-    service::Service,
+    service::{Service, waiters::READER_IDLE_AFTER},
     stream::{IncarnationToken, StreamName, StreamRow},
 };
 
-/// The node that handlers serve, and the limits and counters of its HTTP API.
+/// The shared state, and the client of one request.
 pub(in crate::http) struct Context {
+    pub(in crate::http) shared: Arc<Shared>,
+    pub(in crate::http) client: ClientId,
+}
+
+impl Deref for Context {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl Context {
+    pub(super) fn body_budget(&self) -> Share<'_> {
+        self.bodies.budget.of(self.client)
+    }
+}
+
+/// The node that handlers serve, and the limits and counters of its HTTP API.
+pub(in crate::http) struct Shared {
     pub(in crate::http) node: Arc<Service>,
     pub(in crate::http) bodies: Bodies,
+    /// `http.max_read_memory`
+    pub(in crate::http) read_memory: Arc<Budget>,
     pub(in crate::http) counts: Counts,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) operations: Arc<Operations>,
@@ -39,7 +67,7 @@ pub(in crate::http) struct Context {
     pub(super) boundaries: Mutex<RngStream>,
 }
 
-impl Context {
+impl Shared {
     /// The clock and the random numbers determine the cursors of live reads.
     pub(in crate::http) fn new(
         node: Arc<Service>,
@@ -53,16 +81,18 @@ impl Context {
             CacheScope::Public => ("public, max-age=60, stale-while-revalidate=300", "public, no-cache"),
             CacheScope::Private => ("private, max-age=60, stale-while-revalidate=300", "private, no-cache"),
         };
-        let bodies = Bodies::new(config);
+        let bodies = Bodies::new(config, node.groups.count());
+        let read_memory = Budget::new(config.max_read_memory, READER_IDLE_AFTER);
         Self {
             boundaries: Mutex::new(rng.stream("boundaries")),
             cache_for_a_minute: HeaderValue::from_static(cache_for_a_minute),
             cache_and_revalidate: HeaderValue::from_static(cache_and_revalidate),
             cursors: Arc::new(Cursors::new(clock.clone(), rng.stream("live"))),
             clock,
-            counts: Counts::new(bodies.budget.clone()),
+            counts: Counts::new(bodies.budget.clone(), read_memory.clone(), node.waiters.slots.clone()),
             json_limits: json::Limits::of(config),
             bodies,
+            read_memory,
             node,
             operations,
             process,

@@ -1,5 +1,7 @@
 //! `/v1/follow`: many streams in one event stream.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::{HeaderValue, Response, header, request::Parts};
 use http_body::Body;
@@ -7,26 +9,32 @@ use net::serve::InputEnd;
 
 use super::{context::Context, plus_signs};
 use crate::{
+    budget::Holder,
     http::{
         authorization::RequestContext,
         body,
         errors::ApiError,
         follow::{self, Client, Format},
-        headers::NO_STORE,
         live::sse::X_ACCEL_BUFFERING,
         refusal,
-        request::{FollowOptions, FollowRequest, follow_body, too_many_positions, too_many_streams},
+        request::{FollowMode, FollowOptions, FollowRequest, follow_body, too_many_positions, too_many_streams},
         response::HttpResult,
         usage::rate_limited,
     },
     service::{
-        follow::{FollowError, Follower, Start},
+        follow::{Claims, FollowError, Follower, Start},
         log_format,
     },
     stream::{LOG_FORMAT_HISTORY, StreamName},
 };
 
-pub(super) async fn get(cx: &Context, head: &Parts, context: &RequestContext, request: FollowRequest) -> HttpResult {
+pub(super) async fn get(
+    cx: &Context,
+    head: &Parts,
+    context: &RequestContext,
+    request: FollowRequest,
+    holder: Arc<Holder>,
+) -> HttpResult {
     let local = request.query.local;
     let selects = |name: &str, path: String| {
         let is_whole = name == "stream";
@@ -40,7 +48,7 @@ pub(super) async fn get(cx: &Context, head: &Parts, context: &RequestContext, re
         }
     };
     plus_signs::check(&head.uri, &["stream", "prefix"], selects).await?;
-    respond(cx, head, context, request).await
+    respond(cx, head, context, request, holder).await
 }
 
 pub(super) async fn post(
@@ -49,27 +57,46 @@ pub(super) async fn post(
     context: &RequestContext,
     options: FollowOptions,
     body: impl Body<Data = Bytes>,
+    holder: Arc<Holder>,
 ) -> HttpResult {
     let limits = body::Limits {
         max_bytes: follow_body::BYTES_MAX,
         remedy: "split the streams over several requests",
         ..cx.bodies.limits(&head.headers)
     };
-    let (body, _held) = body::collect(body, limits, &cx.bodies.budget).await?;
+    let (body, held) = body::collect(body, limits, cx.body_budget()).await?;
     let request = follow_body::request(options, &body, cx.node.config.http.follow_streams as usize)?;
-    respond(cx, head, context, request).await
+    drop((body, held));
+    respond(cx, head, context, request, holder).await
 }
 
-async fn respond(cx: &Context, head: &Parts, context: &RequestContext, request: FollowRequest) -> HttpResult {
+async fn respond(
+    cx: &Context,
+    head: &Parts,
+    context: &RequestContext,
+    request: FollowRequest,
+    holder: Arc<Holder>,
+) -> HttpResult {
     let node = &cx.node;
-    let admitted = context.admit_follower(&node.access, &cx.clock, head, &request.query.selection)?;
+    let admitted = context.admit_follower(&node.access, &cx.clock, head, &request)?;
     let (mut usage, lease) = admitted.unzip();
     let has_ids = !matches!(request.query.start, Start::Positions(_));
     if request.qualified {
         let upgraded = log_format::wait_for(&node.membership, LOG_FORMAT_HISTORY).await;
         upgraded.map_err(|_| refusal::upgrade_unfinished())?;
     }
-    let started = Follower::start(node.reader.clone(), node.mirrors.clone(), request.query, cx.deadline()).await;
+    let claims = Claims {
+        slots: node.waiters.slots.claim(cx.client).held_by(&holder),
+        memory: cx.read_memory.claim(cx.client).held_by(&holder),
+    };
+    let started = Follower::start(
+        node.reader.clone(),
+        node.mirrors.clone(),
+        request.query,
+        claims,
+        cx.deadline(),
+    )
+    .await;
     let follower = started.map_err(|error| failed(cx, error))?;
     if let Some(usage) = &mut usage {
         usage.set_streams(follower.stream_count()).map_err(rate_limited)?;
@@ -81,16 +108,25 @@ async fn respond(cx: &Context, head: &Parts, context: &RequestContext, request: 
         qualified: request.qualified,
         has_ids,
     };
+    let input_end = InputEnd::default();
     let client = Client {
         usage,
         lease,
-        input_end: head.extensions.get::<InputEnd>().cloned(),
-        lifetime: cx.cursors.jittered(node.config.http.sse_lifetime),
+        input_end: input_end.clone(),
+        mode: request.mode,
+        lifetime: match request.mode {
+            FollowMode::Sse => cx.cursors.jittered(node.config.http.sse_lifetime),
+            FollowMode::LongPoll | FollowMode::Once => node.config.http.long_poll_timeout,
+        },
     };
     let mut response = Response::new(follow::body(follower, format, client, &node.config));
+    response.extensions_mut().insert(input_end);
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    headers.insert(header::CACHE_CONTROL, NO_STORE);
+    headers.insert(
+        header::CACHE_CONTROL,
+        HeaderValue::from_static("no-store, no-transform"),
+    );
     headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
     Ok(response)
 }
@@ -100,6 +136,7 @@ fn failed(cx: &Context, error: FollowError) -> ApiError {
         FollowError::TooManyStreams => too_many_streams(cx.node.config.http.follow_streams as usize),
         FollowError::TooManyPositions => too_many_positions(),
         FollowError::TooManyWaiters => refusal::too_many_wait(),
+        FollowError::NoMemory => refusal::no_read_memory(),
         FollowError::Stream(stream, error) => refusal::read_failed(error).with_field("stream", stream.to_string()),
         FollowError::Read(error) => refusal::read_failed(error),
     }

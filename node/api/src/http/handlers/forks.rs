@@ -41,7 +41,7 @@ pub(super) async fn fork(
     let source_token = request::source_incarnation(&head.headers)?;
     let needs_json = request::asks_for_json(&head.headers)?;
     let lifecycle = conditions::lifecycle(cx, head, true).await?;
-    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
+    let (body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
     let missing = match bucket_of(head, &cx.node.config) {
         Some(_) => Missing::Refused,
         None => Missing::Made,

@@ -2,7 +2,7 @@
 //!
 //! Both begin like any other read, linearizable by default. Then they wait for what this node applies or mirrors.
 
-use std::future::pending;
+use std::{future::pending, sync::Arc};
 
 use http::request::Parts;
 use net::{
@@ -12,6 +12,7 @@ use net::{
 
 use super::{context::Context, read};
 use crate::{
+    budget::{Claim, Holder},
     http::{
         authorization::Lease,
         errors::ApiError,
@@ -27,12 +28,7 @@ use crate::{
         request::{LiveOptions, Mode, ReadRequest},
         response::{self, HttpResult},
     },
-    service::{
-        Service,
-        mirror::Watch,
-        read::Reading,
-        waiters::{StreamChange, TooMany},
-    },
+    service::{read::Reading, waiters::StreamChange},
     stream::StreamName,
 };
 
@@ -44,12 +40,27 @@ pub(super) async fn live_read(
     read: &ReadRequest,
     options: LiveOptions,
     lease: Option<Lease>,
+    holder: Arc<Holder>,
 ) -> HttpResult {
+    let slot = cx.node.waiters.slots.claim(cx.client).held_by(&holder);
     let input_end = head.extensions.get::<InputEnd>();
     match (options.mode, lease) {
-        (Mode::LongPoll, None) => long_poll(cx, stream, read, input_end).await,
-        (Mode::LongPoll, Some(mut lease)) => Box::pin(lease.guard(long_poll(cx, stream, read, input_end))).await?,
-        (Mode::Sse, lease) => Box::pin(events(cx, stream, read, options.reconnects, input_end.cloned(), lease)).await,
+        (Mode::LongPoll, None) => long_poll(cx, stream, read, input_end, slot).await,
+        (Mode::LongPoll, Some(mut lease)) => {
+            Box::pin(lease.guard(long_poll(cx, stream, read, input_end, slot))).await?
+        }
+        (Mode::Sse, lease) => {
+            Box::pin(events(
+                cx,
+                stream,
+                read,
+                options.reconnects,
+                input_end.cloned(),
+                lease,
+                slot,
+            ))
+            .await
+        }
     }
 }
 
@@ -61,14 +72,17 @@ async fn events(
     reconnects: bool,
     input_end: Option<InputEnd>,
     lease: Option<Lease>,
+    mut slot: Claim,
 ) -> HttpResult {
     let reading = read::begin(cx, stream, read, cx.node.config.cache.read_piece).await?;
     if reconnects && reading.plan().is_empty() && reading.plan().closed {
         // 204 is the only response after which a browser's event source does not reconnect.
         return Ok(response::nothing_yet(&reading));
     }
+    take(&mut slot).await?;
     let subscriber = Subscriber {
-        waiter: wait(&cx.node, stream)?,
+        waiter: cx.node.mirrors.watch(stream),
+        slot,
         cursor: read.cursor,
         format: EventFormat {
             encoding: EventEncoding::of(&reading),
@@ -89,16 +103,23 @@ async fn events(
 }
 
 /// Responds as soon as there is data or the stream is closed, or with an empty response after a timeout.
-async fn long_poll(cx: &Context, stream: &StreamName, read: &ReadRequest, input_end: Option<&InputEnd>) -> HttpResult {
+async fn long_poll(
+    cx: &Context,
+    stream: &StreamName,
+    read: &ReadRequest,
+    input_end: Option<&InputEnd>,
+    mut slot: Claim,
+) -> HttpResult {
     let want_bytes = read::want_bytes(cx, read);
     // Boxed, so that its memory is freed before the wait.
     let mut reading = Box::pin(read::begin(cx, stream, read, want_bytes)).await?;
     if !says_something(&reading) {
+        take(&mut slot).await?;
         until_something(cx, stream, &mut reading, input_end).await?;
         // The read waited at the tail, so it starts between two messages.
         if let Err(failure) = read::limited(&mut reading, want_bytes).await {
             // The newest row shows whether the data was trimmed or deleted meanwhile.
-            let cause = reading.go_on(&wait(&cx.node, stream)?, want_bytes).err();
+            let cause = reading.go_on(&cx.node.mirrors.watch(stream), want_bytes).err();
             return Err(refusal::read_failed(cause.unwrap_or(failure.into())));
         }
     }
@@ -134,7 +155,7 @@ async fn until_something(
     };
     let mut ended = std::pin::pin!(ended);
     let until = rt::Instant::now() + cx.node.config.http.long_poll_timeout;
-    let mut waiter = wait(&cx.node, stream)?;
+    let mut waiter = cx.node.mirrors.watch(stream);
     let _kept = cx.node.reader.keep_alive(stream, reading.lifetime());
     while waiter.last_change() != StreamChange::Shutdown {
         reading
@@ -155,8 +176,6 @@ fn says_something(reading: &Reading) -> bool {
     reading.left() > 0 || reading.plan().closed
 }
 
-/// Begins to wait for a stream. Callers read the stream afterwards, so that they miss no change.
-fn wait(service: &Service, stream: &StreamName) -> Result<Watch, ApiError> {
-    let watch = service.mirrors.watch(stream);
-    watch.map_err(|TooMany| refusal::too_many_wait())
+async fn take(slot: &mut Claim) -> Result<(), ApiError> {
+    slot.resize(1).await.map_err(|_| refusal::too_many_wait())
 }

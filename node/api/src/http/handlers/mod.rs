@@ -5,6 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `context` | the state that all handlers share |
+//! | `memory` | runs reads within their budget |
 //! | `plus_signs` | rejects a `+` in a query that was meant as a space |
 //! | `subscriptions` | subscriptions, their wakes, and the keys of webhooks |
 //! | `admin`, `cluster`, `console`, `permissions` | health and metrics of this node; the admin API; the console; the permissions of a token |
@@ -25,6 +26,7 @@ mod follow;
 mod forks;
 mod listing;
 mod live;
+mod memory;
 mod permissions;
 mod plus_signs;
 mod quotas;
@@ -39,14 +41,15 @@ use http::request::Parts;
 use http_body::Body;
 
 pub(super) use buckets::or_no_bucket;
-pub(super) use context::Context;
+pub(super) use context::{Context, Shared};
 pub(super) use read::wants_qualified;
 
 use super::{
     authorization::RequestContext,
-    request::ApiRequest,
+    request::{ApiRequest, SubscriptionRequest},
     response::{self, HttpResult},
 };
+use crate::stream::subscription::BATCH_MAX;
 
 /// Dispatches a request to its handler. Handlers are boxed, so that a request holds only the memory of its own.
 pub(super) async fn handle(
@@ -61,11 +64,27 @@ pub(super) async fn handle(
         ApiRequest::Preflight => Ok(response::preflight(&head.headers)),
         ApiRequest::Admin(endpoint) => Ok(Box::pin(admin::report(cx, endpoint)).await),
         ApiRequest::Console(file) => Ok(console::response(file, &head.headers)),
-        ApiRequest::ListBuckets(listing) => Box::pin(listing::list_buckets(cx, head, listing)).await,
+        ApiRequest::ListBuckets(listing) => {
+            Box::pin(memory::listing(
+                cx,
+                head,
+                listing.limit,
+                Box::pin(listing::list_buckets(cx, head, listing)),
+            ))
+            .await
+        }
         ApiRequest::Permissions => Ok(permissions::describe(context.grant.as_deref())),
         ApiRequest::Cluster(path) => Box::pin(cluster::cluster(cx, head, path, body)).await,
         ApiRequest::Bucket(bucket, request) => Box::pin(buckets::bucket(cx, &bucket, request, head, body)).await,
-        ApiRequest::List(bucket, listing) => Box::pin(listing::list(cx, head, context, &bucket, listing)).await,
+        ApiRequest::List(bucket, listing) => {
+            Box::pin(memory::listing(
+                cx,
+                head,
+                listing.limit,
+                Box::pin(listing::list(cx, head, context, &bucket, listing)),
+            ))
+            .await
+        }
         ApiRequest::Create(stream, create) => Box::pin(write::create(cx, head, quotas, stream, create, body)).await,
         ApiRequest::Fork(stream, options) => Box::pin(forks::fork(cx, head, quotas, stream, options, body)).await,
         ApiRequest::Append(stream, append) => Box::pin(append::append(cx, head, quotas, stream, append, body)).await,
@@ -77,20 +96,47 @@ pub(super) async fn handle(
         }
         ApiRequest::Delete(stream, delete) => Box::pin(write::delete(cx, head, quotas, stream, delete)).await,
         ApiRequest::Read(stream, read) => match read.live {
-            None if read.from_snapshot => Box::pin(snapshots::read(cx, &stream, &read)).await,
-            None => Box::pin(read::catch_up(cx, &stream, &read)).await,
-            Some(options) => Box::pin(live::live_read(cx, head, &stream, &read, options, context.lease.take())).await,
+            None if read.from_snapshot => {
+                Box::pin(memory::repeatable(cx, head, || snapshots::read(cx, &stream, &read))).await
+            }
+            None => Box::pin(memory::repeatable(cx, head, || read::catch_up(cx, &stream, &read))).await,
+            Some(options) => {
+                let lease = context.lease.take();
+                let handler = |holder| Box::pin(live::live_read(cx, head, &stream, &read, options, lease, holder));
+                Box::pin(memory::live(cx, head, read.is_sse(), handler)).await
+            }
         },
         ApiRequest::Head(stream, request) => Box::pin(read::head(cx, stream, request)).await,
         ApiRequest::Snapshots(stream, request, expected) => {
             Box::pin(snapshots::snapshots(cx, head, stream, request, expected, body)).await
         }
-        ApiRequest::Follow(request) => Box::pin(follow::get(cx, head, context, *request)).await,
-        ApiRequest::FollowPositions(options) => Box::pin(follow::post(cx, head, context, options, body)).await,
+        ApiRequest::Follow(request) => {
+            let handler = |holder| Box::pin(follow::get(cx, head, context, *request, holder));
+            Box::pin(memory::live(cx, head, true, handler)).await
+        }
+        ApiRequest::FollowPositions(options) => {
+            let handler = |holder| Box::pin(follow::post(cx, head, context, options, body, holder));
+            Box::pin(memory::live(cx, head, true, handler)).await
+        }
+        ApiRequest::Subscription(
+            id,
+            request @ (SubscriptionRequest::Get { .. } | SubscriptionRequest::Status { .. }),
+        ) => {
+            let handler = Box::pin(subscriptions::subscription(cx, head, context, &id, request, body));
+            Box::pin(memory::listing(cx, head, BATCH_MAX, handler)).await
+        }
         ApiRequest::Subscription(id, request) => {
             Box::pin(subscriptions::subscription(cx, head, context, &id, request, body)).await
         }
-        ApiRequest::ListSubscriptions(listing) => Box::pin(subscriptions::list(cx, head, listing)).await,
+        ApiRequest::ListSubscriptions(listing) => {
+            Box::pin(memory::listing(
+                cx,
+                head,
+                listing.limit,
+                Box::pin(subscriptions::list(cx, head, listing)),
+            ))
+            .await
+        }
         ApiRequest::WebhookKeys => Box::pin(subscriptions::webhook_keys(cx)).await,
     }
 }

@@ -46,7 +46,7 @@ where
     if json_mode {
         conditions::require_upgrade(cx).await?;
     }
-    let (mut body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), &cx.bodies.budget).await?;
+    let (mut body, mut held) = body::collect(body, cx.bodies.limits(&head.headers), cx.body_budget()).await?;
     if (json_mode || is_json(&create.content_type)) && !body.is_empty() {
         body = json::read(body, cx.json_limits, &mut held).await?;
     }

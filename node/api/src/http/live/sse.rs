@@ -27,6 +27,7 @@ use super::{
     rewritten::{self, Part},
 };
 use crate::{
+    budget::Claim,
     config::Config,
     http::{
         authorization::Lease,
@@ -56,6 +57,7 @@ const STREAM_SSE_DATA_ENCODING: HeaderName = HeaderName::from_static("stream-sse
 pub(in crate::http) struct Subscriber {
     /// Registered before the stream is read again, so that no change is missed.
     pub(in crate::http) waiter: Watch,
+    pub(in crate::http) slot: Claim,
     /// The cursor that the client sent.
     pub(in crate::http) cursor: Option<Cursor>,
     pub(in crate::http) format: EventFormat,
@@ -69,6 +71,7 @@ pub(in crate::http) struct Subscriber {
 struct EventStream {
     state: State,
     waiter: Watch,
+    _slot: Claim,
     format: EventFormat,
     /// Whether the reader has received its position.
     sent_position: bool,
@@ -120,6 +123,7 @@ pub(in crate::http) fn response(
 ) -> Response<ResponseBody> {
     let Subscriber {
         waiter,
+        slot,
         cursor,
         format,
         input_end,
@@ -134,6 +138,7 @@ pub(in crate::http) fn response(
         seen: next,
         state: State::Between(Box::new(reading)),
         waiter,
+        _slot: slot,
         format,
         sent_position: false,
         cursor: cursors.after(cursor),
@@ -145,7 +150,10 @@ pub(in crate::http) fn response(
         owes_up_to_date: false,
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.insert(
+        header::CACHE_CONTROL,
+        HeaderValue::from_static("no-cache, no-transform"),
+    );
     headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
     headers.insert(STREAM_NEXT_OFFSET, value(next));
     if format.encoding == EventEncoding::Base64 {

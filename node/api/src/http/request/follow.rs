@@ -28,9 +28,22 @@ pub(in crate::http) struct FollowRequest {
     pub(in crate::http) envelope: bool,
     /// `?offsets=qualified`
     pub(in crate::http) qualified: bool,
+    pub(in crate::http) mode: FollowMode,
+}
+
+/// `?live`: when the response ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) enum FollowMode {
+    /// After `http.sse_lifetime`.
+    Sse,
+    /// After the first event with news.
+    LongPoll,
+    /// After the first event.
+    Once,
 }
 
 /// The query of a `POST`, whose body selects the streams.
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 #[derive(Debug, Clone, Copy)]
 pub(in crate::http) struct FollowOptions {
     /// The start in the streams without a position, with `window`.
@@ -39,6 +52,8 @@ pub(in crate::http) struct FollowOptions {
     pub(super) local: bool,
     pub(super) envelope: bool,
     pub(super) qualified: bool,
+    pub(super) from_snapshot: bool,
+    pub(super) mode: FollowMode,
 }
 
 /// What a reconnection may add to a request besides its id, such as `Cache-Control`.
@@ -64,29 +79,38 @@ fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
         local: query::is_local(&head.uri)?,
         envelope: query::envelope(envelope.as_deref())?,
         qualified: query::is_qualified(&head.uri)?,
+        from_snapshot: false,
+        mode: FollowMode::Sse,
     })
 }
 
 /// Parses the head of a `POST`.
 pub(super) fn post(head: &Parts) -> Result<FollowOptions, ApiError> {
-    let options = options(head)?;
+    let mut options = options(head)?;
     let is_misplaced = |(name, _): &(&str, _)| ["stream", "prefix", "last_event_id"].contains(name);
     if let Some((name, _)) = query::pairs(&head.uri).find(is_misplaced) {
         return Err(bad_query(format!(
             "{name} applies only to GET; a POST has its streams, prefix and positions in the body"
         )));
     }
-    let [offset] = query::parameters(&head.uri, ["offset"])?;
+    let [offset, live] = query::parameters(&head.uri, ["offset", "live"])?;
+    options.mode = match live.as_deref() {
+        None | Some("sse") => FollowMode::Sse,
+        Some("long-poll") => FollowMode::LongPoll,
+        Some("false") => FollowMode::Once,
+        Some(_) => return Err(ErrorCode::BadLive.with_message("live must be long-poll, sse or false")),
+    };
     match offset.as_deref() {
-        None | Some("-1") => Ok(options),
-        Some("now") => Ok(FollowOptions {
-            from: ReadPosition::Now,
-            ..options
-        }),
+        None | Some("-1") => {}
+        Some("now") => options.from = ReadPosition::Now,
+        Some("snapshot") if options.window == Window::default() => options.from_snapshot = true,
+        Some("snapshot") => return Err(bad_query("offset=snapshot cannot be combined with tail or since")),
         Some(_) => {
-            Err(ErrorCode::BadOffset.with_message("offset must be -1 or now; a POST has its positions in the body"))
+            let message = "offset must be -1, now or snapshot; a POST has its positions in the body";
+            return Err(ErrorCode::BadOffset.with_message(message));
         }
     }
+    Ok(options)
 }
 
 /// Parses a `GET` that may list up to `streams_max` streams.
@@ -127,6 +151,7 @@ pub(super) fn get(head: &Parts, streams_max: usize) -> Result<FollowRequest, Api
         paths,
         envelope: options.envelope,
         qualified: options.qualified,
+        mode: options.mode,
     })
 }
 

@@ -79,9 +79,8 @@ pub(in crate::http) fn request(
         closed,
     } = serde_json::from_slice(text).map_err(invalid)?;
     let prefix = prefix.as_deref().map(with_prefix).transpose().map_err(invalid)?;
-    match (&prefix, streams.0.len()) {
+    match (&prefix, streams.0.len() + closed.0.len()) {
         (Some(_), _) => {}
-        (None, _) if !closed.0.is_empty() => return Err(invalid("closed requires prefix")),
         (None, 0) => {
             return Err(invalid(
                 "either prefix, or streams with at least one stream, is required",
@@ -127,12 +126,17 @@ pub(in crate::http) fn request(
     Ok(FollowRequest {
         query: FollowQuery {
             selection,
-            start: Start::Positions(Positions { tracked, others }),
+            start: Start::Positions(Positions {
+                tracked,
+                others,
+                from_snapshot: options.from_snapshot,
+            }),
             local: options.local,
         },
         paths,
         envelope: options.envelope,
         qualified: options.qualified,
+        mode: options.mode,
     })
 }
 
@@ -145,7 +149,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{service::Window, stream::ReadPosition};
+    use crate::{http::request::FollowMode, service::Window, stream::ReadPosition};
 
     fn parse(body: &str) -> Result<FollowRequest, &'static str> {
         let options = FollowOptions {
@@ -154,6 +158,8 @@ mod tests {
             local: false,
             envelope: false,
             qualified: false,
+            from_snapshot: false,
+            mode: FollowMode::Sse,
         };
         request(options, body.as_bytes(), 2).map_err(|error| error.code)
     }
@@ -174,7 +180,7 @@ mod tests {
             (r#"{"streams":{"a":"x"}}"#, "bad_offset"),
             (r#"{"streams":{"a":null,"b":null,"c":null}}"#, "too_many_streams"),
             (
-                r#"{"streams":{"a":null},"closed":{"b":"7310482659104417"}}"#,
+                r#"{"streams":{"a":null},"closed":{"a":"7310482659104417"}}"#,
                 "bad_follow",
             ),
             (r#"{"prefix":"a"}"#, "bad_follow"),

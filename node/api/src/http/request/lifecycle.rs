@@ -26,7 +26,7 @@ pub(in crate::http) fn lifecycle(headers: &HeaderMap, may_create: bool) -> Resul
         close_reason: close_reason(headers)?,
         is_transient: flag(headers, &PRODUCER_TRANSIENT, "Producer-Transient")?,
         retry_age_s: single(headers, &PRODUCER_RETRY_AGE)?.map(retry_age).transpose()?,
-        request: None,
+        ..LifecycleOptions::default()
     };
     let message = if options.idle_timeout_s.is_some() && !may_create {
         "Stream-Idle-Timeout is set when a stream is created; send it with PUT, or with Stream-Create: true"

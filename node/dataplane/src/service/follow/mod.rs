@@ -5,12 +5,14 @@
 //! | `start` | resolves start offsets, a checkpoint or positions |
 //! | `prefix`, `discovery` | finds the streams of a prefix, within its limits; the state of that |
 //! | `checkpoint` | the positions in all streams, as an event id |
+//! | `claims` | reader slots and memory |
 //! | `ready` | the queue of streams that have changed |
 //!
 //! An idle stream costs a [`Watch`], its row and a position. A change enqueues its stream, and only queued streams are looked up. No data is
 //! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority.
 
 mod checkpoint;
+mod claims;
 mod discovery;
 mod prefix;
 mod ready;
@@ -38,9 +40,9 @@ use super::{
     reader::Reader,
     renewals::KeepAlive,
     view::View,
-    waiters::TooMany,
 };
 use crate::{
+    budget::Claim,
     ids::GroupId,
     stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow, group_of},
 };
@@ -65,6 +67,8 @@ pub enum FollowError {
     TooManyPositions,
     #[error("too many waiting readers")]
     TooManyWaiters,
+    #[error("http.max_read_memory is exhausted")]
+    NoMemory,
     /// The start of one stream cannot be resolved.
     #[error("{0}: {1}")]
     Stream(StreamName, ReadError),
@@ -72,22 +76,32 @@ pub enum FollowError {
     Read(#[from] ReadError),
 }
 
-impl From<TooMany> for FollowError {
-    fn from(_: TooMany) -> Self {
-        Self::TooManyWaiters
-    }
+/// The claims of a follower, which grow and shrink with it.
+pub struct Claims {
+    /// On `http.max_waiters`.
+    pub slots: Claim,
+    /// On `http.max_read_memory`.
+    pub memory: Claim,
+}
+
+/// Data that a follower skips.
+#[derive(Clone, Copy)]
+pub struct Gap {
+    pub token: IncarnationToken,
+    pub from: Offset,
+    pub to: Offset,
+    /// The offset of the newest snapshot.
+    pub snapshot: Option<Offset>,
 }
 
 /// The next thing to report about a stream.
 pub enum Update {
     /// The incarnation was deleted or has expired.
     Deleted(IncarnationToken),
-    /// The data from `from` to `earliest` was trimmed, and is skipped.
-    Trimmed {
-        token: IncarnationToken,
-        from: Offset,
-        earliest: Offset,
-    },
+    /// This data was trimmed.
+    Trimmed(Gap),
+    /// The client loads the snapshot instead of this data.
+    Snapshot(Gap),
     /// The next data, possibly none. The position moves only with [`Follower::advance`].
     Data(Box<Reading>),
 }
@@ -98,6 +112,7 @@ pub struct Follower {
     mirrors: Arc<Mirrors>,
     selection: Selection,
     local: bool,
+    from_snapshot: bool,
     /// The follower resumed without a barrier, so this node may still apply the creation of a stream whose deletion the client has seen.
     needs_barrier: bool,
     streams: BTreeMap<Key, Followed>,
@@ -106,6 +121,8 @@ pub struct Follower {
     discovery: Option<Discovery>,
     /// Incarnations that the client knows, that are not followed, and that are gone.
     deleted: Vec<Deleted>,
+    /// Last, so that the waiters are dropped before their slots are free.
+    claims: Claims,
 }
 
 /// An incarnation that is gone, with its stream unless the client has only sent a checkpoint.
@@ -133,6 +150,8 @@ struct Position {
     reported: Option<Progress>,
     /// Whether the client has the token, and must learn of a deletion.
     is_known: bool,
+    /// Whether the client asked for the beginning, and has no item yet.
+    is_at_beginning: bool,
     _keep_alive: Option<Arc<KeepAlive>>,
 }
 
@@ -163,6 +182,19 @@ impl Follower {
     /// The name of a stream, unless it was removed.
     pub fn name(&self, key: Key) -> Option<&StreamName> {
         self.streams.get(&key).map(|stream| stream.waiter.stream())
+    }
+
+    /// Whether the client has a position in the current incarnation of a stream.
+    pub fn is_known(&self, key: Key) -> bool {
+        let position = self.streams.get(&key).and_then(|stream| stream.position.as_ref());
+        position.is_some_and(|position| position.is_known)
+    }
+
+    /// The offset of the snapshot, if the next item starts at the beginning of a trimmed stream, and so omits its data.
+    pub fn omitted_snapshot(&self, key: Key) -> Option<Offset> {
+        let stream = self.streams.get(&key)?;
+        let (position, snapshot) = (stream.position.as_ref()?, stream.row.as_ref()?.snapshot.as_ref()?);
+        (position.is_at_beginning && position.next > Offset(0)).then_some(snapshot.offset)
     }
 
     /// Whether the node is shutting down. [`Follower::poll_ready`] wakes its task then.
@@ -252,15 +284,27 @@ impl Follower {
                 self.reader.renew_later(name);
             }
             let keep_alive = renews.then(|| self.reader.keep_alive(name, row.lifetime)).flatten();
-            Position::new(&row, Identity::of(&view, name, &row), row.earliest, keep_alive)
+            let start = if self.from_snapshot { Offset(0) } else { row.earliest };
+            Position {
+                is_at_beginning: true,
+                ..Position::new(&row, Identity::of(&view, name, &row), start, keep_alive)
+            }
         });
         let (identity, from) = (position.identity, position.next);
         debug_assert!(from <= row.tail, "a follower stands at {from:?}, beyond the tail");
-        if from < row.earliest {
-            position.report(row.earliest, Progress::Behind);
+        let snapshot = row.snapshot.as_ref().map(|snapshot| snapshot.offset);
+        let start = snapshot.filter(|_| self.from_snapshot);
+        if from < row.earliest || position.is_at_beginning && start.is_some() {
+            let (token, to) = (identity.token, start.unwrap_or(row.earliest));
+            position.report(to, Progress::Behind);
             self.ready.push(key);
-            let (token, earliest) = (identity.token, row.earliest);
-            return Ok(Some(Update::Trimmed { token, from, earliest }));
+            let gap = Gap {
+                token,
+                from,
+                to,
+                snapshot,
+            };
+            return Ok(Some(start.map_or(Update::Trimmed(gap), |_| Update::Snapshot(gap))));
         }
         let config = &self.reader.leaders.config;
         let plan = ReadPlan::of(&row, from, Offset(from.0.saturating_add(want_bytes)).min(row.tail));
@@ -339,17 +383,12 @@ impl Follower {
         Ok(Presence::Absent)
     }
 
-    /// Starts to follow a stream, and enqueues it.
-    fn add(
-        &mut self,
-        stream: &StreamName,
-        row: Option<Arc<StreamRow>>,
-        position: Option<Position>,
-    ) -> Result<(), TooMany> {
+    /// Starts to follow a stream whose slot is claimed, and enqueues it.
+    fn add(&mut self, stream: &StreamName, row: Option<Arc<StreamRow>>, position: Option<Position>) {
         let key = self.next_key;
         let floor = self.mirrors.floor(self.group(stream));
         let followed = Followed {
-            waiter: self.mirrors.watch(stream)?,
+            waiter: self.mirrors.watch(stream),
             waker: self.ready.waker(key),
             known: row.as_deref().map_or(Known::as_of(floor), Known::row),
             row,
@@ -362,7 +401,6 @@ impl Follower {
         self.streams.insert(key, followed);
         self.next_key += 1;
         self.ready.push(key);
-        Ok(())
     }
 
     /// Waits until this node can serve all groups of the selection, with one barrier per group. Returns their leaders' times.
@@ -398,6 +436,7 @@ impl Position {
             next,
             reported: None,
             is_known: false,
+            is_at_beginning: false,
             _keep_alive: keep_alive,
         }
     }
@@ -408,5 +447,6 @@ impl Position {
 
     fn report(&mut self, next: Offset, progress: Progress) {
         (self.next, self.reported, self.is_known) = (next, Some(progress), true);
+        self.is_at_beginning = false;
     }
 }

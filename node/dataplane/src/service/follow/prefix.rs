@@ -20,10 +20,11 @@ type Found = BTreeMap<String, Option<Arc<StreamRow>>>;
 
 impl Follower {
     /// Starts to watch for new streams, if the selection is a prefix.
-    pub(super) fn watch_prefix(&mut self, exempts_closed: bool) -> Result<(), FollowError> {
-        if let Selection::Prefix { bucket, prefix } = &self.selection {
+    pub(super) async fn watch_prefix(&mut self, exempts_closed: bool) -> Result<(), FollowError> {
+        if let Selection::Prefix { bucket, prefix } = &self.selection.clone() {
+            self.claim_slots(1).await?;
             self.discovery = Some(Discovery {
-                waiter: self.mirrors.waiters.wait_for_prefix(bucket, prefix, self.limit())?,
+                waiter: self.mirrors.waiters.wait_for_prefix(bucket, prefix, self.limit()),
                 mirror: self.mirrors.mirror_prefix(bucket, prefix),
                 names: BTreeMap::new(),
                 is_incomplete: false,
@@ -58,6 +59,7 @@ impl Follower {
                 found
             }
         };
+        self.claim_memory(0, 0).await?;
         let mut is_incomplete = false;
         for (name, closed_row) in found {
             let key = self.discovery.as_ref().and_then(|discovery| discovery.names.get(&name));
@@ -65,7 +67,8 @@ impl Follower {
                 stream.discovered_at = self.mirrors.floor(stream.waiter.group());
             } else if capacity > 0 || closed_row.is_some() {
                 capacity -= usize::from(closed_row.is_none());
-                self.add(&StreamName::from_parts(&bucket, &name), closed_row, None)?;
+                self.claim_slots(1).await?;
+                self.add(&StreamName::from_parts(&bucket, &name), closed_row, None);
             } else {
                 is_incomplete = true;
             }
@@ -99,6 +102,7 @@ impl Follower {
             discovery.insert_finished(name, position.incarnation, position.identity.token);
             self.streams.remove(&key);
         }
+        self.release_unused();
     }
 
     /// Removes the finished streams from a listing, and reports those that it lacks as deleted.
@@ -123,7 +127,7 @@ impl Follower {
         let groups = &self.reader.leaders.groups;
         let views: Vec<_> = groups.ids().map(|group| (self.reader.views.of(group), 0)).collect();
         let limit = self.limit();
-        let closed = self.discovery.as_mut().and_then(|discovery| discovery.closed.as_mut());
+        let exempts_closed = self.discovery.as_ref().is_some_and(Discovery::exempts_closed);
         let mut listing = Listing {
             prefix: prefix.to_owned(),
             after: None,
@@ -136,7 +140,7 @@ impl Follower {
             let page = Box::pin(listing::gather(&views, bucket, &listing)).await;
             let page = page.map_err(ReadError::from)?;
             for (name, row) in page.streams {
-                let is_exempt = closed.is_some() && row.closed.is_some();
+                let is_exempt = exempts_closed && row.closed.is_some();
                 counted += usize::from(!is_exempt);
                 bytes += bytes_of(bucket, &name);
                 found.insert(name, is_exempt.then(|| Arc::new(row)));
@@ -144,15 +148,16 @@ impl Follower {
             if counted > limit {
                 return Err(FollowError::TooManyStreams);
             }
-            if closed.is_some() && bytes > POSITIONS_BYTES_MAX {
+            if exempts_closed && bytes > POSITIONS_BYTES_MAX {
                 return Err(FollowError::TooManyPositions);
             }
+            self.claim_memory(found.len(), bytes).await?;
             if !page.has_more {
                 break;
             }
             listing.after = found.last_key_value().map(|(name, _)| name.clone());
         }
-        if let Some(closed) = closed {
+        if let Some(closed) = self.discovery.as_mut().and_then(|discovery| discovery.closed.as_mut()) {
             closed.request_bytes = bytes;
         }
         Ok(found)

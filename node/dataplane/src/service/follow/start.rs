@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
 
-use super::{Checkpoint, Deleted, FollowError, Follower, Position, Progress, Selection, live_row};
+use super::{Checkpoint, Claims, Deleted, FollowError, Follower, Position, Progress, Selection, live_row};
 use crate::{
     ids::GroupId,
     service::{
@@ -44,6 +44,8 @@ pub struct Positions {
     pub tracked: BTreeMap<StreamName, Tracked>,
     /// The start in all other streams. The window applies if it is [`ReadPosition::Start`].
     pub others: (ReadPosition, Window),
+    /// Whether a stream that is read from its beginning, or was trimmed, continues at its snapshot.
+    pub from_snapshot: bool,
 }
 
 /// What a client knows of a stream.
@@ -51,7 +53,7 @@ pub struct Positions {
 pub enum Tracked {
     /// It continues here.
     At(StartOffset),
-    /// It has read this closed incarnation to its end. Only for a prefix.
+    /// It has read this closed incarnation to its end.
     Finished(IncarnationToken),
 }
 
@@ -81,7 +83,7 @@ struct Selected {
     from: StartOffset,
     /// Applies if `from` is the beginning.
     window: Window,
-    /// From the checkpoint.
+    /// What the client has already been told.
     reported: Option<Progress>,
 }
 
@@ -112,7 +114,7 @@ impl Start {
                 Some((next, progress)) => ((ReadPosition::At(*next), current), Window::default(), Some(*progress)),
                 None => at((ReadPosition::Start, None)),
             },
-            Self::Positions(Positions { tracked, others }) => match tracked.get(stream) {
+            Self::Positions(Positions { tracked, others, .. }) => match tracked.get(stream) {
                 Some(Tracked::At(offset)) => at(*offset),
                 Some(Tracked::Finished(token)) => at((ReadPosition::Now, Some(*token))),
                 None => ((others.0, None), others.1, None),
@@ -182,6 +184,7 @@ impl Follower {
         reader: Arc<Reader>,
         mirrors: Arc<Mirrors>,
         query: FollowQuery,
+        claims: Claims,
         deadline: Instant,
     ) -> Result<Self, FollowError> {
         let FollowQuery {
@@ -194,15 +197,20 @@ impl Follower {
             mirrors,
             selection,
             local,
+            from_snapshot: matches!(&start, Start::Positions(positions) if positions.from_snapshot),
             needs_barrier: false,
             streams: BTreeMap::new(),
             next_key: 0,
             ready: Arc::default(),
             discovery: None,
             deleted: Vec::new(),
+            claims,
         };
+        if let Start::Positions(positions) = &start {
+            follower.claim_memory(positions.tracked.len(), 0).await?;
+        }
         // Before the listing, so that every stream is listed or reported as created.
-        follower.watch_prefix(matches!(start, Start::Positions(_)))?;
+        follower.watch_prefix(matches!(start, Start::Positions(_))).await?;
         let mut selected = follower.select(&start, local, deadline).await?;
         if local && start.may_be_ahead_of(&selected) {
             local = false;
@@ -219,6 +227,7 @@ impl Follower {
                 _ => true,
             },
         );
+        follower.claim_slots(selected.len()).await?;
         for batch in selected.chunks(CONCURRENCY.get()) {
             let mut resolving = Vec::new();
             for selected in batch {
@@ -227,7 +236,7 @@ impl Follower {
             for (Selected { stream, .. }, resolved) in batch.iter().zip(join_all(resolving).await) {
                 let Resolved { row, position } =
                     resolved.map_err(|error| FollowError::Stream(stream.clone(), error))?;
-                follower.add(stream, row, position)?;
+                follower.add(stream, row, position);
             }
         }
         Ok(follower)
@@ -257,6 +266,10 @@ impl Follower {
                 (row, identity)
             });
             let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, identity)| identity.token));
+            let is_finished = found
+                .as_ref()
+                .is_some_and(|(row, identity)| start.is_finished(&stream, row, identity.token));
+            let reported = reported.or(is_finished.then_some(Progress::Closed));
             selected.push(Selected {
                 stream,
                 view,

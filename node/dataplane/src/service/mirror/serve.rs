@@ -3,20 +3,20 @@
 //! A replica that cannot hold a request, because it is stale, full or shutting down, still responds with any news. Otherwise it
 //! rejects the request, and the caller tries another.
 
-use std::{future::poll_fn, io};
+use std::{future::poll_fn, io, sync::Arc};
 
 use bytes::Bytes;
-use net::rt::{self, Instant, Quantum};
+use net::rt::{self, Either, Instant, Quantum};
 
 use super::{
     HOLD, Mirrors, STALE_TIMEOUT,
     wire::{Malformed, PrefixNews, Request, Run, StreamNews, Subject},
 };
 use crate::{
+    budget::{Claim, ClientId, Holder},
     ids::GroupId,
     peer::NotExecuted,
     replication::GroupView,
-    service::waiters::TooMany,
     stream::{Offset, StreamName, StreamPosition, StreamRow, group_of},
 };
 
@@ -88,12 +88,19 @@ impl Mirrors {
         }
     }
 
+    /// The slot of a held request, if there is one.
+    async fn claim_slot(&self, holder: &Arc<Holder>) -> Option<Claim> {
+        let mut slot = self.waiters.slots.claim(ClientId::PEERS).held_by(holder);
+        slot.resize(1).await.is_ok().then_some(slot)
+    }
+
     /// Waits for a notification, for at most [`STALE_TIMEOUT`]. Fails if none came and none may come.
-    async fn hold(&self, group: GroupId, notified: impl Future<Output = ()>) -> Result<(), Rejection> {
+    async fn hold(&self, group: GroupId, holder: &Holder, notified: impl Future<Output = ()>) -> Result<(), Rejection> {
         if self.waiters.is_over() {
             return Err(Rejection::ShuttingDown);
         }
-        match rt::timeout(STALE_TIMEOUT, notified).await {
+        match rt::timeout(STALE_TIMEOUT, rt::race(notified, holder.revoked())).await {
+            Ok(Either::Right(())) => Err(Rejection::TooManyWaiters),
             Err(rt::Elapsed) if self.leaders.is_group_stale(group) => Err(Rejection::Stale),
             _ => Ok(()),
         }
@@ -107,9 +114,11 @@ impl Mirrors {
         holds: bool,
     ) -> Result<StreamNews, Rejection> {
         let until = Instant::now() + HOLD;
-        let mut waiter = self.waiters.wait(group, stream);
+        let holder = Arc::default();
+        let slot = self.claim_slot(&holder).await;
+        let mut waiter = slot.as_ref().map(|_| self.waiters.wait(group, stream));
         loop {
-            if let Ok(waiter) = &mut waiter {
+            if let Some(waiter) = &mut waiter {
                 waiter.last_change();
             }
             let observed_row = self.local_row(group, stream, 0)?.ok_or(Rejection::NoReplica)?;
@@ -125,8 +134,8 @@ impl Mirrors {
                 let runs = row.and_then(|row| new_runs(&view, row, known)).unwrap_or_default();
                 return Ok(StreamNews { observed_row, runs });
             }
-            let waiter = waiter.as_mut().map_err(|_| Rejection::TooManyWaiters)?;
-            self.hold(group, waiter.change()).await?;
+            let waiter = waiter.as_mut().ok_or(Rejection::TooManyWaiters)?;
+            self.hold(group, &holder, waiter.change()).await?;
         }
     }
 
@@ -138,16 +147,21 @@ impl Mirrors {
         since: u64,
     ) -> Result<PrefixNews, Rejection> {
         let until = Instant::now() + HOLD;
-        let waiter = self.waiters.wait_for_prefix(bucket, prefix, NAMES_MAX.get());
+        let holder = Arc::default();
+        let slot = self.claim_slot(&holder).await;
+        let waiter = slot
+            .as_ref()
+            .map(|_| self.waiters.wait_for_prefix(bucket, prefix, NAMES_MAX.get()));
         let news = self.list_created(group, bucket, prefix, since).await?;
         if news.names.as_ref().is_none_or(|names| !names.is_empty()) {
             return Ok(news);
         }
-        let waiter = waiter.map_err(|TooMany| Rejection::TooManyWaiters)?;
+        let waiter = waiter.ok_or(Rejection::TooManyWaiters)?;
         let groups = self.leaders.groups.count();
         let is_in_group = |name: &str| group_of(&StreamName::from_parts(bucket, name), groups) == group;
         while Instant::now() < until {
-            self.hold(group, poll_fn(|cx| waiter.poll_created(cx.waker()))).await?;
+            self.hold(group, &holder, poll_fn(|cx| waiter.poll_created(cx.waker())))
+                .await?;
             if waiter.take().may_include(is_in_group) {
                 return self.list_created(group, bucket, prefix, news.since).await;
             }

@@ -11,7 +11,7 @@ use crate::{
     replication::ObservedRow,
     service::{
         error::ReadFailure,
-        waiters::{Event, EventPlace, Mirrored, StreamChange, TooMany, Waiter},
+        waiters::{Event, EventPlace, Mirrored, StreamChange, Waiter},
     },
     stream::{StreamName, StreamPosition, StreamRow, group_of},
 };
@@ -57,13 +57,13 @@ impl Known {
 
 impl Mirrors {
     /// Adds a reader of a stream. It calls [`Watch::look`] after this, or it could wait for a change that has happened already.
-    pub fn watch(self: &Arc<Self>, stream: &StreamName) -> Result<Watch, TooMany> {
+    pub fn watch(self: &Arc<Self>, stream: &StreamName) -> Watch {
         let group = group_of(stream, self.leaders.groups.count());
-        Ok(Watch {
-            waiter: self.waiters.wait(group, stream)?,
+        Watch {
+            waiter: self.waiters.wait(group, stream),
             group,
             mirrors: self.clone(),
-        })
+        }
     }
 }
 

@@ -32,7 +32,7 @@ fn topics(waiters: &Waiters) -> usize {
 #[test]
 fn a_change_between_the_read_and_the_wait_ends_the_wait() {
     let waiters = waiters();
-    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let mut waiter = waiters.wait(GroupId(0), &name("a"));
     assert_eq!(waiter.last_change(), StreamChange::Unknown);
     // Here the reader looks at the stream, and finds nothing new.
     waiters.changed(GroupId(0), &name("a"), Some(&row(1, 5)));
@@ -44,9 +44,9 @@ fn a_change_between_the_read_and_the_wait_ends_the_wait() {
 #[test]
 fn a_new_reader_ignores_earlier_changes() {
     let waiters = waiters();
-    let mut early = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let mut early = waiters.wait(GroupId(0), &name("a"));
     waiters.changed(GroupId(0), &name("a"), None);
-    let mut late = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let mut late = waiters.wait(GroupId(0), &name("a"));
     assert_eq!(early.last_change(), StreamChange::Gone);
     // It was created again before the late one looked, and that is yet to be told.
     assert_eq!(late.last_change(), StreamChange::Unknown);
@@ -59,8 +59,8 @@ fn a_new_reader_ignores_earlier_changes() {
 fn only_the_readers_of_that_stream_wake() {
     let waiters = waiters();
     let (mut a, mut b) = (
-        waiters.wait(GroupId(0), &name("a")).unwrap(),
-        waiters.wait(GroupId(0), &name("b")).unwrap(),
+        waiters.wait(GroupId(0), &name("a")),
+        waiters.wait(GroupId(0), &name("b")),
     );
     a.last_change();
     b.last_change();
@@ -72,8 +72,8 @@ fn only_the_readers_of_that_stream_wake() {
 fn a_snapshot_wakes_all_readers_of_its_group() {
     let waiters = waiters();
     let (mut a, mut b) = (
-        waiters.wait(GroupId(3), &name("a")).unwrap(),
-        waiters.wait(GroupId(4), &name("b")).unwrap(),
+        waiters.wait(GroupId(3), &name("a")),
+        waiters.wait(GroupId(4), &name("b")),
     );
     a.last_change();
     b.last_change();
@@ -86,29 +86,28 @@ fn a_snapshot_wakes_all_readers_of_its_group() {
 #[test]
 fn a_shutdown_ends_all_waits() {
     let waiters = waiters();
-    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let mut waiter = waiters.wait(GroupId(0), &name("a"));
     waiter.last_change();
     waiters.end();
     assert_eq!(poll(&mut waiter), Poll::Ready(()));
     assert_eq!(waiter.last_change(), StreamChange::Shutdown);
     assert_eq!(
-        waiters.wait(GroupId(0), &name("a")).unwrap().last_change(),
+        waiters.wait(GroupId(0), &name("a")).last_change(),
         StreamChange::Shutdown
     );
 }
 
 #[test]
-fn readers_are_bounded_and_a_dropped_one_leaves_nothing_behind() {
+fn a_dropped_reader_leaves_nothing_behind() {
     let waiters = Arc::new(Waiters::new(3));
     let mut waiting: Vec<Waiter> = (0..3)
-        .map(|n| waiters.wait(GroupId(0), &name(["a", "b"][n % 2])).unwrap())
+        .map(|n| waiters.wait(GroupId(0), &name(["a", "b"][n % 2])))
         .collect();
-    assert!(waiters.wait(GroupId(0), &name("c")).is_err());
     assert_eq!(topics(&waiters), 2);
     waiting.clear();
     assert_eq!(topics(&waiters), 0);
     for _ in 0..10 {
-        drop(waiters.wait(GroupId(0), &name("c")).unwrap());
+        drop(waiters.wait(GroupId(0), &name("c")));
     }
     assert_eq!((topics(&waiters), waiters.count.load(Ordering::Relaxed)), (0, 0));
 }
@@ -133,11 +132,11 @@ fn an_event_is_encoded_once_for_all_readers_and_not_kept_for_a_single_one() {
             last: false,
         })
     };
-    let one = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let one = waiters.wait(GroupId(0), &name("a"));
     one.shared(place, make).unwrap();
     one.shared(place, make).unwrap();
     assert_eq!(made.get(), 2);
-    let other = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let other = waiters.wait(GroupId(0), &name("a"));
     one.shared(place, make).unwrap();
     other.shared(place, make).unwrap();
     assert_eq!(made.get(), 3);
@@ -157,7 +156,7 @@ fn observed_row(row: Option<StreamRow>, applied_next: u64) -> crate::replication
 #[test]
 fn a_mirrored_topic_ignores_the_local_replica_until_its_feed_ends() {
     let waiters = waiters();
-    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let mut waiter = waiters.wait(GroupId(0), &name("a"));
     let feed = waiter.start_feed(0).unwrap();
     assert!(waiter.start_feed(0).is_none());
     feed.publish(observed_row(Some(row(1, 9)), 5));
@@ -175,7 +174,7 @@ fn a_mirrored_topic_ignores_the_local_replica_until_its_feed_ends() {
 #[test]
 fn a_reader_that_is_ahead_of_the_mirror_is_woken_when_that_catches_up() {
     let waiters = waiters();
-    let mut waiter = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let mut waiter = waiters.wait(GroupId(0), &name("a"));
     let feed = waiter.start_feed(0).unwrap();
     feed.publish(observed_row(None, 5));
     waiter.last_change();
@@ -190,10 +189,10 @@ fn a_reader_that_is_ahead_of_the_mirror_is_woken_when_that_catches_up() {
 #[test]
 fn a_feed_keeps_the_mirror_between_two_readers() {
     let waiters = waiters();
-    let feed = waiters.wait(GroupId(0), &name("a")).unwrap().start_feed(0).unwrap();
+    let feed = waiters.wait(GroupId(0), &name("a")).start_feed(0).unwrap();
     feed.publish(observed_row(Some(row(1, 9)), 5));
     assert_eq!((topics(&waiters), waiters.count()), (1, 0));
-    let next = waiters.wait(GroupId(0), &name("a")).unwrap();
+    let next = waiters.wait(GroupId(0), &name("a"));
     assert!(matches!(next.mirrored(2), Mirrored::Current(_)));
     assert_eq!(feed.arrivals(), 1);
     drop((next, feed));

@@ -19,6 +19,7 @@ use http_body::Body;
 
 use super::{
     context::Context,
+    memory,
     read::{catch_up, check_boundary, put_cursor},
     write::write,
 };
@@ -66,10 +67,14 @@ pub(super) async fn snapshots(
             upload::publish(cx, head, target, offset, begin, content_type, body).await
         }
         SnapshotRequest::Newest { local } => newest(cx, head, &target, local).await,
-        SnapshotRequest::Fetch { offset, local } => fetch(cx, &target, offset, local).await,
+        SnapshotRequest::Fetch { offset, local } => {
+            memory::repeatable(cx, head, || fetch(cx, &target, offset, local)).await
+        }
         SnapshotRequest::Remove { offset } => remove(cx, &target, offset).await,
         SnapshotRequest::Trim { offset } => trim(cx, head, target, offset).await,
-        SnapshotRequest::Bootstrap { local } => bootstrap(cx, head, &target, local).await,
+        SnapshotRequest::Bootstrap { local } => {
+            memory::repeatable(cx, head, || bootstrap(cx, head, &target, local)).await
+        }
     }
 }
 
@@ -80,12 +85,13 @@ pub(super) async fn read(cx: &Context, stream: &StreamName, read: &ReadRequest) 
         expected: read.incarnation,
     };
     loop {
-        let (row, blob, _) = target.bootstrap(cx, read.local).await?;
+        let (row, blob, _) = target.complete_state(cx, read.local).await?;
         let Some((blob, newest)) = blob.zip(row.snapshot.as_deref()) else {
             let response = catch_up(cx, stream, read).await?;
             // A snapshot that was published meanwhile may have allowed a trim, which the response would silently skip.
             let now = cx.node.reader.look(stream, true, cx.deadline()).await;
-            if now.map_err(refusal::read_failed)?.snapshot.is_none() {
+            let now = now.map_err(refusal::read_failed)?;
+            if now.snapshot.is_none() && !now.lifecycle.had_snapshot {
                 return Ok(response);
             }
             continue;
@@ -199,7 +205,7 @@ async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> Htt
 
 /// The newest snapshot and everything after it, as of one moment.
 async fn bootstrap(cx: &Context, head: &Parts, target: &Target, local: bool) -> HttpResult {
-    let (row, snapshot, rest) = target.bootstrap(cx, local).await?;
+    let (row, snapshot, rest) = target.complete_state(cx, local).await?;
     let boundary = boundary(cx);
     let newest = row.snapshot.as_deref();
     let position = StreamPosition {

@@ -55,6 +55,19 @@ impl Target {
         Ok((row, blob, rest))
     }
 
+    /// As [`Target::bootstrap`], but fails if retention has deleted the snapshot: the rest would look complete.
+    pub(super) async fn complete_state(
+        &self,
+        cx: &Context,
+        local: bool,
+    ) -> Result<(Arc<StreamRow>, Option<Reading>, Reading), ApiError> {
+        let (row, blob, rest) = self.bootstrap(cx, local).await?;
+        if blob.is_none() && row.lifecycle.had_snapshot {
+            return Err(refusal::incomplete_state(row.earliest).with_token(Some(rest.token())));
+        }
+        Ok((row, blob, rest))
+    }
+
     fn query(&self, cx: &Context, local: bool) -> Query {
         Query {
             incarnation: self.expected.token(),

@@ -10,7 +10,7 @@ use http::{StatusCode, header::IF_NONE_MATCH, request::Parts};
 use http_body::Body;
 use net::rt;
 use sha2::{Digest, Sha256};
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use super::{
     super::{context::Context, read::check_boundary},
@@ -27,8 +27,8 @@ use crate::{
     },
     service::{WriteError, expect_outcome},
     stream::{
-        Command, IncarnationToken, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome, StreamName,
-        check_snapshot_offset,
+        Command, IncarnationToken, LOG_FORMAT_ENDINGS, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome,
+        StreamName, check_snapshot_offset, group_of,
     },
 };
 
@@ -75,9 +75,13 @@ pub(super) async fn publish(
         ..cx.bodies.limits(&head.headers)
     };
     limits.check(&body)?;
+    let (holder, group) = (Arc::default(), group_of(&target.stream, cx.node.groups.count()));
+    let mut slot = cx.bodies.uploads[group.index()].claim(cx.client).held_by(&holder);
+    // This only makes another upload give way. The state machine enforces the limit, across all nodes.
+    let _has_slot = slot.resize(1).await;
     let mut upload = begin_upload(cx, head, target, offset, begin).await?;
     let mut body = pin!(body);
-    let mut reader = BodyReader::new(body.as_mut(), limits);
+    let mut reader = BodyReader::new(body.as_mut(), limits).held_by(holder);
     let published = match upload.take(&mut reader).await {
         Ok(()) => upload.publish(offset, content_type).await,
         Err(error) => Err(error),
@@ -130,7 +134,7 @@ impl Upload<'_> {
             .snapshot_part
             .max(self.cx.node.config.cold.external_body_min().unwrap_or(0));
         let part_bytes = usize::try_from(part.min(config.max_body)).unwrap_or(usize::MAX);
-        let budget = &self.cx.bodies.budget;
+        let budget = self.cx.body_budget();
         let mut next = reader.part(part_bytes, budget).await?;
         while let Some((part, held)) = next {
             self.digest.update(&part);
@@ -161,7 +165,8 @@ impl Upload<'_> {
             digest: std::mem::take(&mut self.digest).finalize().into(),
             trim: self.cx.node.config.http.on_snapshot == OnSnapshot::Trim,
         };
-        let publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
+        let mut publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
+        publish.options.lifecycle.records_snapshot = self.cx.node.membership.log_format() >= LOG_FORMAT_ENDINGS;
         match self.execute(publish).await {
             Ok(done) => {
                 let position =

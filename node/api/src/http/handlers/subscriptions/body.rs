@@ -20,5 +20,5 @@ pub(super) async fn read_body(
     let mut limits = cx.bodies.limits(&head.headers);
     limits.max_bytes = limits.max_bytes.min(subscription_body::BYTES_MAX);
     limits.remedy = "list fewer streams in one request";
-    body::collect(body, limits, &cx.bodies.budget).await
+    body::collect(body, limits, cx.body_budget()).await
 }

@@ -1,0 +1,53 @@
+//! What a follower takes from the budgets of its node.
+
+use super::{FollowError, Follower};
+
+/// An upper estimate of the memory of a followed stream: its row, its watch, the state of its start, and its item.
+const STREAM_BYTES: usize = 2048;
+
+/// The memory for the name and the token of a stream, as a multiple of its position in a request.
+const POSITION_FACTOR: usize = 3;
+
+/// Less memory than this is not charged.
+const FREE_BYTES: usize = 16 * 1024;
+
+impl Follower {
+    /// The waiters of the streams and of the prefix.
+    fn waiter_count(&self) -> usize {
+        self.streams.len() + usize::from(self.discovery.is_some())
+    }
+
+    /// Claims the slots for `more` waiters.
+    pub(super) async fn claim_slots(&mut self, more: usize) -> Result<(), FollowError> {
+        let slots = self.waiter_count() + more;
+        self.claims
+            .slots
+            .resize(slots)
+            .await
+            .map_err(|_| FollowError::TooManyWaiters)
+    }
+
+    /// The memory for what `http.follow_streams` does not limit, with `listed` further streams.
+    fn memory(&self, listed: usize, listed_bytes: usize) -> usize {
+        let closed = self.discovery.as_ref().and_then(|discovery| discovery.closed.as_ref());
+        let positions = closed.map_or(0, |closed| closed.request_bytes + listed_bytes);
+        let streams = (self.streams.len() + listed).saturating_sub(self.limit());
+        (streams * STREAM_BYTES + positions * POSITION_FACTOR).saturating_sub(FREE_BYTES)
+    }
+
+    /// Claims the memory for `listed` further streams, whose positions have `listed_bytes`.
+    pub(super) async fn claim_memory(&mut self, listed: usize, listed_bytes: usize) -> Result<(), FollowError> {
+        let bytes = self.memory(listed, listed_bytes).max(self.claims.memory.amount());
+        self.claims
+            .memory
+            .resize(bytes)
+            .await
+            .map_err(|_| FollowError::NoMemory)
+    }
+
+    /// Releases the claims of listings and of removed streams.
+    pub fn release_unused(&mut self) {
+        self.claims.slots.shrink_to(self.waiter_count());
+        self.claims.memory.shrink_to(self.memory(0, 0));
+    }
+}
