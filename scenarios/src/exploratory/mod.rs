@@ -43,6 +43,7 @@ mod slow_network;
 mod snapshot_catch_up;
 mod snapshot_trim_race;
 mod steady_state;
+mod stream_endings;
 mod stream_options;
 mod subscriptions;
 mod swarm;
@@ -150,6 +151,8 @@ scenarios! {
         "live readers on a follower must receive appends that arrive in a Raft snapshot";
     "recreation-while-tailing" = |_| tailing::recreation_while_tailing(),
         "streams are deleted and recreated while readers wait at their tails";
+    "stream-endings" = |_| stream_endings::stream_endings(),
+        "idle streams close themselves, and nodes repeat creates and closes, across failovers and outages";
     "extended-reads" = |rng| varied(extended_reads::extended_reads(rng), rng),
         "paging, commit times, resumption and /v1/follow, across tiering, Raft snapshots, restores and forced recoveries";
     "subscriptions" = |rng| varied(subscriptions::subscriptions(rng), rng),

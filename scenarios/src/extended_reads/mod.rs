@@ -12,13 +12,18 @@
 //! | `follow-exactly-once` | `/v1/follow` delivers every matching stream without gaps or duplicates, across reconnections |
 //! | `state-offsets` | every kind of read gives a State Protocol event the end of its append, below every root |
 //! | `create-on-append-idempotence` | the appends of producers that race to create a stream are stored exactly once |
+//! | `stream-ending` | a stream with an idle timeout always ends, with the right reason, and is never abandoned early |
+//! | `create-close-at-most-once` | a repeat by the server neither revives a deleted stream nor closes a recreated one |
 
 mod client;
 mod creators;
+mod ending_model;
+mod endings;
 mod follow;
 mod observations;
 mod pages;
 mod records;
+mod repeats;
 mod resumption;
 mod state_events;
 mod subscription;
@@ -29,14 +34,16 @@ mod writer;
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, FutureExt, try_join_all};
+use futures_util::future::{BoxFuture, FutureExt, try_join, try_join_all};
 use jepsen::workload::RunState;
 use sim::cluster::{Cluster, Exemption};
 
 use self::client::{Client, SharedObservations};
 pub(crate) use self::observations::Counts;
 use self::records::{PERMANENT, is_json};
-use self::violation::{CREATION, CheckError, CheckResult, FOLLOW, PAGES, RESUMPTION, SINCE, STATE_OFFSETS, TIMES};
+use self::violation::{
+    CREATION, CheckError, CheckResult, ENDING, FOLLOW, PAGES, RESUMPTION, SINCE, STATE_OFFSETS, TIMES,
+};
 use crate::ledger::Failure;
 use crate::transport::SimTransport;
 
@@ -51,6 +58,9 @@ enum Role {
     Follower(Option<subscription::Subscription>),
     Creators,
     StateEvents,
+    Responder(Option<endings::Responder>),
+    /// With its rival.
+    Repeater(Box<Client>),
 }
 
 /// The checks after the run.
@@ -63,6 +73,7 @@ enum FinalCheck {
     Follow,
     Creation,
     StateOffsets,
+    Endings,
 }
 
 /// See the [module](self).
@@ -95,15 +106,18 @@ impl ExtendedReaders {
             (Role::Follower(None), 0..400),
             (Role::Creators, 500..4000),
             (Role::StateEvents, 200..1500),
+            (Role::Responder(None), 50..500),
+            (Role::Repeater(Box::new(self.client("rival"))), 20..400),
         ];
         let clients = roles.into_iter().enumerate();
-        try_join_all(clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state))).await?;
+        let turns = clients.map(|(number, (role, pause_ms))| self.take_turns(number, role, pause_ms, &state));
+        let observer = self.client("observer");
+        try_join(try_join_all(turns), observer.watch_outages(&state).map(Ok)).await?;
         // Otherwise the cluster has not converged, which is reported.
         if self.cluster.unfinished_operation().is_none() {
             self.check_at_end(&state).await?;
         }
-        let mut offsets = self.cluster.clocks().into_iter().flatten();
-        let has_true_clocks = offsets.all(|(_, offset_ms)| offset_ms == 0);
+        let has_true_clocks = observer.has_true_clocks();
         self.cluster
             .exempt_if(!has_true_clocks, Exemption::CommitTimeWithWrongClocks);
         let observations = self.observations.lock();
@@ -137,6 +151,8 @@ impl ExtendedReaders {
                 Role::Follower(subscription) => client.follow_any(subscription).boxed(),
                 Role::Creators => client.race_to_create().boxed(),
                 Role::StateEvents => client.check_state_events().boxed(),
+                Role::Responder(responder) => client.respond(responder).boxed(),
+                Role::Repeater(rival) => client.race_with_repeats(rival).boxed(),
             };
             match turn.await {
                 Ok(()) => {}
@@ -159,6 +175,7 @@ impl ExtendedReaders {
             FinalCheck::Follow,
             FinalCheck::Creation,
             FinalCheck::StateOffsets,
+            FinalCheck::Endings,
         ];
         let checks = checks.into_iter().chain(running.map(FinalCheck::Times));
         try_join_all(checks.map(|check| self.conclude(check))).await.map(drop)
@@ -173,6 +190,7 @@ impl ExtendedReaders {
             FinalCheck::Follow => FOLLOW,
             FinalCheck::Creation => CREATION,
             FinalCheck::StateOffsets => STATE_OFFSETS,
+            FinalCheck::Endings => ENDING,
         };
         let mut client = self.client(property);
         let mut attempt = 1;
@@ -213,5 +231,6 @@ async fn final_check(client: &mut Client, check: FinalCheck) -> CheckResult {
         FinalCheck::Follow => client.follow_conclusively().await,
         FinalCheck::Creation => client.race_to_create().await,
         FinalCheck::StateOffsets => client.check_state_events().await,
+        FinalCheck::Endings => client.check_all_end().await,
     }
 }

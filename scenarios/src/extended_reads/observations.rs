@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::ending_model::EndingModel;
 use super::records::{self, FORKS, Message, Time, true_time};
 use super::violation::{RESUMPTION, SINCE, TIMES};
 use crate::ledger::Failure;
@@ -125,6 +126,8 @@ pub(super) struct Observations {
     incarnations: BTreeMap<String, Incarnation>,
     pub(super) streams: BTreeMap<String, Stream>,
     pub(super) seeks: Vec<Seek>,
+    /// By the number in the name of their stream.
+    pub(super) endings: BTreeMap<usize, EndingModel>,
     pub(super) counts: Counts,
     numbers: usize,
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use jepsen::history::{Answer, Append, Ending, Refusal, Stored};
 use net::rt::TcpStream;
 use node::ids::GroupId;
@@ -33,6 +33,42 @@ fn a_retry_after_a_lost_answer_stores_once() {
 
         assert_eq!(stored(&t.append(leader, &log, &append).await), Some(Stored::Before(0)));
         assert_eq!(t.read(0, &log).await, Ok(vec![append.tag.expect("it is a record")]));
+    });
+}
+
+/// The leader commits creates and a close, but its responses to the forwarding node are lost.
+#[test]
+fn a_repeated_create_or_close_gets_its_original_response() {
+    DirectedTest::seed(0xc105e).run(|t| async move {
+        let (leader, other) = (t.leader(), (t.leader() + 1) % 3);
+        let send = |method: &str, name: &str, closes: bool| {
+            let request = http::Request::builder()
+                .method(method)
+                .uri(format!("/v1/stream/{name}"));
+            let request = request
+                .header("content-type", "text/plain")
+                .header("stream-closed", closes.to_string());
+            t.succeed(other, request.body("a".into()).expect("a request"))
+        };
+        send("PUT", "open", false).await;
+        t.pass_ms(600).await;
+        t.inject(Fault::OneWay {
+            from: t.at(leader),
+            to: t.at(other),
+        });
+        let requests = [
+            send("PUT", "new", false),
+            send("PUT", "bucket/new", false),
+            send("POST", "open", true),
+        ];
+        let crash = async {
+            t.pass_ms(100).await;
+            t.inject(Fault::PowerLoss(t.at(leader)));
+            t.heal().await;
+        };
+        let (responses, ()) = join(join_all(requests), crash).await;
+        let statuses: Vec<u16> = responses.iter().map(|response| response.status().as_u16()).collect();
+        assert_eq!(statuses, [201, 201, 204]);
     });
 }
 

@@ -138,9 +138,9 @@ exemptions! {
     ReadCheckInterrupted "read-check-interrupted"
         "A check of the extended readers that a failure interrupts is abandoned. Each must succeed at the end of the run.",
     ReadCheckDuringUpgrade "read-check-during-upgrade"
-        "If an upgrade is unfinished at the end of a run, the checks that need commit times or protected cursors are skipped.",
+        "If an upgrade is unfinished at the end of a run, the checks that need a newer log format are skipped.",
     CommitTimeWithWrongClocks "commit-time-with-wrong-clocks"
-        "If a clock was changed, commit times are compared with each other, but not with the times of the requests.",
+        "If a clock was changed, commit times are compared with each other, but not with the times of the requests, and idle timeouts are not timed.",
     SignaturesAfterRollback "signatures-after-rollback"
         "A restore or forced recovery may lose the key that signed earlier webhooks.",
     LeaksWithHistoryReader "leaks-with-history-reader"
