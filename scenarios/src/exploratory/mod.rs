@@ -151,7 +151,7 @@ scenarios! {
         "live readers on a follower must receive appends that arrive in a Raft snapshot";
     "recreation-while-tailing" = |_| tailing::recreation_while_tailing(),
         "streams are deleted and recreated while readers wait at their tails";
-    "stream-endings" = |_| stream_endings::stream_endings(),
+    "stream-endings" = stream_endings::stream_endings,
         "idle streams close themselves, and nodes repeat creates and closes, across failovers and outages";
     "extended-reads" = |rng| varied(extended_reads::extended_reads(rng), rng),
         "paging, commit times, resumption and /v1/follow, across tiering, Raft snapshots, restores and forced recoveries";

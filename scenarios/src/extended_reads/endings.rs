@@ -17,7 +17,7 @@ use crate::finding::nanos;
 const OUTAGE_POLL: Duration = Duration::from_millis(100);
 
 /// How long one attempt of the final check waits for streams to close: longer than every idle timeout.
-const PATIENCE: Duration = Duration::from_secs(6);
+const PATIENCE: Duration = Duration::from_secs(8);
 
 /// Every append has this length.
 const RECORD: &str = "token\n";
@@ -41,14 +41,15 @@ impl Client {
     pub(super) async fn respond(&mut self, responder: &mut Option<Responder>) -> CheckResult {
         let numbers = self.ending_streams();
         let Some(writer) = responder.as_mut().filter(|writer| numbers.contains(&writer.number)) else {
-            *responder = Some(self.begin_response().await?);
+            let timeout_s = self.one_of(&[1, 2, 3, 7, 7]);
+            *responder = Some(self.begin_response(timeout_s).await?);
             return Ok(());
         };
         let number = writer.number;
         match self.rng.random_range(0..24) {
-            0 => *responder = None,
-            1 => self.close_response(number).await?,
-            2..6 => self.append_token(writer, writer.acknowledged).await?,
+            0..2 => *responder = None,
+            2 => self.close_response(number).await?,
+            3..6 => self.append_token(writer, writer.acknowledged).await?,
             6..8 => {
                 let seq = writer.acknowledged.saturating_sub(self.rng.random_range(1..8));
                 self.append_token(writer, seq).await?;
@@ -64,7 +65,7 @@ impl Client {
 
     /// On a healthy cluster, every stream must end although it is being read.
     pub(super) async fn check_all_end(&mut self) -> CheckResult {
-        self.begin_response().await?;
+        self.begin_response(1).await?;
         let until_ns = self.now_ns() + nanos(PATIENCE);
         while let Some(&number) = self.ending_streams().first() {
             // A group's time stands still until its leader's clock has caught up with it.
@@ -127,12 +128,12 @@ impl Client {
         checked.map_err(|because| reply.violation(because).into())
     }
 
-    async fn begin_response(&mut self) -> CheckResult<Responder> {
+    async fn begin_response(&mut self, timeout_s: u64) -> CheckResult<Responder> {
         let number = self.observations().next_number();
         let mut model = EndingModel {
             stream: format!("answers/{number}"),
             epoch: self.epoch(),
-            timeout_s: self.rng.random_range(1..=4),
+            timeout_s,
             ..EndingModel::default()
         };
         model.written(self.now_ns());

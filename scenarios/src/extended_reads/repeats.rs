@@ -15,8 +15,9 @@ impl Client {
         let (number, epoch) = (self.observations().next_number(), self.epoch());
         let (stream, closes) = (format!("repeats/{number}"), self.rng.random_bool(0.5));
         let call = |method| Call::to(AT_MOST_ONCE, method, &stream);
+        let rival_node = rival.any_node();
         let (request, expected) = if closes {
-            self.call_any(call("PUT")).await?;
+            self.call(rival_node, call("PUT")).await?;
             (call("POST").header("Stream-Closed", "true"), StatusCode::NO_CONTENT)
         } else {
             (call("PUT"), StatusCode::CREATED)
@@ -28,7 +29,7 @@ impl Client {
             has_ended.store(true, Ordering::Relaxed);
             reply
         };
-        let (reply, effects) = join(sending, rival.undo_until(&has_ended, &stream, closes)).await;
+        let (reply, effects) = join(sending, rival.undo_until(rival_node, &has_ended, &stream, closes)).await;
         if self.epoch() != epoch {
             return Err(CheckError::Interrupted("the cluster was rolled back".into()));
         }
@@ -49,8 +50,14 @@ impl Client {
     }
 
     /// Undoes the effects of a request until it has ended, and counts them.
-    async fn undo_until(&mut self, has_ended: &AtomicBool, stream: &str, closes: bool) -> CheckResult<u32> {
-        let (node, mut effects) = (self.any_node(), 0);
+    async fn undo_until(
+        &mut self,
+        node: usize,
+        has_ended: &AtomicBool,
+        stream: &str,
+        closes: bool,
+    ) -> CheckResult<u32> {
+        let mut effects = 0;
         loop {
             self.pause(20..200).await;
             let is_last = has_ended.load(Ordering::Relaxed);
