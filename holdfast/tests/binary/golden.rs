@@ -37,7 +37,9 @@ const HEADERS: [&str; 7] = [
 ];
 
 /// The headers that are compared if the version that wrote the directory sent them.
-const NEWER_HEADERS: [&str; 4] = [
+const NEWER_HEADERS: [&str; 6] = [
+    "stream-close-reason",
+    "stream-idle-timeout",
     "stream-incarnation",
     "stream-mode",
     "stream-retention-age",
@@ -104,7 +106,7 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
 }
 
 /// The requests that fill a new directory.
-const WRITES: [&str; 41] = [
+const WRITES: &[&str] = &[
     "PUT /v1/stream/text content-type:text/plain = hello ",
     "POST /v1/stream/text content-type:text/plain = world",
     "PUT /v1/stream/closed content-type:application/octet-stream = the ",
@@ -150,7 +152,24 @@ const WRITES: [&str; 41] = [
     ),
     r#"POST /v1/stream/__ds/subscriptions/leased/seek content-type:application/json = {"stream":"jobs/late","offset":"-1"}"#,
     r#"POST /v1/stream/__ds/subscriptions/leased/claim content-type:application/json = {"worker":"w"}"#,
+    "PUT /v1/stream/answer content-type:text/plain stream-idle-timeout:3600",
+    TRANSIENT_APPEND,
+    "POST /v1/stream/answer content-type:text/plain producer-id:t producer-epoch:0 producer-seq:1 = b",
+    "POST /v1/stream/answer stream-keep-alive:true",
+    "POST /v1/stream/answer stream-closed:true stream-close-reason:failed",
+    ON_CLOSE,
+    "POST /v1/stream/__ds/subscriptions/closes/pause",
 ];
+
+const TRANSIENT_APPEND: &str = concat!(
+    "POST /v1/stream/answer content-type:text/plain ",
+    "producer-id:t producer-epoch:0 producer-transient:true producer-seq:0 = a",
+);
+
+const ON_CLOSE: &str = concat!(
+    "PUT /v1/stream/__ds/subscriptions/closes content-type:application/json = ",
+    r#"{"type":"pull-wake","streams":["answer"],"wake_stream":"wakes","start":"earliest","wake_on_close":true}"#,
+);
 
 const SUBSCRIBE: &str = concat!(
     "PUT /v1/stream/__ds/subscriptions/workers content-type:application/json = ",
@@ -163,7 +182,7 @@ const POOL: &str = concat!(
 );
 
 /// The requests that check it: reads, and writes that must be refused.
-const READS: [&str; 33] = [
+const READS: &[&str] = &[
     "GET /v1/stream/text?offset=-1",
     "GET /v1/stream/closed?offset=-1",
     "HEAD /v1/stream/closed",
@@ -196,6 +215,9 @@ const READS: [&str; 33] = [
     "GET /v1/stream/__ds/subscriptions/workers",
     SUBSCRIBE,
     POOL,
+    ON_CLOSE,
+    TRANSIENT_APPEND,
+    "GET /v1/stream/answer?offset=-1",
     concat!(
         "PUT /v1/stream/__ds/subscriptions/workers content-type:application/json = ",
         r#"{"type":"pull-wake","pattern":"jobs/**","wake_stream":"wakes"}"#,
